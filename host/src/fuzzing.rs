@@ -5,6 +5,7 @@
 
 pub use granary_archive::fuzz_archive;
 pub use granary_cluster::fuzz_secret;
+pub use granary_crypto::fuzz_crypto;
 pub use granary_http::fuzzing::{http_arguments, settings, socket_message};
 pub use granary_http::state_lines::fuzz_state_line;
 pub use granary_outgoing::fuzz_request;

@@ -19,6 +19,7 @@ mod changes;
 mod command_line;
 mod compatibility;
 mod counter;
+mod cryptography;
 mod dead_letters;
 mod deleted_types;
 mod deploys;

@@ -77,9 +77,7 @@ export function findAbsentGlobals(checker: Checker, files: SourceFile[]): string
 
 /** What to use instead of the unknown names in these errors. TypeScript itself suggests installing their types. */
 export function hintsFor(errors: Diagnostic[]): string[] {
-  const names = errors.map(({ text }) =>
-    text.startsWith("Property 'subtle'") ? 'crypto.subtle' : /^Cannot find name '(\w+)'/.exec(text)?.[1],
-  );
+  const names = errors.map(({ text }) => /^Cannot find name '(\w+)'/.exec(text)?.[1]);
   return [...new Set(names)].flatMap((name) => (name && alternativeTo(name) ? [explainAbsence(name)] : []));
 }
 

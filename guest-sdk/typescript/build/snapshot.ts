@@ -4,6 +4,7 @@
 // always gives the same module.
 
 import { createHash } from 'node:crypto';
+import { answerInBuild } from '../src/testing/imports.ts';
 import { Instance } from '../src/testing/instance.ts';
 
 const TYPE_NAME = /^[a-z][a-z0-9-]{0,62}$/;
@@ -19,7 +20,8 @@ function instantiate(engine: WebAssembly.Module, seed: Uint8Array): Instance {
     now: () => 0,
     random: (length) => createHash('shake256', { outputLength: length }).update(`${draws++}`).update(seed).digest(),
     log: (_, message) => void (message.startsWith('Uncaught') || console.error(message)),
-    imported(name) {
+    imported(name, values, instance) {
+      if (answerInBuild(name, values, instance)) return;
       throw new Error(
         `top-level code runs once for all grains, so it cannot use \`${name}\`: move that into the class`,
       );

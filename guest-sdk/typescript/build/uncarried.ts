@@ -15,7 +15,17 @@ import { descendants, type Origins, positionOf } from './sources.ts';
 import { ANY_OBJECT, type StateReader } from './state.ts';
 
 /** The platform's types that have methods but can be carried. */
-const CARRIED = ['URL', 'URLSearchParams', 'Object', 'String', 'Number', 'Boolean', 'BigInt', 'ConcatArray'];
+const CARRIED = [
+  'CryptoKey',
+  'URL',
+  'URLSearchParams',
+  'Object',
+  'String',
+  'Number',
+  'Boolean',
+  'BigInt',
+  'ConcatArray',
+];
 const DROP = 'keep it outside the state, or add its path to `drops`';
 
 /** The classes that the script passes to `serializable`, each with whether it gets a codec. */

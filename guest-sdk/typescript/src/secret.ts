@@ -1,5 +1,9 @@
 // Placeholders for secrets, which libraries can take as their API keys.
 
+import { host } from './runtime/host.ts';
+
+/** Longer data is not searched for a placeholder. */
+const KEY_BYTES = 1024;
 const MARK = 'granary-secret.';
 const PLACEHOLDER = /^(.*)granary-secret\.([\w.-]+)\.placeholder$/s;
 /** Only these get a secret, so that a user's text in another header cannot draw one into a request. */
@@ -8,6 +12,7 @@ const HEADERS = ['api-key', 'authorization', 'x-api-key', 'x-goog-api-key'];
 /**
  * A placeholder for the secret that `granary secret set` has stored under this name. It works in top-level code too.
  * When `fetch` sends it as an API key to the secret's origin, the host inserts the value, which the grain never sees.
+ * Its UTF-8 bytes are a key for `crypto.subtle.importKey`, if the secret was set with `--crypto`.
  */
 export function secret(name: string): string {
   if (typeof name !== 'string' || !/^[\w.-]{1,128}$/.test(name)) {
@@ -33,4 +38,24 @@ export function encodeHeader([name, value]: [string, string]): { name: string; v
   const [, credentials] = /^basic ([a-z\d+/]+)=*$/i.exec(before) ?? [];
   if (credentials && credentials.length % 4 !== 1) refusePlaceholder(atob(credentials), 'Basic credentials');
   return { name, value: before, secret };
+}
+
+/** The name of the secret whose placeholder these bytes are. */
+export function secretIn(bytes: Uint8Array): string | undefined {
+  const [, before, name] = PLACEHOLDER.exec(shortText(bytes)) ?? [];
+  return before === '' ? name : undefined;
+}
+
+/** A key that merely contains a placeholder would be one that everybody knows. */
+export function refuseInKey(bytes: Uint8Array): void {
+  if (hasPlaceholder(shortText(bytes))) throw new TypeError("a secret must be all of a key's data, without other text");
+}
+
+/** Only the placeholder alone is refused, since longer data may be a user's text. */
+export function refuseInData(bytes: Uint8Array, what: string): void {
+  if (secretIn(bytes)) throw new TypeError(`a secret cannot be \`${what}\`: pass it to \`importKey\``);
+}
+
+function shortText(bytes: Uint8Array): string {
+  return bytes.length <= KEY_BYTES ? (host.decodeUtf8(bytes, false) as string) : '';
 }

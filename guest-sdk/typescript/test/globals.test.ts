@@ -73,10 +73,10 @@ test('a global exists however the source spells it', async () => {
 
 test('a new project refuses absent globals, and an older one builds with warnings', () => {
   const method = (body: string) => `export default class A {\n a(): void { ${body} } }`;
-  const unknown = method("new WebSocket(''); crypto.subtle; setImmediate(() => {}); process.env; Buffer.from('');");
+  const unknown = method("new WebSocket(''); setImmediate(() => {}); process.env; Buffer.from('');");
   assert.throws(
     () => build({ 'a.ts': unknown, 'tsconfig.json': tsconfig }),
-    /Cannot find name 'WebSocket'[\s\S]*`crypto.subtle` is not[\s\S]*`setTimeout`[\s\S]*`ctx.config`[\s\S]*`Buffer` is not/,
+    /Cannot find name 'WebSocket'[\s\S]*`setTimeout`[\s\S]*`ctx.config`[\s\S]*`Buffer` is not/,
   );
   assert.throws(
     () => build({ 'a.ts': method(`void [${REFUSED}, RegExp.$1];`), 'tsconfig.json': tsconfig }),
@@ -94,7 +94,7 @@ test('a new project refuses absent globals, and an older one builds with warning
   const { output } = buildWithOutput({ 'a.ts': `${unknown}\n${harmless}`, 'tsconfig.json': older });
   build({ 'a.ts': waiting, 'tsconfig.json': older });
   const warned = [...output.matchAll(/^warning: a.ts:\d+: `(.*?)`/gm)].map((match) => match[1]);
-  assert.deepEqual(warned, ['WebSocket', 'crypto.subtle', 'setImmediate', 'process', 'Buffer']);
+  assert.deepEqual(warned, ['WebSocket', 'setImmediate', 'process', 'Buffer']);
 });
 
 test('`structuredClone` transfers buffers as in Node.js', async () => {

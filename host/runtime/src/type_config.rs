@@ -28,6 +28,9 @@ use self::secrets::{Binding, SecretKey};
 use self::table::{ConfigTable, Edit};
 pub use self::table::{Section, TypeConfig};
 
+/// Takes the place of the origin of a secret that is a key. No request has it, also on a host of an earlier release.
+pub const CRYPTO_ORIGIN: &str = "crypto.subtle";
+
 /// A change to one type's configuration. It has no `Debug`, because it may hold a secret.
 pub enum Change {
     SetValue {
@@ -37,8 +40,8 @@ pub enum Change {
     SetSecret {
         name: String,
         value: String,
-        /// The only origin that the secret is sent to.
-        origin: Origin,
+        /// The only origin that the secret is sent to. Without one, it is a key for `crypto.subtle` and is never sent.
+        origin: Option<Origin>,
         /// Whether other secrets may be encrypted with another key than this host's, as during a key rotation.
         new_key: bool,
     },
@@ -152,6 +155,9 @@ impl TypeConfigs {
                 None => Err(format!(
                     "is not set: run `granary secret set {kind} {name} --origin {origin}`"
                 )),
+                Some(sealed) if sealed.origin == CRYPTO_ORIGIN => {
+                    Err("is a key for `crypto.subtle`, and is never sent".into())
+                }
                 Some(sealed) if sealed.origin != origin.as_str() => {
                     Err(format!("may only be sent to {}, not to {origin}", sealed.origin))
                 }
@@ -164,6 +170,20 @@ impl TypeConfigs {
         };
         let secrets = request.secrets().map(open).collect::<Result<_, Failure>>()?;
         Ok(Grant { private, secrets })
+    }
+
+    /// Decrypts a secret that was set as a key for `crypto.subtle`.
+    pub fn secret_key(&self, kind: &GrainType, config: &TypeConfig, name: &str) -> Result<String, String> {
+        let set = format!("run `granary secret set {kind} {name:.128} --crypto`");
+        let value = match config.secrets.get(name) {
+            None => Err(format!("is not set: {set}")),
+            Some(sealed) if sealed.origin != CRYPTO_ORIGIN => {
+                Err(format!("may only be sent to {}: {set}", sealed.origin))
+            }
+            Some(sealed) => (sealed.open(self.key_of(sealed), kind.as_str(), name))
+                .map_err(|why| format!("cannot be decrypted: {why}")),
+        };
+        value.map_err(|why| format!("the secret `{name:.128}` of `{kind}` {why}"))
     }
 
     /// Writes the file again from memory if it is damaged.
@@ -207,7 +227,7 @@ impl TypeConfigs {
                 let binding = Binding {
                     kind: kind.as_str(),
                     name: &name,
-                    origin: origin.as_str(),
+                    origin: origin.as_ref().map_or(CRYPTO_ORIGIN, Origin::as_str),
                 };
                 let sealed = secrets::seal(self.sealing_key(new_key), binding, &value)?;
                 Edit::Secret { name, sealed, new_key }

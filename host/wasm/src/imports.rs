@@ -6,6 +6,7 @@
 mod arguments;
 mod caller;
 mod calls;
+mod crypto;
 mod effects;
 mod events;
 mod http;
@@ -102,6 +103,11 @@ pub trait TurnHost: Send + Sync {
     /// A configuration value of the grain's type.
     fn config(&self, _name: &str) -> Option<String> {
         None
+    }
+
+    /// The value of one of the type's secrets, for a cryptographic operation, or why there is none.
+    fn secret_key(&self, _name: &str) -> Result<String, String> {
+        Err("secrets cannot be used here".to_owned())
     }
 
     /// How long the turn may still wait. A longer wait ends the turn.

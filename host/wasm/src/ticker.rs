@@ -205,7 +205,7 @@ fn stop_for_memory(store: &StoreContextMut<'_, GuestState>) -> wasmtime::Result<
 }
 
 /// CPU time that this thread has taken.
-fn thread_cpu() -> Duration {
+pub(crate) fn thread_cpu() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.max(0) as u64, time.tv_nsec as u32)
 }

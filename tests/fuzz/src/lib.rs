@@ -22,6 +22,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("commit", commit::commit),
     ("condition", fuzzing::fuzz_condition),
     ("cron", cron::cron),
+    ("crypto", fuzzing::fuzz_crypto),
     ("effects", effects::effects),
     ("export", fuzzing::fuzz_state_line),
     ("floats", fuzzing::fuzz_floats),

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use granary_api::config::{self, SecretRequest};
 use granary_host::text_file;
+use granary_host::type_config::CRYPTO_ORIGIN;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::Failure;
@@ -27,8 +28,11 @@ pub(crate) enum Secret {
         /// Name that the guest refers to
         name: String,
         /// The only origin that the secret is sent to, for example `https://api.example.com`
-        #[arg(long)]
-        origin: String,
+        #[arg(long, required_unless_present = "crypto")]
+        origin: Option<String>,
+        /// Make it a key for `crypto.subtle` instead, which is never sent
+        #[arg(long, conflicts_with = "origin")]
+        crypto: bool,
         /// Read the value from this file instead of standard input
         #[arg(long)]
         file: Option<PathBuf>,
@@ -59,15 +63,17 @@ impl Secret {
                 of,
                 name,
                 origin,
+                crypto,
                 file,
                 new_key,
             } => {
                 let value = read(file.as_deref())?;
+                let origin = origin.unwrap_or_else(|| CRYPTO_ORIGIN.to_owned());
                 let request = SecretRequest { value, origin, new_key };
                 let config = of.put("secrets", &name, &request)?;
                 let origin = config.secrets.get(&name).map_or(&request.origin, |set| &set.origin);
                 out!("set {name} for {origin}");
-                if !config.origins.contains_key(origin) {
+                if !crypto && !config.origins.contains_key(origin) {
                     note!(
                         "note: the origin is not allowed yet: run `granary origin allow {} {origin}`, with --private if \
                          its address is private",

@@ -148,6 +148,11 @@ export class TestHost {
     this.#world.configuration.set(typeName(type), values);
   }
 
+  /** Sets the secrets that `crypto.subtle` can use as keys. */
+  setSecrets(type: GrainType, secrets: Record<string, string>): void {
+    this.#world.secrets.set(typeName(type), secrets);
+  }
+
   /** Takes the events published to a topic since the last call. */
   takeEvents(type: GrainType, key: string, topic: string): unknown[] {
     requireString(topic, "a topic's name");

@@ -2,10 +2,12 @@
 
 import { randomBytes } from 'node:crypto';
 import { type CallRecord, nameOf } from './attempt.ts';
+import { operate } from './crypto.ts';
 import { Crash } from './faults.ts';
 import type { Instance } from './instance.ts';
 import type { Call, Failure, Turn, World } from './world.ts';
 
+const CRYPTO = '#crypto';
 const SHORTEST_INTERVAL_MS = 100;
 const REPLY_BYTES = 32;
 
@@ -39,9 +41,13 @@ export function answerImport(name: string, values: number[], instance: Instance,
   const out = values.at(-1) ?? 0;
   const args = new Arguments(values, instance);
   switch (name) {
-    case 'calls.invoke':
-      for (const reply of invoke([args.call()], world, turn)) writeReply(instance, out, reply);
+    case 'calls.invoke': {
+      const call = args.call();
+      const secrets = world.secrets.get(turn?.grain.type ?? '');
+      const replies = call.type === CRYPTO ? [operate(call.method, call.args, secrets)] : invoke([call], world, turn);
+      for (const reply of replies) writeReply(instance, out, reply);
       break;
+    }
     case 'calls.invoke-all': {
       const [at, count] = [args.number(), args.number()];
       const parts = new Arguments([...new Uint32Array(instance.bytes.buffer, at, count * 8)], instance);
@@ -83,6 +89,18 @@ export function answerImport(name: string, values: number[], instance: Instance,
       writeOutcome(instance, out, name === 'http.fetch' ? 8 : 4, outcome);
     }
   }
+}
+
+/** Answers the operations of `crypto.subtle` that give the same result in every build. Returns false for any other import. */
+export function answerInBuild(name: string, values: number[], instance: Instance): boolean {
+  const out = values.at(-1) ?? 0;
+  const call = name === 'calls.invoke' ? new Arguments(values, instance).call() : undefined;
+  if (call?.type !== CRYPTO) return false;
+  const message =
+    'top-level code runs once for all grains, so it can only import keys and hash: move that into the class';
+  const isAllowed = ['import', 'digest'].includes(call.method) && JSON.parse(call.args).key?.secret === undefined;
+  writeReply(instance, out, isAllowed ? operate(call.method, call.args) : { code: 'NotSupportedError', message });
+  return true;
 }
 
 function invoke(calls: Call[], world: World, turn?: Turn): (string | Failure)[] {

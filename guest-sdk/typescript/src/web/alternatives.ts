@@ -7,7 +7,6 @@ const ALTERNATIVES: Record<string, string> = {
   WebSocket: 'clients subscribe to a `topic`',
   localStorage: "a grain's fields are durable",
   Intl: 'the engine has no locale data',
-  'crypto.subtle': 'use a pure JavaScript package for hashes and signatures',
 };
 
 export function alternativeTo(name: string): string | undefined {

@@ -4,6 +4,7 @@ import { define, TYPED_ARRAY } from '../runtime/fields.ts';
 import { host } from '../runtime/host.ts';
 import { Blob } from './blob.ts';
 import { Body } from './body.ts';
+import { CryptoKey } from './crypto/key.ts';
 import { Event, EventTarget } from './events.ts';
 import { FormData } from './form-data.ts';
 import { Headers } from './headers.ts';
@@ -33,8 +34,8 @@ function refuse(what: string): never {
 function clone(value: unknown, copies: Map<object, object>): unknown {
   if (typeof value === 'function' || typeof value === 'symbol') refuse(`a ${typeof value}`);
   if (typeof value !== 'object' || value === null) return value;
-  // It cannot be changed, so it can stand for its copy.
-  if (value instanceof Blob) return value;
+  // They cannot be changed, so they can stand for their copies.
+  if (value instanceof Blob || value instanceof CryptoKey) return value;
   if (OPAQUE.some((type) => value instanceof type)) refuse(`a ${Reflect.get(value, Symbol.toStringTag)}`);
   const known = copies.get(value);
   if (known) return known;

@@ -7,6 +7,8 @@ import { AbortController, AbortSignal } from './abort.ts';
 import { Blob, File } from './blob.ts';
 import { structuredClone } from './clone.ts';
 import { console } from './console.ts';
+import { CryptoKey } from './crypto/key.ts';
+import { SubtleCrypto } from './crypto/subtle.ts';
 import { TextDecoder, TextEncoder } from './encoding.ts';
 import { CustomEvent, Event, EventTarget } from './events.ts';
 import { fetch } from './fetch.ts';
@@ -21,6 +23,8 @@ import { clearTimer, setInterval, setTimeout } from './timers.ts';
 const RANDOM_BYTES_LIMIT = 65536;
 
 const crypto = {
+  subtle: new SubtleCrypto(),
+
   getRandomValues<T extends ArrayBufferView>(array: T): T {
     if (!host.handler) {
       throw new Error('top-level code runs once for all grains, so it cannot use `crypto`: move that into the class');
@@ -58,6 +62,7 @@ expose({
 });
 exposeClasses({ AbortController, AbortSignal, CustomEvent, Event, EventTarget });
 exposeClasses({ Blob, File, FormData, Headers, Request, Response });
+exposeClasses({ CryptoKey, SubtleCrypto });
 Math.random = host.random;
 guardLocales();
 prepare();

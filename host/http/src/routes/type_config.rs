@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use granary_api::config::{AllowedOrigin, OriginRequest, Secret, SecretRequest, TypeConfig, ValueRequest};
 use granary_core::api::Code;
 use granary_core::id::GrainType;
-use granary_runtime::type_config::{Change, Origin, Section, TypeConfigs};
+use granary_runtime::type_config::{CRYPTO_ORIGIN, Change, Origin, Section, TypeConfigs};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -70,8 +70,8 @@ fn change_of(section: Section, name: String, body: &[u8]) -> Result<(Change, Val
         Section::Secrets => {
             let SecretRequest { value, origin, new_key } =
                 parse(body, r#"{"value": "TEXT", "origin": "https://HOST"}"#)?;
-            let origin = origin_of(&origin)?;
-            let about = json!({ "origin": origin.as_str() });
+            let origin = (origin != CRYPTO_ORIGIN).then(|| origin_of(&origin)).transpose()?;
+            let about = json!({ "origin": origin.as_ref().map_or(CRYPTO_ORIGIN, Origin::as_str) });
             let change = Change::SetSecret {
                 name,
                 value,

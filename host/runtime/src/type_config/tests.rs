@@ -25,7 +25,7 @@ fn secret(name: &str, value: &str, new_key: bool) -> Change {
     Change::SetSecret {
         name: name.to_owned(),
         value: value.to_owned(),
-        origin: Origin::parse(ORIGIN).unwrap(),
+        origin: Some(Origin::parse(ORIGIN).unwrap()),
         new_key,
     }
 }

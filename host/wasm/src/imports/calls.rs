@@ -9,7 +9,7 @@ use std::sync::Arc;
 use wasmtime::{Caller, Linker};
 
 use super::returned::Returned;
-use super::{GuestState, TurnKind, memory_and_state};
+use super::{GuestState, TurnKind, crypto, memory_and_state};
 use crate::abi::{CALL_RESULT, GuestMemory, Shape, call_result, place, reply_buffers};
 use crate::abi::{GuestCall, GuestCallError};
 use crate::failure::{TurnFailure, raise};
@@ -47,6 +47,11 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
                 if bytes > limit {
                     let what = format!("a call of {bytes} bytes exceeds the limit of {limit} bytes: send less data");
                     return Err(raise(TurnFailure::TooLarge(what)));
+                }
+                if call.kind == granary_crypto::TYPE {
+                    let reply = crypto::run(caller.data_mut(), call).await?;
+                    caller.data_mut().turn()?.reply = Some(Reply::new(result, false, vec![reply]));
+                    return Ok(());
                 }
                 invoke(&mut caller, vec![call], result, false).await
             })

@@ -38,6 +38,7 @@ const HOST: &[&str] = &[
     "granary-base",
     "granary-cluster",
     "granary-core",
+    "granary-crypto",
     "granary-host",
     "granary-http",
     "granary-outgoing",

@@ -3,6 +3,7 @@
 
 /// <reference lib="es2026" />
 /// <reference lib="esnext.disposable" />
+/// <reference path="./crypto.d.ts" />
 /// <reference path="./fetch.d.ts" />
 /// <reference path="./streams.d.ts" />
 
@@ -50,6 +51,7 @@ interface Console {
 declare var console: Console;
 
 interface Crypto {
+  readonly subtle: SubtleCrypto;
   /** Fills an array of integers, of at most 65,536 bytes. */
   getRandomValues<T extends ArrayBufferView>(array: T): T;
   randomUUID(): `${string}-${string}-${string}-${string}-${string}`;

@@ -105,6 +105,7 @@ pub async fn saved_copy(
         id: RequestId([0; 16]),
         records: parts.records.clone(),
         config: parts.configs.of(&grain.kind),
+        configs: parts.configs.clone(),
         until: Instant::now() + WAIT_LIMIT,
         refusal: (
             Code::Forbidden,
@@ -159,6 +160,10 @@ impl TurnHost for Watched {
         self.0.config(name)
     }
 
+    fn secret_key(&self, name: &str) -> Result<String, String> {
+        self.0.secret_key(name)
+    }
+
     fn time_left(&self) -> Duration {
         self.0.time_left()
     }
@@ -185,6 +190,7 @@ async fn run(
         id: read.id,
         records: parts.records.clone(),
         config: parts.configs.of(&read.grain.kind),
+        configs: parts.configs.clone(),
         until: Instant::now() + read.timeout,
         refusal: (Code::Forbidden, "a read served by a replica cannot call other grains"),
     });

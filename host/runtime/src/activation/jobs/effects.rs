@@ -127,6 +127,10 @@ impl TurnHost for WithSchedules {
         self.0.config(name)
     }
 
+    fn secret_key(&self, name: &str) -> Result<String, String> {
+        self.0.secret_key(name)
+    }
+
     fn time_left(&self) -> Duration {
         self.0.time_left()
     }

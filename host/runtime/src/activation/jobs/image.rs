@@ -149,6 +149,7 @@ pub async fn read_image(
         id,
         records: parts.records.clone(),
         config: parts.configs.of(&grain.kind),
+        configs: parts.configs.clone(),
         until: Instant::now() + timeout,
         refusal: (Code::Forbidden, "a read of an earlier state cannot call other grains"),
     });

@@ -8,13 +8,14 @@ use granary_core::id::{GrainName, RequestId};
 use granary_wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 
 use crate::activation::Records;
-use crate::type_config::TypeConfig;
+use crate::type_config::{TypeConfig, TypeConfigs};
 
 pub(super) struct LogOnly {
     pub(super) grain: GrainName,
     pub(super) id: RequestId,
     pub(super) records: Arc<Records>,
     pub(super) config: Arc<TypeConfig>,
+    pub(super) configs: Arc<TypeConfigs>,
     /// How long the guest may wait.
     pub(super) until: Instant,
     /// The failure of the guest's calls to other grains.
@@ -38,6 +39,10 @@ impl TurnHost for LogOnly {
 
     fn config(&self, name: &str) -> Option<String> {
         self.config.values.get(name).cloned()
+    }
+
+    fn secret_key(&self, name: &str) -> Result<String, String> {
+        self.configs.secret_key(&self.grain.kind, &self.config, name)
     }
 
     fn time_left(&self) -> Duration {

@@ -452,6 +452,13 @@ impl TurnHost for TurnCalls {
         self.type_config().values.get(name).cloned()
     }
 
+    fn secret_key(&self, name: &str) -> Result<String, String> {
+        self.grain
+            .parts
+            .configs
+            .secret_key(&self.grain.name.kind, self.type_config(), name)
+    }
+
     fn schedules(&self) -> Vec<u8> {
         self.effects
             .as_ref()

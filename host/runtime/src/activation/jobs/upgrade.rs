@@ -189,6 +189,7 @@ pub(super) fn guest_host(parts: &Parts, grain: &GrainName) -> Arc<dyn TurnHost> 
         id: REQUEST,
         records: parts.records.clone(),
         config: parts.configs.of(&grain.kind),
+        configs: parts.configs.clone(),
         until: Instant::now() + WAIT_LIMIT,
         refusal: (
             Code::Forbidden,

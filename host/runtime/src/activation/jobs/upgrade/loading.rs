@@ -221,6 +221,10 @@ impl TurnHost for Silent {
         self.0.config(name)
     }
 
+    fn secret_key(&self, name: &str) -> Result<String, String> {
+        self.0.secret_key(name)
+    }
+
     fn time_left(&self) -> Duration {
         self.0.time_left()
     }

@@ -1,0 +1,51 @@
+// `crypto.subtle` in the test host: against Node.js, with secrets as keys, and in states.
+
+import assert from 'node:assert/strict';
+import { createHmac, generateKeyPairSync, verify } from 'node:crypto';
+import { test } from 'node:test';
+import { TestHost } from 'granary-sdk/testing';
+import { CROSSED, inNode, program, SAME } from './guests/crypto-cases.mjs';
+import type { Scripted } from './guests/scripted.ts';
+import type { Signer } from './guests/signer.ts';
+import { buildWithOutput, source } from './project.ts';
+
+const files = {
+  'index.ts': "export { Scripted } from './scripted.ts'; export { Signer } from './signer.ts';",
+  'scripted.ts': source('test/guests/scripted.ts'),
+  'signer.ts': source('test/guests/signer.ts'),
+};
+const { modules, output } = buildWithOutput(files, '2');
+const host = new TestHost(modules);
+const inGrain = async (code: string) =>
+  JSON.parse((await host.grain<Scripted>('scripted', 'a').run(program(code))) as string);
+
+test('operations give the results and errors of Node.js', async () => {
+  for (const code of SAME) assert.deepEqual(await inGrain(code), await inNode(code), code.slice(-300));
+});
+
+test('Node.js and a grain accept what the other has signed or encrypted', async () => {
+  for (const { make, check } of CROSSED) {
+    assert.deepEqual((await inNode(check((await inGrain(make))[0])))[0], [true, false, false]);
+    assert.deepEqual((await inGrain(check((await inNode(make))[0])))[0], [true, false, false]);
+  }
+});
+
+test('a secret is a key from top-level code, and is good for nothing else', async () => {
+  const { privateKey, publicKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
+  host.setSecrets('signer', { shared: 'hunter2', own: privateKey.export({ type: 'pkcs1', format: 'pem' }) as string });
+  const signer = host.grain<Signer>('signer', 'a');
+  assert.deepEqual(Buffer.from(await signer.mac('a')), createHmac('sha256', 'hunter2').update('a').digest());
+  const [bits, signature] = await signer.rsa('a');
+  assert.deepEqual([bits, verify('sha256', Buffer.from('a'), publicKey, signature)], [2048, true]);
+  assert.match(
+    (await signer.misuses()).join('\n'),
+    /cannot be exported\n.*`importKey`\n.*all of a key.*\n.*`other` is not set/,
+  );
+});
+
+test('an upgrade carries a key', async () => {
+  const signer = host.grain<Signer>('signer', 'b');
+  const before = await signer.stamp('a');
+  host.deploy(modules);
+  assert.deepEqual([await signer.stamp('a'), /keys/.test(output)], [before, false]);
+});

@@ -1,0 +1,54 @@
+//! Calls of the reserved type `#crypto`, which the host answers itself.
+//!
+//! They use the import for calls, so a module that can make them still loads on hosts of earlier releases.
+
+use std::sync::{Arc, LazyLock};
+
+use granary_crypto::{CryptoError, Operation};
+use tokio::sync::Semaphore;
+
+use super::GuestState;
+use crate::abi::{GuestCall, GuestCallError};
+use crate::failure::{TurnFailure, raise};
+use crate::ticker::thread_cpu;
+
+/// Slow operations get half of the cores. A grain has one at a time, so the queue is fair.
+static THREADS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
+
+/// One operation costs its turn at most this part of the CPU limit. The time to find a prime is a matter of luck.
+const CHARGE_DIVISOR: u32 = 4;
+
+pub(super) async fn run(state: &mut GuestState, call: GuestCall) -> wasmtime::Result<Result<Vec<u8>, GuestCallError>> {
+    let host = Arc::clone(&state.free_turn()?.host);
+    let result = match Operation::read(&call.method, &call.args, |name| host.secret_key(name)) {
+        Err(error) => Err(error),
+        // On this thread, whose CPU time the next tick charges to the turn.
+        Ok(operation) if !operation.is_slow() => operation.run(),
+        Ok(operation) => {
+            let run = async {
+                let permit = THREADS.acquire().await;
+                let running = tokio::task::spawn_blocking(move || {
+                    let (_permit, began) = (permit, thread_cpu());
+                    (operation.run(), thread_cpu().saturating_sub(began))
+                });
+                running.await.map_err(|_| "the host has failed")
+            };
+            let ran = tokio::time::timeout(host.time_left(), run).await;
+            let ran = ran.unwrap_or(Err("the call's deadline passed during the operation"));
+            let (result, cpu) = ran.unwrap_or_else(|why| (Err(CryptoError::operation(why)), Default::default()));
+            let limit = state.turn_cpu_limit();
+            state.cpu += cpu.min(limit / CHARGE_DIVISOR);
+            if state.cpu > limit {
+                let limit_ms = limit.as_millis() as u64;
+                return Err(raise(TurnFailure::CpuLimit { limit_ms }));
+            }
+            result
+        }
+    };
+    Ok(result.map_err(|CryptoError { name, message }| GuestCallError {
+        code: name.to_owned(),
+        message,
+        error: None,
+    }))
+}
