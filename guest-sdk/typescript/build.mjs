@@ -1,5 +1,6 @@
 // What `granary build` runs in a project's directory: `node build.mjs SCRIPT [DIRECTORY_WITH_ENGINE ...]`.
-// `GRANARY_EDITION` has the edition from grain.toml. Prints the path of each type's module.
+// `GRANARY_EDITION` has the edition from grain.toml, and `GRANARY_LOCALES` its locales as JSON.
+// Prints the path of each type's module.
 
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { findEngine } from './engine/build.mjs';

@@ -6,6 +6,8 @@ import path from 'node:path';
 import esbuild, { type Plugin } from 'esbuild';
 import { type API, ModuleKind, ScriptTarget } from 'typescript/sync';
 import { topLevelClasses } from './classes.ts';
+import { INTL_MODULE, intlPlugin } from './intl.ts';
+import type { Locales } from './locales.ts';
 import { type Anchors, type Positions, positionTable, type SourceMap } from './positions.ts';
 import { TSCONFIG } from './tsconfig.ts';
 
@@ -39,14 +41,22 @@ export interface Selection {
   anchors?: Anchors;
 }
 
-export function bundler(typescript: API, script: string, sdk: string): (selection: Selection) => Promise<Bundle> {
+export async function bundler(
+  typescript: API,
+  script: string,
+  sdk: string,
+  locales?: Locales,
+): Promise<(selection: Selection) => Promise<Bundle>> {
   const runtime = path.join(sdk, 'src');
   const isRuntime = (file: string) => path.resolve(file).startsWith(runtime + path.sep);
   const streams = isInstalled(runtime, STREAMS_PACKAGE) ? 'web/streams.ts' : 'web/no-streams.ts';
   const preludes = ['web/globals.ts', ...urlPrelude(runtime), streams];
+  const intl = locales && (await intlPlugin(locales, runtime));
   return async (selection) => {
-    const { text, map } = await run(typescript, script, runtime, preludes, selection);
-    const sources = map.sources.map((file) => (isRuntime(file) || file === '<stdin>' ? '' : file));
+    const { text, map } = await run(typescript, script, runtime, preludes, selection, intl);
+    const sources = map.sources.map((file) =>
+      isRuntime(file) || file === '<stdin>' || file.startsWith('intl:') ? '' : file,
+    );
     return { text, positions: positionTable({ ...map, sources }, selection.anchors) };
   };
 }
@@ -69,10 +79,12 @@ async function run(
   runtime: string,
   preludes: string[],
   { exports, replaced }: Selection,
+  intl?: Plugin,
 ): Promise<{ text: string; map: SourceMap }> {
   const quoted = (file: string) => JSON.stringify(path.resolve(runtime, file));
   const selected = exports.map((name) => JSON.stringify(name)).map((name) => `${name}: exported[${name}]`);
   const contents = `${preludes.map((file) => `import ${quoted(file)};`).join('')}
+    ${intl ? `import '${INTL_MODULE}';` : ''}
     import { start } from ${quoted('runtime/handler.ts')};
     import * as exported from ${quoted(path.resolve(script))};
     start({ ${selected} });`;
@@ -90,7 +102,7 @@ async function run(
       sourcemap: 'external',
       define: { 'process.env.NODE_ENV': '"production"' },
       alias: { 'granary-sdk': path.join(runtime, 'index.ts') },
-      plugins: [builtins, ownFiles(typescript, runtime, replaced)],
+      plugins: [...(intl ? [intl] : []), builtins, ownFiles(typescript, runtime, replaced)],
       tsconfig: TSCONFIG,
       logLevel: 'error',
     })

@@ -21,6 +21,8 @@ import { alternativeTo, explainAbsence } from '../src/web/alternatives.ts';
 
 /** What the `es*` libraries declare in vain. */
 const ABSENT_BUILTINS = ['Atomics', 'Intl', 'Temporal'];
+/** What `Intl` has in a project that names its locales. */
+const INTL = ['Collator', 'DateTimeFormat', 'ListFormat', 'NumberFormat', 'PluralRules', 'RelativeTimeFormat'];
 const LEGACY_REGEXP = /^(\$.|input|lastMatch|lastParen|leftContext|rightContext)$/;
 const WEB_GLOBALS = `AbortController AbortSignal Blob ByteLengthQueuingStrategy CountQueuingStrategy CustomEvent Event
   EventTarget fetch File FormData Headers ReadableByteStreamController ReadableStream ReadableStreamBYOBReader
@@ -51,7 +53,7 @@ const ECMASCRIPT = /\/lib\.es[\w.]+\.d\.ts$/;
 const OTHER_PLATFORM = /\/lib\.[\w.]+\.d\.ts$|\/@types\/node\//;
 
 /** One message for each absent global of each file, unless the file tests for it with `typeof`. */
-export function findAbsentGlobals(checker: Checker, files: SourceFile[]): string[] {
+export function findAbsentGlobals(checker: Checker, files: SourceFile[], hasIntl: boolean): string[] {
   const globals = new Map<string, TsSymbol | undefined>();
   const resolve = (name: string) => {
     if (!globals.has(name)) globals.set(name, checker.resolveName(name, SymbolFlags.Value));
@@ -60,7 +62,7 @@ export function findAbsentGlobals(checker: Checker, files: SourceFile[]): string
   return files.flatMap((file) => {
     const [uses, tested] = [new Map<string, Node>(), new Set<string>()];
     const visit = (node: Node): void => {
-      const name = isIdentifier(node) && absentName(node, resolve(node.text));
+      const name = isIdentifier(node) && absentName(node, resolve(node.text), hasIntl);
       if (name && checker.getSymbolAtLocation(node) === resolve(node.text)) {
         if (isTested(node)) tested.add(name);
         else if (!uses.has(name)) uses.set(name, node);
@@ -82,12 +84,13 @@ export function hintsFor(errors: Diagnostic[]): string[] {
 }
 
 /** The name of what is missing, if the identifier refers to this global. */
-function absentName(identifier: Node, global: TsSymbol | undefined): string | undefined {
+function absentName(identifier: Node, global: TsSymbol | undefined, hasIntl: boolean): string | undefined {
   if (!global) return undefined;
   const { name, declarations } = global;
   const { parent } = identifier;
   const member = isPropertyAccessExpression(parent) && parent.expression === identifier && parent.name.text;
   if (member && name === 'RegExp' && LEGACY_REGEXP.test(member)) return `${name}.${member}`;
+  if (hasIntl && name === 'Intl') return member && !INTL.includes(member) ? `${name}.${member}` : undefined;
   if (Object.hasOwn(PLATFORM, name)) {
     const members = PLATFORM[name];
     return member && Array.isArray(members) && !members.includes(member) ? `${name}.${member}` : undefined;

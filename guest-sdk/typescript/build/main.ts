@@ -7,20 +7,24 @@ import type { Signatures } from '../src/schema.ts';
 import { withAbsoluteLines } from '../src/testing/lines.ts';
 import { type Bundle, bundler } from './bundle.ts';
 import { readEdition } from './edition.ts';
+import { type Locales, readLocales } from './locales.ts';
 import { type ModulePlan, planModules } from './plans.ts';
 import { readSignatures } from './signatures.ts';
 import { compile, snapshot } from './snapshot.ts';
 import { writeTsconfig } from './tsconfig.ts';
 
 const MODULES = '.granary/modules';
+/** A host's default limit. */
+const MODULE_BYTES = 16 << 20;
 
 export async function build(script: string, sdk: string, enginePath: string): Promise<string[]> {
   if (!fs.existsSync(script)) throw new Error(`${script} does not exist: check \`script\` in grain.toml`);
   const edition = readEdition();
+  const locales = readLocales();
   writeTsconfig(script, sdk);
   const engine = fs.readFileSync(enginePath);
   const compiling = WebAssembly.compile(engine);
-  const bundles = await read(script, sdk, edition);
+  const bundles = await read(script, sdk, edition, locales);
   const code = await compiling;
   const built = bundles.map(({ setup, text, positions: { table, sources, firstLines } }) => {
     const signatures: Signatures = { ...setup.grain, firstLines };
@@ -39,6 +43,11 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
 
   const files = new Map<string, string | Buffer>();
   for (const { name, module, signatures } of built) {
+    if (locales && module.length > MODULE_BYTES) {
+      console.error(
+        `warning: \`${name}\` exceeds a host's limit of 16 MiB: each of \`locales\` in grain.toml takes up to 1 MB`,
+      );
+    }
     // The signatures are for the test host, which converts results as a calling grain does.
     files.set(`${name}.json`, JSON.stringify(signatures)).set(`${name}.wasm`, module);
   }
@@ -46,13 +55,13 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   return names.map((name) => path.join(MODULES, `${name}.wasm`));
 }
 
-async function read(script: string, sdk: string, edition: number): Promise<(Bundle & ModulePlan)[]> {
+async function read(script: string, sdk: string, edition: number, locales?: Locales): Promise<(Bundle & ModulePlan)[]> {
   const typescript = new API({ cwd: process.cwd() });
   try {
-    const bundle = bundler(typescript, script, sdk);
+    const bundle = await bundler(typescript, script, sdk, locales);
     let plans: ModulePlan[];
     try {
-      plans = planModules(readSignatures(typescript, script, sdk, edition), edition);
+      plans = planModules(readSignatures(typescript, script, sdk, edition, !!locales), edition);
     } catch (error) {
       // If the bundler fails too, its message is the better one: it names the alternative to a Node.js module.
       await bundle({ exports: [] });

@@ -43,7 +43,7 @@ interface Types {
   hidden?: HiddenFields;
 }
 
-export function readSignatures(api: API, script: string, sdk: string, edition: number): Declarations {
+export function readSignatures(api: API, script: string, sdk: string, edition: number, hasIntl: boolean): Declarations {
   const config = path.resolve(TSCONFIG);
   const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
   if (!project) throw new Error('cannot read tsconfig.json');
@@ -61,7 +61,7 @@ export function readSignatures(api: API, script: string, sdk: string, edition: n
   }
 
   const files = own.flatMap((file) => program.getSourceFile(file) ?? []);
-  reportAbsentGlobals(findAbsentGlobals(checker, files), program.getCompilerOptions().types);
+  reportAbsentGlobals(findAbsentGlobals(checker, files, hasIntl), program.getCompilerOptions().types);
   for (const file of files) checkStatements(checker, file);
   const hidden = edition > 1 ? readHiddenFields(program, checker) : undefined;
   const origins = new Origins(checker, sdk);

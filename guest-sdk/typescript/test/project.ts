@@ -24,13 +24,14 @@ const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'granary-sdk-
 process.on('exit', () => fs.rmSync(root, { recursive: true }));
 
 /** Returns the directory of the modules, or throws what the build printed. The first file is the script. */
-export function build(files: Record<string, string | Buffer>, edition = '1'): string {
-  return buildWithOutput(files, edition).modules;
+export function build(files: Record<string, string | Buffer>, edition = '1', locales: string[] = []): string {
+  return buildWithOutput(files, edition, locales).modules;
 }
 
 export function buildWithOutput(
   files: Record<string, string | Buffer>,
   edition = '1',
+  locales: string[] = [],
 ): { modules: string; output: string } {
   const cwd = fs.mkdtempSync(path.join(root, 'project-'));
   fs.symlinkSync(path.join(SDK, 'node_modules'), path.join(cwd, 'node_modules'));
@@ -41,7 +42,7 @@ export function buildWithOutput(
     fs.writeFileSync(path.join(cwd, name), content);
   }
   const args = [path.join(SDK, 'build.mjs'), ...Object.keys(files).slice(0, 1)];
-  const env = { ...process.env, GRANARY_EDITION: edition };
+  const env = { ...process.env, GRANARY_EDITION: edition, GRANARY_LOCALES: JSON.stringify(locales) };
   const { status, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: 'utf8' });
   if (status !== 0) throw new Error(stderr);
   return { modules: path.join(cwd, '.granary/modules'), output: stderr };

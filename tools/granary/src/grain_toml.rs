@@ -19,8 +19,12 @@ const EDITION: u32 = 2;
 pub(crate) enum GrainToml {
     /// The shell command that makes the module, and the module. Both are relative to the guest's folder.
     Command { build: String, module: PathBuf },
-    /// The TypeScript or JavaScript file that exports the grain types, and the edition if one is set.
-    Script { script: PathBuf, edition: Option<u32> },
+    /// The TypeScript or JavaScript file that exports the grain types, the edition if one is set, and the locales.
+    Script {
+        script: PathBuf,
+        edition: Option<u32>,
+        locales: Vec<String>,
+    },
 }
 
 #[derive(Deserialize)]
@@ -30,6 +34,7 @@ struct Keys {
     module: Option<PathBuf>,
     script: Option<PathBuf>,
     edition: Option<u32>,
+    locales: Option<Vec<String>>,
 }
 
 impl GrainToml {
@@ -47,13 +52,18 @@ impl GrainToml {
             (Some(_), Some(_), None) if keys.edition.is_some() => Err(wrong(
                 &"`edition` applies only to `script`: a module from `build` has its edition in its description",
             )),
+            (Some(_), Some(_), None) if keys.locales.is_some() => Err(wrong(&"`locales` applies only to `script`")),
             (Some(build), Some(module), None) => Ok(Some(GrainToml::Command { build, module })),
             (None, None, Some(script)) => match keys.edition {
                 Some(edition) if !(1..=EDITION).contains(&edition) => {
                     let message = format!("unknown edition {edition}: this release supports 1 to {EDITION}");
                     Err(wrong(&message))
                 }
-                edition => Ok(Some(GrainToml::Script { script, edition })),
+                edition => Ok(Some(GrainToml::Script {
+                    script,
+                    edition,
+                    locales: keys.locales.unwrap_or_default(),
+                })),
             },
             _ => Err(wrong(&"expected either `script`, or both `build` and `module`")),
         }
@@ -63,7 +73,11 @@ impl GrainToml {
     pub(crate) fn build(&self, folder: &Path) -> Result<Vec<PathBuf>, Failure> {
         match self {
             GrainToml::Command { build, module } => Ok(vec![run(folder, build, module)?]),
-            GrainToml::Script { script, edition } => script::build(folder, script, *edition),
+            GrainToml::Script {
+                script,
+                edition,
+                locales,
+            } => script::build(folder, script, *edition, locales),
         }
     }
 }
@@ -122,9 +136,21 @@ mod tests {
     fn a_script_may_select_an_edition() {
         for (line, edition) in [("", None), ("edition = 1", Some(1)), ("edition = 2", Some(2))] {
             let settings = GrainToml::read(folder(&format!("script = 'a.ts'\n{line}")).path()).unwrap();
-            let script = PathBuf::from("a.ts");
-            assert_eq!(settings, Some(GrainToml::Script { script, edition }));
+            let expected = GrainToml::Script {
+                script: PathBuf::from("a.ts"),
+                edition,
+                locales: Vec::new(),
+            };
+            assert_eq!(settings, Some(expected));
         }
+    }
+
+    #[test]
+    fn only_a_script_may_name_locales() {
+        let settings = GrainToml::read(folder("script = 'a.ts'\nlocales = ['de', 'en-GB']").path()).unwrap();
+        assert!(matches!(settings, Some(GrainToml::Script { locales, .. }) if locales == ["de", "en-GB"]));
+        let failure = GrainToml::read(folder("build = 'make'\nmodule = 'a.wasm'\nlocales = []").path()).unwrap_err();
+        assert!(failure.to_string().contains("only to `script`"), "{failure}");
     }
 
     #[test]

@@ -21,7 +21,12 @@ pub(crate) fn sdk() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Returns the module of each type that `script` exports.
-pub(crate) fn build(folder: &Path, script: &Path, edition: Option<u32>) -> Result<Vec<PathBuf>, Failure> {
+pub(crate) fn build(
+    folder: &Path,
+    script: &Path,
+    edition: Option<u32>,
+    locales: &[String],
+) -> Result<Vec<PathBuf>, Failure> {
     let sdk = folder.join(SDK);
     refresh(&sdk).map_err(|error| Failure::Refused(format!("cannot write {}: {error}", sdk.display())))?;
     let binary = env::current_exe().unwrap_or_default();
@@ -31,6 +36,7 @@ pub(crate) fn build(folder: &Path, script: &Path, edition: Option<u32>) -> Resul
     // An empty value makes the build warn, and overrides one that this process has inherited.
     let edition = edition.map(|edition| edition.to_string());
     node.env("GRANARY_EDITION", edition.unwrap_or_default());
+    node.env("GRANARY_LOCALES", serde_json::json!(locales).to_string());
     let output = node.current_dir(folder).stderr(Stdio::inherit()).output();
     let output = output.map_err(|error| {
         Failure::Refused(format!(

@@ -6,7 +6,7 @@ const ALTERNATIVES: Record<string, string> = {
   Buffer: 'use `Uint8Array`, `TextEncoder` and `TextDecoder`',
   WebSocket: 'clients subscribe to a `topic`',
   localStorage: "a grain's fields are durable",
-  Intl: 'the engine has no locale data',
+  Intl: 'name the locales in grain.toml, as in `locales = ["en-US"]`',
 };
 
 export function alternativeTo(name: string): string | undefined {

@@ -1,5 +1,6 @@
 // The engine has no locale data, and its `toLocale...` methods ignore their arguments. Edition 2 refuses the arguments
-// that would change the result, and edition 1 warns of them.
+// that would change the result, and edition 1 warns of them. In a project that names its locales, intl/methods.ts then
+// replaces all but the case mappings.
 
 import { project } from '../edition.ts';
 import { host, LOG_WARN } from '../runtime/host.ts';
@@ -39,7 +40,9 @@ const defaultCasing: Honours = (locales) => {
 };
 
 function refuse(name: string): void {
-  const advice = 'a grain has no locale data, so format and sort in the client, or use a package that brings its own';
+  const advice = name.endsWith('Case')
+    ? 'a grain has only the default case mappings of Unicode'
+    : 'this project has no locale data, so set `locales` in grain.toml';
   if (project.edition > 1) throw new RangeError(`\`${name}\` cannot honour this locale or these options: ${advice}`);
   if (!hasWarned) host.log(LOG_WARN, `\`${name}\` ignores its locale and options, and throws in edition 2: ${advice}`);
   hasWarned = true;
