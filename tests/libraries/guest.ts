@@ -4,6 +4,7 @@ import Anthropic from '@anthropic-ai/sdk';
 import { ctx, grain, read, secret, signal, task } from 'granary-sdk';
 import OpenAI from 'openai';
 import Stripe from 'stripe';
+import { plan } from './calendar.ts';
 import { visit } from './routes.ts';
 
 const apiKey = secret('api-key');
@@ -54,6 +55,10 @@ export class Libraries {
   @task
   async hono(): Promise<unknown> {
     return await visit();
+  }
+
+  luxon(): unknown {
+    return plan();
   }
 
   @signal

@@ -121,3 +121,8 @@ test('Hono and zod give the same results as in Node.js', async () => {
   const { visit } = await import(inProject('src/routes.ts'));
   assert.deepEqual(await host.call('libraries/web', 'hono'), await visit());
 });
+
+test('luxon gives the same results as in Node.js', async () => {
+  const { plan } = await import(inProject('src/calendar.ts'));
+  assert.deepEqual(await host.call('libraries/dates', 'luxon'), plan());
+});
