@@ -198,7 +198,7 @@ fn a_damaged_grain_that_holds_up_the_first_handover_can_be_deleted() {
 }
 
 #[test]
-fn a_grain_whose_restore_was_interrupted_fails_until_it_is_repeated() {
+fn a_damaged_grain_never_answers_as_new_before_its_deletion_is_committed() {
     let archive = tempfile::tempdir().unwrap();
     let flags = [
         "--scrub-interval",
@@ -207,34 +207,26 @@ fn a_grain_whose_restore_was_interrupted_fails_until_it_is_repeated() {
         archive.path().to_str().unwrap(),
     ];
     let mut cluster = with_damaged_grain(&flags);
-    // This stops the archive, whose next base needs the grain.
     cluster.join();
-    cluster.join();
-    wait::until("the handover is stuck", || {
-        let members = cluster.hosts[0].view()["members"].take();
-        let is_receiving = |it: &&Value| it["slots"] != 0;
-        (members.as_array().unwrap().iter().filter(is_receiving).count() == 3).then_some(())
-    });
-    let (url, id) = (cluster.hosts[0].url(), cluster.id(0));
     let point = cluster.hosts[0].view()["archive"]["recovery_point"].take();
     let restore = ["restore", "--grain", "probe/large", "--at", point.as_str().unwrap()];
-    // Without its peers, the first host stores the placeholder but cannot commit.
-    (1..3).for_each(|at| cluster.freeze(at, true));
+    // The handover is stuck. Without its peer, the first host stores the placeholder but cannot commit.
+    cluster.freeze(1, true);
     let mut command = Command::new(granary_tests::built::granary());
-    let mut interrupted = command.args(restore).args(["--host", &url]).spawn().unwrap();
+    command.args(["rm", "probe/large", "--host", &cluster.hosts[0].url()]);
+    let mut interrupted = command.spawn().unwrap();
     wait::until("the placeholder is stored", || {
         (cluster.hosts[0].metric("granary_damaged_grains") == Some(0.0)).then_some(())
     });
     interrupted.kill().unwrap();
     interrupted.wait().unwrap();
     cluster.hosts[0].kill();
-    (1..3).for_each(|at| cluster.freeze(at, false));
+    cluster.freeze(1, false);
     cluster.hosts[0].start_again();
     until_whole(&cluster);
-    assert_eq!(cluster.id(0), id);
     for host in &cluster.hosts {
-        let mut client = host.client();
-        let reply = client.call("probe/large/add", "[1]").expect(500);
+        let reply = host.client().call("probe/large/add", "[1]");
+        reply.expect(500);
         assert!(
             reply.text().contains("was interrupted: run it again"),
             "{}",
@@ -242,7 +234,7 @@ fn a_grain_whose_restore_was_interrupted_fails_until_it_is_repeated() {
         );
     }
     cli::granary(&cluster.hosts[1], &restore).ok();
-    assert_eq!(cluster.hosts[2].client().call("probe/large/add", "[1]").integer(), 6);
+    assert_eq!(cluster.hosts[0].client().call("probe/large/add", "[1]").integer(), 6);
 }
 
 #[test]

@@ -31,12 +31,12 @@ impl Delta {
         self.memory_len == 0
     }
 
-    /// A vacancy that stands in for a damaged state until the commit that deletes or replaces it. No instance has
-    /// globals without a memory.
+    /// Stands in for a damaged state until the commit that deletes or replaces it. No turn leaves such a state.
     pub fn placeholder() -> Delta {
         Delta {
-            globals: vec![u128::MAX],
-            ..Delta::vacancy()
+            memory_len: 64 << 10,
+            globals: vec![u128::from_le_bytes(*b"damaged, discard")],
+            patches: Patches::new(),
         }
     }
 

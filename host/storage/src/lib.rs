@@ -91,7 +91,7 @@ impl Stored {
 
     /// Whether the state is a [placeholder](Delta::placeholder), which must never be served.
     pub fn is_placeholder(&self) -> bool {
-        matches!(self.parts.as_slice(), [only] if only.is_vacancy() && *only == Delta::placeholder())
+        matches!(self.parts.as_slice(), [only] if only.patches.is_empty() && *only == Delta::placeholder())
     }
 
     /// Applies the next commit, whose stored form hashes to `hash`. The caller has checked that it follows.
