@@ -2,6 +2,7 @@
 
 import Anthropic from '@anthropic-ai/sdk';
 import { ctx, grain, read, secret, signal, task } from 'granary-sdk';
+import { EncryptJWT, jwtVerify, SignJWT } from 'jose';
 import OpenAI from 'openai';
 import Stripe from 'stripe';
 import { plan } from './calendar.ts';
@@ -55,6 +56,28 @@ export class Libraries {
   @task
   async hono(): Promise<unknown> {
     return await visit();
+  }
+
+  async webhook(body: string, signature: string): Promise<string> {
+    return (await new Stripe(apiKey).webhooks.constructEventAsync(body, signature, secret('shared'))).id;
+  }
+
+  /** Exchanges a token for a signed and an encrypted one. */
+  async jose(token: string): Promise<string[]> {
+    const shared = new TextEncoder().encode(secret('shared'));
+    const { payload } = await jwtVerify(token, shared);
+    const key = await crypto.subtle.importKey('raw', shared, 'AES-GCM', false, ['encrypt']);
+    const own = await crypto.subtle.importKey(
+      'pkcs8',
+      new TextEncoder().encode(secret('own')),
+      { name: 'ECDSA', namedCurve: 'P-256' },
+      false,
+      ['sign'],
+    );
+    return [
+      await new SignJWT(payload).setProtectedHeader({ alg: 'ES256' }).sign(own),
+      await new EncryptJWT(payload).setProtectedHeader({ alg: 'dir', enc: 'A256GCM' }).encrypt(key),
+    ];
   }
 
   luxon(): unknown {

@@ -1,8 +1,9 @@
 // The real packages in tasks on a live host, which is killed while they wait. `run` builds the project.
 
 import assert from 'node:assert/strict';
-import { randomBytes } from 'node:crypto';
+import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
 
@@ -10,7 +11,9 @@ import { Host, until } from '../dashboard/hosts.mjs';
 import { KEY, Servers, WORDS } from './servers.mjs';
 
 const inProject = (path) => join(process.env.PROJECT, path);
+const installed = (name) => import(createRequire(inProject('package.json')).resolve(name));
 const servers = new Servers();
+const [SHARED, OWN] = [randomBytes(16).toString('hex'), generateKeyPairSync('ec', { namedCurve: 'P-256' })];
 let host;
 
 before(async () => {
@@ -23,6 +26,13 @@ before(async () => {
     host.deploy(inProject(`.granary/modules/${type}.wasm`));
     host.granary('origin', 'allow', type, servers.origin, '--private');
     host.granary('secret', 'set', type, 'api-key', '--origin', servers.origin, '--file', apiKey);
+  }
+  for (const [name, value] of [
+    ['shared', SHARED],
+    ['own', OWN.privateKey.export({ type: 'pkcs8', format: 'pem' })],
+  ]) {
+    writeFileSync(inProject(name), value);
+    host.granary('secret', 'set', 'libraries', name, '--crypto', '--file', inProject(name));
   }
   host.granary('config', 'set', 'agent', 'base-url', `${servers.origin}/v1`);
 });
@@ -115,6 +125,25 @@ test('stripe creates one charge across a kill', async () => {
     [servers.keys.length, [...servers.charges.values()]],
     [2, [{ id: 'pi_0', body: 'amount=500&currency=eur' }]],
   );
+});
+
+test('stripe checks the signature of a webhook with a secret', async () => {
+  const { webhooks } = (await installed('stripe')).default;
+  const payload = '{"id":"evt_1"}';
+  const signature = webhooks.generateTestHeaderString({ payload, secret: SHARED });
+  assert.equal(await host.call('libraries/hook', 'webhook', [payload, signature]), 'evt_1');
+  const { detail } = await host.call('libraries/hook', 'webhook', ['{"id":"evt_2"}', signature]);
+  assert.match(detail, /No signatures found matching/);
+});
+
+test('jose verifies, signs and encrypts with secrets', async () => {
+  const { jwtDecrypt, jwtVerify, SignJWT } = await installed('jose');
+  const token = (key) => new SignJWT({ sub: 'a' }).setProtectedHeader({ alg: 'HS256' }).sign(Buffer.from(key));
+  const [signed, encrypted] = await host.call('libraries/tokens', 'jose', [await token(SHARED)]);
+  assert.deepEqual((await jwtVerify(signed, OWN.publicKey)).payload, { sub: 'a' });
+  assert.deepEqual((await jwtDecrypt(encrypted, Buffer.from(SHARED))).payload, { sub: 'a' });
+  const { detail } = await host.call('libraries/tokens', 'jose', [await token('another')]);
+  assert.match(detail, /signature verification failed/);
 });
 
 test('Hono and zod give the same results as in Node.js', async () => {
