@@ -34,11 +34,29 @@ fn operations_agree_with_node_and_secrets_stay_on_the_host() {
     fs::write(&shared, SECRET).unwrap();
     let node = |host: &Host, step: &str| {
         let script = built::repository().join("tests/end_to_end/cryptography.mjs");
-        cli::run(Command::new("node").arg(script).args([step, &host.url(), SECRET]).arg(&own)).ok()
+        cli::run(
+            Command::new("node")
+                .arg(script)
+                .args([step, &host.url(), SECRET])
+                .arg(&own),
+        )
+        .ok();
     };
     node(&host, "generate");
     for (name, file) in [("shared", &shared), ("own", &own)] {
-        granary(&host, &["secret", "set", "signer", name, "--crypto", "--file", file.to_str().unwrap()]).ok();
+        granary(
+            &host,
+            &[
+                "secret",
+                "set",
+                "signer",
+                name,
+                "--crypto",
+                "--file",
+                file.to_str().unwrap(),
+            ],
+        )
+        .ok();
     }
     secrets::set(&host, "signer", "other", "https://api.example.com").ok();
     node(&host, "compare");

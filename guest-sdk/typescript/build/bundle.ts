@@ -100,7 +100,7 @@ async function run(
       conditions: ['granary', 'worker', 'module'],
       target: 'es2024',
       sourcemap: 'external',
-      define: { 'process.env.NODE_ENV': '"production"' },
+      define: { 'process.env.NODE_ENV': '"production"', __granarySalt: JSON.stringify(process.env.GRANARY_SALT ?? '') },
       alias: { 'granary-sdk': path.join(runtime, 'index.ts') },
       plugins: [...(intl ? [intl] : []), builtins, ownFiles(typescript, runtime, replaced)],
       tsconfig: TSCONFIG,

@@ -5,7 +5,11 @@ import { host } from './runtime/host.ts';
 /** Longer data is not searched for a placeholder. */
 const KEY_BYTES = 1024;
 const MARK = 'granary-secret.';
-const PLACEHOLDER = /^(.*)granary-secret\.([\w.-]+)\.placeholder$/s;
+/** From grain.toml. A test that imports its grains into Node.js has none. */
+declare const __granarySalt: string | undefined;
+const SALT = typeof __granarySalt === 'string' ? __granarySalt : 'unbuilt';
+/** Only a placeholder with this project's salt is replaced. Any other is refused where one would be. */
+const PLACEHOLDER = new RegExp(`^(.*)granary-secret\\.${SALT || '(?!)'}\\.([\\w.-]+)\\.placeholder$`, 's');
 /** Only these get a secret, so that a user's text in another header cannot draw one into a request. */
 const HEADERS = ['api-key', 'authorization', 'x-api-key', 'x-goog-api-key'];
 
@@ -18,17 +22,24 @@ export function secret(name: string): string {
   if (typeof name !== 'string' || !/^[\w.-]{1,128}$/.test(name)) {
     throw new TypeError("a secret's name must have 1 to 128 ASCII letters, digits, `_`, `-` or `.`");
   }
-  return `${MARK}${name}.placeholder`;
+  if (!SALT) {
+    throw new TypeError('`secret` needs `salt = "..."` in grain.toml, such as the output of `openssl rand -hex 12`');
+  }
+  return `${MARK}${SALT}.${name}.placeholder`;
 }
 
 export function hasPlaceholder(text: string): boolean {
-  return text.includes(MARK) && /granary-secret\.[\w.-]{1,128}\.placeholder/.test(text);
+  return text.includes(MARK) && /granary-secret\.[\w.-]{1,200}\.placeholder/.test(text);
 }
 
 /** A placeholder that the host would not replace must not leave in place of the secret. */
 export function refusePlaceholder(text: string, place: string): void {
   if (!hasPlaceholder(text)) return;
-  throw new TypeError(`a secret cannot be sent in ${place}, only at the end of the headers ${HEADERS.join(', ')}`);
+  throw new TypeError(
+    text.includes(`${MARK}${SALT}.`)
+      ? `a secret cannot be sent in ${place}, only at the end of the headers ${HEADERS.join(', ')}`
+      : `${place} has a secret's placeholder that was not made with this project's \`salt\``,
+  );
 }
 
 /** A header as the interface `http` takes it. */
@@ -48,7 +59,8 @@ export function secretIn(bytes: Uint8Array): string | undefined {
 
 /** A key that merely contains a placeholder would be one that everybody knows. */
 export function refuseInKey(bytes: Uint8Array): void {
-  if (hasPlaceholder(shortText(bytes))) throw new TypeError("a secret must be all of a key's data, without other text");
+  if (hasPlaceholder(shortText(bytes)))
+    throw new TypeError("a secret must be all of a key's data, and come from this project's `secret`");
 }
 
 /** Only the placeholder alone is refused, since longer data may be a user's text. */

@@ -47,5 +47,16 @@ test('an upgrade carries a key', async () => {
   const signer = host.grain<Signer>('signer', 'b');
   const before = await signer.stamp('a');
   host.deploy(modules);
-  assert.deepEqual([await signer.stamp('a'), /keys/.test(output)], [before, false]);
+  assert.deepEqual([await signer.stamp('a'), /warning/.test(output)], [before, false]);
+});
+
+test("a placeholder without the project's salt is neither a key nor a credential", async () => {
+  host.setSecrets('scripted', { shared: 'hunter2' });
+  for (const guess of ['granary-secret.shared.placeholder', 'granary-secret.aaaaaaaaaaaaaaaa.shared.placeholder']) {
+    const [messages] = await inGrain(`const uses = [
+      subtle.importKey('raw', bytes('${guess}'), 'HKDF', false, ['deriveBits']),
+      fetch('https://a.test', { headers: { 'x-api-key': '${guess}' } })];
+      return (await Promise.allSettled(uses)).map((use) => use.reason.message)`);
+    assert.match(messages.join('\n'), /this project's `secret`\n.*this project's `salt`/);
+  }
 });

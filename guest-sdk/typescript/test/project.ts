@@ -42,7 +42,12 @@ export function buildWithOutput(
     fs.writeFileSync(path.join(cwd, name), content);
   }
   const args = [path.join(SDK, 'build.mjs'), ...Object.keys(files).slice(0, 1)];
-  const env = { ...process.env, GRANARY_EDITION: edition, GRANARY_LOCALES: JSON.stringify(locales) };
+  const env = {
+    GRANARY_SALT: '0123456789abcdef',
+    ...process.env,
+    GRANARY_EDITION: edition,
+    GRANARY_LOCALES: JSON.stringify(locales),
+  };
   const { status, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: 'utf8' });
   if (status !== 0) throw new Error(stderr);
   return { modules: path.join(cwd, '.granary/modules'), output: stderr };

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use crate::{Failure, script, toml_error};
 
 /// The file's name, in the guest's folder.
-const NAME: &str = "grain.toml";
+pub(crate) const NAME: &str = "grain.toml";
 /// The newest edition of the TypeScript SDK.
 const EDITION: u32 = 2;
 
@@ -18,13 +18,22 @@ const EDITION: u32 = 2;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum GrainToml {
     /// The shell command that makes the module, and the module. Both are relative to the guest's folder.
-    Command { build: String, module: PathBuf },
-    /// The TypeScript or JavaScript file that exports the grain types, the edition if one is set, and the locales.
-    Script {
-        script: PathBuf,
-        edition: Option<u32>,
-        locales: Vec<String>,
+    Command {
+        build: String,
+        module: PathBuf,
     },
+    Script(Script),
+}
+
+/// The settings of a TypeScript or JavaScript project.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Script {
+    /// The file that exports the grain types.
+    pub(crate) path: PathBuf,
+    pub(crate) edition: Option<u32>,
+    pub(crate) locales: Vec<String>,
+    /// Part of every secret's placeholder, so that the application's users cannot type one.
+    pub(crate) salt: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -35,6 +44,7 @@ struct Keys {
     script: Option<PathBuf>,
     edition: Option<u32>,
     locales: Option<Vec<String>>,
+    salt: Option<String>,
 }
 
 impl GrainToml {
@@ -53,17 +63,22 @@ impl GrainToml {
                 &"`edition` applies only to `script`: a module from `build` has its edition in its description",
             )),
             (Some(_), Some(_), None) if keys.locales.is_some() => Err(wrong(&"`locales` applies only to `script`")),
+            (Some(_), Some(_), None) if keys.salt.is_some() => Err(wrong(&"`salt` applies only to `script`")),
+            _ if keys.salt.as_deref().is_some_and(|salt| !is_salt(salt)) => Err(wrong(
+                &"`salt` must have 16 to 64 ASCII letters and digits, such as the output of `openssl rand -hex 12`",
+            )),
             (Some(build), Some(module), None) => Ok(Some(GrainToml::Command { build, module })),
             (None, None, Some(script)) => match keys.edition {
                 Some(edition) if !(1..=EDITION).contains(&edition) => {
                     let message = format!("unknown edition {edition}: this release supports 1 to {EDITION}");
                     Err(wrong(&message))
                 }
-                edition => Ok(Some(GrainToml::Script {
-                    script,
+                edition => Ok(Some(GrainToml::Script(Script {
+                    path: script,
                     edition,
                     locales: keys.locales.unwrap_or_default(),
-                })),
+                    salt: keys.salt,
+                }))),
             },
             _ => Err(wrong(&"expected either `script`, or both `build` and `module`")),
         }
@@ -73,13 +88,19 @@ impl GrainToml {
     pub(crate) fn build(&self, folder: &Path) -> Result<Vec<PathBuf>, Failure> {
         match self {
             GrainToml::Command { build, module } => Ok(vec![run(folder, build, module)?]),
-            GrainToml::Script {
-                script,
-                edition,
-                locales,
-            } => script::build(folder, script, *edition, locales),
+            GrainToml::Script(script) => script::build(folder, script),
         }
     }
+}
+
+fn is_salt(text: &str) -> bool {
+    (16..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}
+
+/// The lines that give a new project its salt.
+pub(crate) fn new_salt() -> String {
+    let [a, b] = [(); 2].map(|()| getrandom::u64().expect("the operating system has random bytes"));
+    format!("# Keeps the application's users from guessing the placeholders of secrets.\nsalt = \"{a:016x}{b:016x}\"\n")
 }
 
 fn run(folder: &Path, build: &str, module: &Path) -> Result<PathBuf, Failure> {
@@ -136,11 +157,11 @@ mod tests {
     fn a_script_may_select_an_edition() {
         for (line, edition) in [("", None), ("edition = 1", Some(1)), ("edition = 2", Some(2))] {
             let settings = GrainToml::read(folder(&format!("script = 'a.ts'\n{line}")).path()).unwrap();
-            let expected = GrainToml::Script {
-                script: PathBuf::from("a.ts"),
+            let expected = GrainToml::Script(Script {
+                path: PathBuf::from("a.ts"),
                 edition,
-                locales: Vec::new(),
-            };
+                ..Script::default()
+            });
             assert_eq!(settings, Some(expected));
         }
     }
@@ -148,9 +169,21 @@ mod tests {
     #[test]
     fn only_a_script_may_name_locales() {
         let settings = GrainToml::read(folder("script = 'a.ts'\nlocales = ['de', 'en-GB']").path()).unwrap();
-        assert!(matches!(settings, Some(GrainToml::Script { locales, .. }) if locales == ["de", "en-GB"]));
+        assert!(matches!(settings, Some(GrainToml::Script(Script { locales, .. })) if locales == ["de", "en-GB"]));
         let failure = GrainToml::read(folder("build = 'make'\nmodule = 'a.wasm'\nlocales = []").path()).unwrap_err();
         assert!(failure.to_string().contains("only to `script`"), "{failure}");
+    }
+
+    #[test]
+    fn a_salt_is_long_and_plain() {
+        let read = |line: &str| GrainToml::read(folder(&format!("script = 'a.ts'\n{line}")).path());
+        assert!(matches!(
+            read(&new_salt()),
+            Ok(Some(GrainToml::Script(Script { salt: Some(_), .. })))
+        ));
+        for line in ["salt = ''", "salt = 'short'", "salt = '0123456789abcdef.*'"] {
+            assert!(read(line).unwrap_err().to_string().contains("16 to 64"), "{line}");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs, io};
 
+use crate::grain_toml::Script;
 use crate::{Failure, embedded};
 
 /// The SDK's directory in a project.
@@ -21,12 +22,13 @@ pub(crate) fn sdk() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Returns the module of each type that `script` exports.
-pub(crate) fn build(
-    folder: &Path,
-    script: &Path,
-    edition: Option<u32>,
-    locales: &[String],
-) -> Result<Vec<PathBuf>, Failure> {
+pub(crate) fn build(folder: &Path, settings: &Script) -> Result<Vec<PathBuf>, Failure> {
+    let Script {
+        path: script,
+        edition,
+        locales,
+        salt,
+    } = settings;
     let sdk = folder.join(SDK);
     refresh(&sdk).map_err(|error| Failure::Refused(format!("cannot write {}: {error}", sdk.display())))?;
     let binary = env::current_exe().unwrap_or_default();
@@ -37,6 +39,7 @@ pub(crate) fn build(
     let edition = edition.map(|edition| edition.to_string());
     node.env("GRANARY_EDITION", edition.unwrap_or_default());
     node.env("GRANARY_LOCALES", serde_json::json!(locales).to_string());
+    node.env("GRANARY_SALT", salt.as_deref().unwrap_or_default());
     let output = node.current_dir(folder).stderr(Stdio::inherit()).output();
     let output = output.map_err(|error| {
         Failure::Refused(format!(

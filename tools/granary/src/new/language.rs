@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 
 use super::template::{File, Template};
+use crate::grain_toml;
 use crate::{embedded, script};
 
 /// The language of a new project
@@ -68,6 +69,8 @@ fn script_files(template: &str, example: &str, name: &str) -> Option<Vec<File>> 
     let mut files: Vec<File> = own
         .map(|(path, text)| File::new(path, text.replace(&old, &new)))
         .collect();
+    let settings = files.iter_mut().find(|file| file.path == grain_toml::NAME)?;
+    settings.text += &grain_toml::new_salt();
     files.extend(script::sdk().map(|(path, text)| File::new(format!("{}/{path}", script::SDK), text)));
     files.push(File::new(".gitignore", "/.granary\n/target\nnode_modules/\n"));
     Some(files)
