@@ -25,6 +25,9 @@ async function compare() {
     assert.deepEqual((await inNode(check((await inGrain(make))[0])))[0], [true, false, false]);
     assert.deepEqual((await inGrain(check((await inNode(make))[0])))[0], [true, false, false]);
   }
+  const short = generateKeyPairSync('rsa', { modulusLength: 512 }).privateKey.export({ type: 'pkcs8', format: 'der' });
+  const imported = `await subtle.importKey('pkcs8', decode('${short.toString('base64')}'), { name: 'RSA-PSS', hash: 'SHA-1' }, false, ['sign'])`;
+  assert.equal((await inGrain(imported))[0], 'threw DataError');
   assert.equal(await call('signer/a/mac', 'a'), createHmac('sha256', shared).update('a').digest('base64'));
   const [bits, signature] = await call('signer/a/rsa', 'a');
   const holds = verify('sha256', Buffer.from('a'), readFileSync(keyFile), Buffer.from(signature, 'base64'));

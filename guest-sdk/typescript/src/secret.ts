@@ -2,7 +2,7 @@
 
 import { host } from './runtime/host.ts';
 
-/** Longer data is not searched for a placeholder. */
+/** No placeholder is longer. */
 const KEY_BYTES = 1024;
 const MARK = 'granary-secret.';
 /** From grain.toml. A test that imports its grains into Node.js has none. */
@@ -53,21 +53,25 @@ export function encodeHeader([name, value]: [string, string]): { name: string; v
 
 /** The name of the secret whose placeholder these bytes are. */
 export function secretIn(bytes: Uint8Array): string | undefined {
-  const [, before, name] = PLACEHOLDER.exec(shortText(bytes)) ?? [];
+  const [, before, name] = (bytes.length <= KEY_BYTES && PLACEHOLDER.exec(textOf(bytes))) || [];
   return before === '' ? name : undefined;
 }
 
-/** A key that merely contains a placeholder would be one that everybody knows. */
+/** A key made from a part of a placeholder would work, but everybody could know it. */
 export function refuseInKey(bytes: Uint8Array): void {
-  if (hasPlaceholder(shortText(bytes)))
+  const text = textOf(bytes);
+  if (text.includes(MARK) || (SALT && text.includes(SALT))) {
     throw new TypeError("a secret must be all of a key's data, and come from this project's `secret`");
+  }
 }
 
-/** Only the placeholder alone is refused, since longer data may be a user's text. */
+/** Without the salt, it is a user's text. */
 export function refuseInData(bytes: Uint8Array, what: string): void {
-  if (secretIn(bytes)) throw new TypeError(`a secret cannot be \`${what}\`: pass it to \`importKey\``);
+  if (SALT && textOf(bytes).includes(`${MARK}${SALT}.`)) {
+    throw new TypeError(`a secret cannot be in \`${what}\`: pass it to \`importKey\``);
+  }
 }
 
-function shortText(bytes: Uint8Array): string {
-  return bytes.length <= KEY_BYTES ? (host.decodeUtf8(bytes, false) as string) : '';
+function textOf(bytes: Uint8Array): string {
+  return host.decodeUtf8(bytes, false) as string;
 }

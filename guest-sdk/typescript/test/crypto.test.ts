@@ -60,3 +60,11 @@ test("a placeholder without the project's salt is neither a key nor a credential
     assert.match(messages.join('\n'), /this project's `secret`\n.*this project's `salt`/);
   }
 });
+
+test('a changed placeholder and too much data are refused', async () => {
+  const [names] =
+    await inGrain(`const s = secret('shared'), key = (text) => subtle.importKey('raw', bytes(text), 'HKDF', false, ['deriveBits']);
+    const uses = [key(s.slice(0, 16)), key(s.slice(10)), key(s + 'x'.repeat(2000)), subtle.digest('SHA-1', bytes(s + ':body')), subtle.digest('SHA-1', new Uint8Array(7 << 20))];
+    return (await Promise.allSettled(uses)).map((use) => use.reason?.name)`);
+  assert.deepEqual(names, ['TypeError', 'TypeError', 'TypeError', 'TypeError', 'OperationError']);
+});

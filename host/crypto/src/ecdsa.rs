@@ -6,8 +6,8 @@ use p256::elliptic_curve::sec1::ToSec1Point;
 use p256::pkcs8::{DecodePublicKey, EncodePrivateKey, EncodePublicKey};
 use serde_json::Value;
 
-use crate::key::{Format, Jwk, Key, Pair};
-use crate::request::{Curve, Request};
+use crate::key::{Jwk, Key, Pair};
+use crate::request::{Curve, Format, Request};
 use crate::{CryptoError, Operation};
 
 /// The first byte of a point that has both coordinates.

@@ -4,8 +4,8 @@ use ed25519_dalek::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePrivateKey, 
 use ed25519_dalek::{Signature, Signer, SigningKey, VerifyingKey};
 
 use crate::CryptoError;
-use crate::key::{Format, Jwk, Key, Pair};
-use crate::request::Request;
+use crate::key::{Jwk, Key, Pair};
+use crate::request::{Format, Request};
 
 pub(crate) struct Ed25519 {
     public: VerifyingKey,

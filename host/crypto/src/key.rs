@@ -10,29 +10,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::CryptoError;
-use crate::request::{Bytes, Request};
+use crate::request::{Bytes, Format, GivenKey, Request};
 
 /// Above the largest RSA key, so that no parser works on more.
 const PAIR_BYTES: usize = 16 << 10;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Format {
-    Raw,
-    Pkcs8,
-    Spki,
-    /// The text of a JSON object whose members are all strings.
-    Jwk,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct GivenKey {
-    format: Format,
-    #[serde(default)]
-    data: Bytes,
-    /// The name of the secret that takes the place of `data`.
-    secret: Option<String>,
-}
 
 #[derive(Debug)]
 pub(crate) struct Key {

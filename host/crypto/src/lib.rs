@@ -19,8 +19,8 @@ mod tests;
 use serde_json::{Value, json};
 
 pub use self::error::CryptoError;
-use self::key::{Format, Key};
-use self::request::{Algorithm, Bytes, Request};
+use self::key::Key;
+use self::request::{Algorithm, Bytes, Format, Request};
 
 /// The name that a guest calls in place of a grain type. No type can have it.
 pub const TYPE: &str = "#crypto";
@@ -34,6 +34,17 @@ pub struct Operation {
     method: Method,
     request: Request,
     key: Option<Key>,
+}
+
+/// The order of magnitude of an operation's CPU time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cost {
+    /// It may run on a thread that serves calls.
+    Small,
+    /// RSA with a given key, or much data.
+    Milliseconds,
+    /// Hashing a password, or searching for primes.
+    Seconds,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,10 +89,15 @@ impl Operation {
         Ok(Operation { method, request, key })
     }
 
-    /// Whether it may take so long that it should not run on a thread that serves calls.
-    pub fn is_slow(&self) -> bool {
+    /// How long it may take.
+    pub fn cost(&self) -> Cost {
         use Algorithm::{Pbkdf2, RsaOaep, RsaPkcs1, RsaPss};
-        matches!(self.request.name, Some(Pbkdf2 | RsaOaep | RsaPkcs1 | RsaPss)) || self.request.data.len() > QUICK_BYTES
+        match (self.request.name, self.method) {
+            (Some(Pbkdf2), _) | (Some(RsaOaep | RsaPkcs1 | RsaPss), Method::Generate) => Cost::Seconds,
+            (Some(RsaOaep | RsaPkcs1 | RsaPss), _) => Cost::Milliseconds,
+            _ if self.request.data.len() > QUICK_BYTES => Cost::Milliseconds,
+            _ => Cost::Small,
+        }
     }
 
     /// Returns the result as JSON.

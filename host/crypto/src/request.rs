@@ -9,7 +9,6 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::CryptoError;
-use crate::key::{Format, GivenKey};
 
 /// The parameters of all operations. Each uses some.
 #[derive(Debug, Default, Deserialize)]
@@ -75,6 +74,25 @@ pub(crate) enum Curve {
     P384,
     #[serde(rename = "P-521")]
     P521,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Format {
+    Raw,
+    Pkcs8,
+    Spki,
+    /// The text of a JSON object whose members are all strings.
+    Jwk,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct GivenKey {
+    pub(crate) format: Format,
+    #[serde(default)]
+    pub(crate) data: Bytes,
+    /// The name of the secret that takes the place of `data`.
+    pub(crate) secret: Option<String>,
 }
 
 /// Base64 in JSON. `Debug` shows only the length, because they may be a key.

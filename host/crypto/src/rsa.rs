@@ -3,15 +3,16 @@
 use std::ops::RangeInclusive;
 
 use getrandom::SysRng;
-use rsa::pkcs1::DecodeRsaPrivateKey;
-use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePrivateKey, EncodePublicKey};
+use rsa::pkcs1::RsaPrivateKeyRef;
+use rsa::pkcs8::der::Decode;
+use rsa::pkcs8::{DecodePublicKey, EncodePrivateKey, EncodePublicKey, PrivateKeyInfoRef};
 use rsa::traits::{PrivateKeyParts, PublicKeyParts};
 use rsa::{BoxedUint, Oaep, Pkcs1v15Sign, PrivateKey, Pss, PublicKey};
 use serde_json::{Value, json};
 
 use crate::CryptoError;
-use crate::key::{Format, Jwk, Key, Pair};
-use crate::request::{Algorithm, Bytes, Hash, Request};
+use crate::key::{Jwk, Key, Pair};
+use crate::request::{Algorithm, Bytes, Format, Hash, Request};
 
 /// Longer keys can take minutes to generate, and an operation cannot be interrupted.
 const GENERATED_BITS: RangeInclusive<u32> = 1024..=4096;
@@ -55,6 +56,23 @@ impl Rsa {
         Rsa { public, private: None }
     }
 
+    fn of_der(data: &[u8], is_secret: bool) -> Option<Rsa> {
+        let numbers = match PrivateKeyInfoRef::from_der(data) {
+            Ok(info) if info.algorithm.oid == rsa::pkcs1::ALGORITHM_OID => info.private_key.as_bytes(),
+            // Some services hand out keys in PKCS #1, which a grain cannot convert once they are secrets.
+            Err(_) if is_secret => data,
+            _ => return None,
+        };
+        let numbers = RsaPrivateKeyRef::from_der(numbers).ok()?;
+        // Only a public key's constructor bounds the modulus, and with it the time of an operation.
+        PublicKey::new(
+            number(numbers.modulus.as_bytes()),
+            number(numbers.public_exponent.as_bytes()),
+        )
+        .ok()?;
+        PrivateKey::try_from(numbers).ok().map(Rsa::of_private)
+    }
+
     fn of_jwk(jwk: &Jwk) -> Result<Option<Rsa>, CryptoError> {
         let number = |name| jwk.get(name).map(|bytes| number(&bytes));
         let (n, e) = (number("n")?, number("e")?);
@@ -89,17 +107,10 @@ impl Pair for Rsa {
         let read = match key.format {
             Format::Raw => return Err(CryptoError::mismatch()),
             Format::Spki => PublicKey::from_public_key_der(data).ok().map(Rsa::of_public),
-            Format::Pkcs8 => {
-                // Some services hand out keys in PKCS #1, which a grain cannot convert once they are secrets.
-                let plain = || PrivateKey::from_pkcs1_der(data).ok().filter(|_| key.is_secret);
-                PrivateKey::from_pkcs8_der(data)
-                    .ok()
-                    .or_else(plain)
-                    .map(Rsa::of_private)
-            }
+            Format::Pkcs8 => Rsa::of_der(data, key.is_secret),
             Format::Jwk => Rsa::of_jwk(&key.jwk()?)?,
         };
-        read.ok_or_else(|| key.invalid("1,024- to 8,192-bit RSA"))
+        read.ok_or_else(|| key.invalid("1,024- to 8,192-bit RSA (with two primes of equal length)"))
     }
 
     fn is_private(&self) -> bool {

@@ -9,8 +9,8 @@ use aes_gcm::{AesGcm, KeyInit};
 use ring::{hkdf, hmac, pbkdf2};
 use serde_json::{Value, json};
 
-use crate::key::{Format, Key};
-use crate::request::{Algorithm, Bytes, Hash, Request};
+use crate::key::Key;
+use crate::request::{Algorithm, Bytes, Format, Hash, Request};
 use crate::{CryptoError, Method};
 
 /// Iterations times blocks of output, which is about a second. An operation cannot be interrupted.

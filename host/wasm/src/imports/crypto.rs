@@ -4,30 +4,34 @@
 
 use std::sync::{Arc, LazyLock};
 
-use granary_crypto::{CryptoError, Operation};
+use granary_crypto::{Cost, CryptoError, Operation};
 use tokio::sync::Semaphore;
 
-use super::GuestState;
+use super::{GuestState, LogLevel, LogSource};
 use crate::abi::{GuestCall, GuestCallError};
 use crate::failure::{TurnFailure, raise};
 use crate::ticker::thread_cpu;
 
-/// Slow operations get half of the cores. A grain has one at a time, so the queue is fair.
-static THREADS: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
+/// Slow operations of each cost get half of the cores, so that logins do not delay the checks of tokens. A grain has one
+/// operation at a time, so each queue is fair.
+static THREADS: LazyLock<[Semaphore; 2]> = LazyLock::new(|| {
+    [(); 2].map(|()| Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))))
+});
 
 /// One operation costs its turn at most this part of the CPU limit. The time to find a prime is a matter of luck.
 const CHARGE_DIVISOR: u32 = 4;
 
 pub(super) async fn run(state: &mut GuestState, call: GuestCall) -> wasmtime::Result<Result<Vec<u8>, GuestCallError>> {
     let host = Arc::clone(&state.free_turn()?.host);
-    let result = match Operation::read(&call.method, &call.args, |name| host.secret_key(name)) {
+    // Packages report any failure of `verify` as a wrong signature.
+    let log = |why: &String| host.log(LogLevel::Warn, LogSource::Log, why);
+    let result = match Operation::read(&call.method, &call.args, |name| host.secret_key(name).inspect_err(log)) {
         Err(error) => Err(error),
         // On this thread, whose CPU time the next tick charges to the turn.
-        Ok(operation) if !operation.is_slow() => operation.run(),
+        Ok(operation) if operation.cost() == Cost::Small => operation.run(),
         Ok(operation) => {
             let run = async {
-                let permit = THREADS.acquire().await;
+                let permit = THREADS[usize::from(operation.cost() == Cost::Seconds)].acquire().await;
                 let running = tokio::task::spawn_blocking(move || {
                     let (_permit, began) = (permit, thread_cpu());
                     (operation.run(), thread_cpu().saturating_sub(began))

@@ -57,7 +57,8 @@ export function normalize(algorithm: unknown, names: string[]): Given {
   const fold = (text: string) => text.replace(/[a-z]+/g, (letters) => letters.toUpperCase());
   const name = names.includes(asked) ? asked : names.find((known) => fold(known) === fold(asked));
   if (!name) fail('NotSupportedError', `the algorithm \`${asked}\` is not supported here: use ${names.join(', ')}`);
-  return Object.create(given, { name: { value: name } });
+  // Getters must see the original object, which may have private fields.
+  return new Proxy({}, { get: (_, member: string) => (member === 'name' ? name : given[member]) }) as Given;
 }
 
 export function required(given: Record<string, unknown>, member: string): unknown {

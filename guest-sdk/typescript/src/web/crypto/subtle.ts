@@ -145,6 +145,8 @@ export class SubtleCrypto {
 
 function encode(value: unknown, what: string): string {
   const found = bytes(value, what);
+  // Beyond this, the request would exceed the size of a call's arguments, which ends the turn.
+  if (found.length > 4 << 20) fail('OperationError', `\`${what}\` has more than 4 MiB`);
   refuseInData(found, what);
   return toBase64(found);
 }
