@@ -4,6 +4,7 @@
 
 mod addresses;
 mod archive;
+mod background;
 mod database;
 mod error;
 mod figures;
@@ -35,7 +36,7 @@ use granary_base::clock::Clock;
 use granary_base::outlet;
 use granary_base::spans::Spans;
 use granary_base::telemetry::Metrics;
-use granary_base::threads::{self, Background};
+use granary_base::threads::Background;
 use granary_cluster::{ClusterMember, Handle, channel_to_task};
 pub use granary_cluster::{ask_to_replace, certified_host};
 use granary_core::id::ModuleHash;
@@ -56,7 +57,6 @@ use granary_storage::{DATA_LOSS_MARKER, SledStorage, Storage, StorageError};
 use granary_wasm::snapshot::{Method, Tracking};
 use granary_wasm::{CheckedModule, Engine, Pool};
 use tokio::sync::{Notify, Semaphore};
-use tokio::task::JoinSet;
 
 use self::addresses::Addresses;
 pub use self::error::StartError;
@@ -127,7 +127,7 @@ impl Host {
         let binary = (restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
         let services = Services::new(calls, member.clone(), binary, config.archive.clone(), background);
-        let tasks = start_tasks(&config, &services).map_err(StartError::Storage)?;
+        let tasks = background::start(&config, &services).map_err(StartError::Storage)?;
         let membership = match (&member, handle) {
             (Some(member), Some(handle)) => Some(take_part(&services, member, handle, &audit).await?),
             _ => None,
@@ -339,49 +339,6 @@ fn check_member(config: &HostConfig) -> Result<(), StartError> {
     } else {
         StartError::Cluster(detail)
     })
-}
-
-/// Starts the tasks that run as long as the host does.
-fn start_tasks(config: &HostConfig, services: &Arc<Services>) -> Result<JoinSet<()>, StorageError> {
-    let (catalog, parts) = (services.calls.catalog.clone(), services.parts());
-    archive::watch(services);
-    health::watch(services);
-    let mut tasks = JoinSet::new();
-    tasks.spawn(threads::task("replies", parts.release.clone().run()));
-    tasks.spawn(threads::task("idle", catalog.evict_idle(config.idle_timeout)));
-    tasks.spawn(threads::task("streams", services.streams.clone().maintain()));
-    tasks.spawn(threads::task("vacancies", services.vacancies.clone().run()));
-    tasks.spawn(threads::task(
-        "deleted types",
-        services.deploy.clone().sweep_deleted_types(),
-    ));
-    tasks.spawn(threads::task("rewrites", services.calls.rewrite_damaged()));
-    tasks.spawn(threads::task(
-        "scrub",
-        services.scrub.clone().run(config.scrub_interval),
-    ));
-    if config.previous_secret_key.is_some() {
-        tasks.spawn(threads::task(
-            "secret key",
-            services.cluster.clone().rotate_secret_key(),
-        ));
-    }
-    if config.cluster.as_ref().is_some_and(|cluster| cluster.balances) {
-        tasks.spawn(threads::task("balance", services.balance.clone().run()));
-    }
-    if config.cluster.is_some() && config.database.is_none() {
-        tasks.spawn(threads::task("given up", services.cluster.clone().spread_given_up()));
-    }
-    if let Some(previous) = granary_storage::pending_rejoin(&config.data)?.and_then(|rejoin| rejoin.previous) {
-        let (succeeded, data) = (services.cluster.succeed(previous), config.data.clone());
-        tasks.spawn(async move {
-            succeeded.await;
-            if let Err(error) = granary_storage::rejoined(&data) {
-                tracing::warn!(%error, "cannot delete the file rejoin");
-            }
-        });
-    }
-    Ok(tasks)
 }
 
 /// Takes the network's address and gets ready for other hosts; `None` for a host that is to be alone.

@@ -1,5 +1,7 @@
 //! Tasks on one host. Each scenario runs against the Rust guests and against their TypeScript twins.
 
+mod access;
+
 use std::fs;
 
 use granary_tests::bucket::text;
@@ -334,61 +336,6 @@ fn a_workflow_runs_once_per_key_and_tasks_survive_a_kill() {
     let mut host = rust_host();
     workflows(&host);
     kill(&mut host);
-}
-
-#[test]
-fn end_users_reach_only_their_own_tasks() {
-    let keys = Keys::generate();
-    let host = Host::start_with(&user_flags("--users-public-key", &keys.path("public.pem")));
-    host.deploy("worker");
-    let send = |user: &str, verb: &str, path: &str, args: &str| {
-        let bearer = format!("Bearer {}", keys.token(json!({"sub": user})));
-        let request = Request::new(verb, format!("/v1/{path}")).header("authorization", &bearer);
-        Client::new(host.address()).send(&request.header("granary-timeout", "50ms").body(args))
-    };
-    let id = send("ann", "POST", "grains/worker/ann/approval", HOUR)
-        .expect(202)
-        .json()["task"]
-        .take();
-    let own = format!("tasks/worker/ann/{}", id.as_str().unwrap());
-    let own_result = format!("{own}/result");
-    let closed = format!("tasks/{}", start(&host, "worker/ann/gate", "[]"));
-
-    send("ann", "POST", "grains/worker/ann/gate", "[]").expect(403);
-    send("bob", "POST", "grains/worker/ann/approval", HOUR).expect(403);
-    send("bob", "POST", "grains/worker/ann/approve", r#"["bob"]"#).expect(403);
-    for (user, verb, path) in [
-        ("bob", "GET", own_result.clone()),
-        ("ann", "GET", format!("{closed}/result")),
-        ("ann", "GET", "tasks/worker".to_owned()),
-        ("bob", "GET", own.clone()),
-        ("ann", "POST", format!("{own}/kill")),
-        ("bob", "POST", format!("{own}/cancel")),
-    ] {
-        let reply = send(user, verb, &path, "");
-        assert!([403, 404].contains(&reply.status), "{user} {path}: {}", reply.text());
-    }
-    assert_eq!(send("ann", "GET", &own, "").value().get("timeline"), None);
-    send("ann", "GET", &own_result, "").expect(202);
-    send("ann", "POST", "grains/worker/ann/approve", r#"["mine"]"#).expect(200);
-    assert_eq!(result(&host, &own["tasks/".len()..]).value(), "mine");
-    assert_eq!(send("ann", "GET", &own_result, "").value(), "mine");
-}
-
-#[test]
-fn a_queued_task_does_not_start_on_code_that_is_closed_to_its_user() {
-    let keys = Keys::generate();
-    let host = Host::start_with(&user_flags("--users-public-key", &keys.path("public.pem")));
-    host.deploy("worker");
-    start(&host, "worker/ann/gate", "[]");
-    deploy_rust(&host, &[]).ok();
-    let bearer = format!("Bearer {}", keys.token(json!({"sub": "ann"})));
-    let request = Request::new("POST", "/v1/grains/worker/ann/opened").header("authorization", &bearer);
-    let reply = Client::new(host.address()).send(&request.header("prefer", "respond-async"));
-    let task = format!("worker/ann/{}", reply.expect(202).json()["task"].as_str().unwrap());
-    granary(&host, &["rollback", "worker", "--allow-breaking", "--allow-stuck"]).ok();
-    call(&host, "worker/ann/open", "[]").expect(200);
-    result(&host, &task).problem(403, "forbidden");
 }
 
 #[test]

@@ -19,11 +19,11 @@ use tokio::time::{Instant, sleep_until};
 use super::checks::Checks;
 use super::lineage::Lineage;
 use super::round::Series;
-use super::tapes::{ARCHIVE_READER, GetArchiveStatus};
+use super::tapes::{ARCHIVE_READER, GetArchiveStatus, STATUS_TIMEOUT};
 use super::{ArchiveConfig, ArchiveStatus, BackupService, on_own_thread};
 
 /// The longest pause after a failure, and between two looks at the writing host.
-pub(super) const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// How often to look for new hosts between two points.
 const HOSTS_POLL: Duration = Duration::from_millis(250);
@@ -124,7 +124,7 @@ impl BackupService {
         lower.retain(|host| {
             (*host < me || !is_member) && *host != me && self.host.parts.format_level() >= FormatLevel::EFFECTS
         });
-        let mut responses = self.request_each(lower.into_iter().map(|host| (host, GetArchiveStatus)), 2 * PAUSE);
+        let mut responses = self.request_each(lower.into_iter().map(|host| (host, GetArchiveStatus)), STATUS_TIMEOUT);
         let mut statuses = Vec::new();
         while let Some(response) = responses.next().await {
             if let (host, Ok(Some(status))) = response {

@@ -15,8 +15,7 @@ use futures_util::StreamExt;
 use granary_archive::{ArchiveError, Writer};
 use granary_base::clock::wall_millis;
 
-use super::archiver::PAUSE;
-use super::tapes::GetArchiveStatus;
+use super::tapes::{GetArchiveStatus, STATUS_TIMEOUT};
 use super::{ArchiveConfig, BackupService};
 
 const FILE: &str = "archive-writer";
@@ -178,7 +177,7 @@ impl BackupService {
 
     async fn has_heard_of_points_after(self: &Arc<Self>, since_ms: u64) -> bool {
         let peers = self.live_holders().into_iter().filter(|host| *host != self.host.id);
-        let responses = self.request_each(peers.map(|host| (host, GetArchiveStatus)), 2 * PAUSE);
+        let responses = self.request_each(peers.map(|host| (host, GetArchiveStatus)), STATUS_TIMEOUT);
         let theirs: Vec<_> = responses.map(|(_, status)| status.ok().flatten()).collect().await;
         let mut statuses = theirs.into_iter().chain([self.archive_status()]).flatten();
         statuses.any(|status| status.newest_ms > Some(since_ms))

@@ -14,6 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{ArchiveStatus, BackupService};
 
+/// How long a peer may take to answer [`GetArchiveStatus`].
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The reader of the continuous archive. Each backup has a random one.
 pub(super) const ARCHIVE_READER: u64 = 0;
 /// How long a host stays stopped if it is not released, because the host that stopped it has died.
