@@ -173,7 +173,7 @@ fn crate_of(at: &str, example: &str, names: &Names, manifest: String) -> Vec<Fil
     let strict = |text: String| {
         text.replace("\n#[grain(name", "\n#[grain(deny_drops, name")
             .replace("\n#[grain(\n", "\n#[grain(\n    deny_drops,\n")
-            .replace(", edition = 2)]", ")]")
+            .replace(", edition = 2", "")
             .replace(",\n    edition = 2\n)]", "\n)]")
     };
     let sources = embedded::below(example).map(|(path, text)| File::new(format!("{at}{path}"), strict(renamed(text))));
