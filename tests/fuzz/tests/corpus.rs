@@ -99,6 +99,7 @@ replays! {
     commits_and_patches: "commit";
     query_conditions: "condition";
     cron_expressions: "cron";
+    crypto_requests: "crypto";
     effects: "effects";
     export_lines: "export";
     float_states: "floats";
