@@ -12,6 +12,7 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
@@ -49,23 +50,19 @@ pub(crate) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, Str
     let mut config = match &settings.identity {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {
-            let (chain, key) = identity(chain, key)?;
-            let config = builder.with_client_auth_cert(chain, key);
-            config.map_err(|error| format!("cannot use sslcert with sslkey: {error}"))?
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity(chain, key)?)))
         }
     };
     config.alpn_protocols = vec![b"postgresql".to_vec()];
     Ok(MakeRustlsConnect::new(config))
 }
 
-/// Reads a client certificate and its key.
-pub(crate) fn identity(
-    chain: &Path,
-    key: &Path,
-) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+/// Reads a client certificate and its key, and checks that they belong together.
+pub(crate) fn identity(chain: &Path, key: &Path) -> Result<CertifiedKey, String> {
     let parsed = PrivateKeyDer::from_pem_slice(read("sslkey", key)?.as_bytes());
     let key = parsed.map_err(|_| format!("sslkey {} has no unencrypted private key", key.display()))?;
-    Ok((certificates("sslcert", chain)?, key))
+    CertifiedKey::from_der(certificates("sslcert", chain)?, key, &granary_base::tls::provider())
+        .map_err(|error| format!("cannot use sslcert with sslkey: {error}"))
 }
 
 fn read(option: &str, path: &Path) -> Result<String, String> {
