@@ -287,3 +287,45 @@ fn steps_of_the_clock_neither_misdate_later_points_nor_delete_earlier_ones() {
         .map(|time| restored(&host, directory.path(), &["--at", time]));
     assert_eq!(values.collect::<Vec<_>>(), [1, 12]);
 }
+
+#[test]
+fn an_archive_that_is_emptied_while_the_host_is_down_is_reported_but_a_new_place_is_not() {
+    let directory = tempfile::tempdir().unwrap();
+    let (place, other) = (directory.path().join("archive"), directory.path().join("other"));
+    let mut host = prepared(&place, &[]);
+    host.start_again();
+    (0..3).for_each(|_| _ = next_point(&host));
+    host.kill();
+    std::fs::remove_dir_all(&place).unwrap();
+    host.start_again();
+    (0..3).for_each(|_| _ = next_point(&host));
+    assert_eq!(host.metric("granary_archive_damage_total"), Some(1.0));
+
+    host.kill();
+    host.set_flags(&["--archive", text(&other), "--archive-interval", "100ms"]);
+    host.start_again();
+    next_point(&host);
+    assert_eq!(host.metric("granary_archive_damage_total"), Some(0.0));
+}
+
+#[test]
+fn an_object_that_is_damaged_after_it_was_read_back_is_found() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut host = prepared(directory.path(), &["--archive-retention", "1s"]);
+    host.start_again();
+    host.deploy("counter");
+    add(&host, 1);
+    // Long enough for several checks.
+    (0..30).for_each(|_| _ = next_point(&host));
+    let module = std::fs::read_dir(directory.path().join("modules")).unwrap().next();
+    let module = module.unwrap().unwrap().path();
+    let mut bytes = std::fs::read(&module).unwrap();
+    bytes[100] ^= 1;
+    std::fs::write(module, bytes).unwrap();
+    host.until_metric("granary_archive_damage_total", 1.0);
+    wait::until("the archive is sound again", || {
+        archive(&host)["error"].is_null().then_some(())
+    });
+    next_point(&host);
+    assert_eq!(restored(&host, directory.path(), &[]), 1);
+}

@@ -66,7 +66,7 @@ impl BackupService {
         };
         let (this, (stop, stopped)) = (self.clone(), oneshot::channel());
         let upkeep = Upkeep {
-            lineage: Lineage::open(data),
+            lineage: Lineage::open(data, &config.url),
             checks: Checks::new(),
             damage: None,
             is_failing: false,
@@ -220,19 +220,17 @@ impl BackupService {
             None => owner.host == ours.host || cluster.iter().any(|config| config.holders().contains(&owner.host)),
         };
         let writer = Writer::resume(&config.url, &config.options, is_ours).await?;
-        if let Some(status) = self
-            .archive_status()
-            .filter(|it| it.newest_ms.is_some() && writer.number() == 0)
-        {
-            // A status that was copied from a peer may be about another URL.
-            if lineage.has_claimed() {
-                tracing::error!(
-                    "the archive has been emptied, and all its recovery points are lost; starting a new one"
-                );
-                self.damage.fetch_add(1, Ordering::Relaxed);
-            } else {
-                tracing::warn!("the archive is empty, unlike the one that another host wrote; starting a new one");
-            }
+        let emptied = (self.archive_status()).filter(|it| it.newest_ms.is_some() && writer.number() == 0);
+        // A status that was copied from a peer may be about another URL.
+        if lineage.finds_loss(writer.number()) || (emptied.is_some() && lineage.has_claimed()) {
+            tracing::error!(
+                "the archive has been emptied or replaced, and its recovery points are lost; writing new ones"
+            );
+            self.damage.fetch_add(1, Ordering::Relaxed);
+        } else if emptied.is_some() {
+            tracing::warn!("the archive is empty, unlike the one that another host wrote; starting a new one");
+        }
+        if let Some(status) = emptied {
             self.set_status(ArchiveStatus {
                 oldest_ms: None,
                 newest_ms: None,

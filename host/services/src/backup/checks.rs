@@ -1,6 +1,7 @@
 //! Checks regularly that the archive's newest point can be restored.
 //!
-//! A listing finds missing and truncated objects. After each one, whatever is new is read back in the background.
+//! A listing finds missing and truncated objects. After each one, whatever is new is read back in the background, and
+//! once a day everything is, since an object can be damaged long after it was written.
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,9 @@ const LIST_EVERY: Duration = Duration::from_secs(600);
 /// A host that restarts often still checks.
 const LIST_FIRST: Duration = Duration::from_secs(30);
 
+/// How long an object that was read back counts as sound.
+const READ_AGAIN_AFTER: Duration = Duration::from_secs(24 * 3600);
+
 /// Consecutive failures of the checks themselves at which the archive counts as failing.
 const FAILURE_LIMIT: u32 = 3;
 
@@ -22,6 +26,8 @@ pub(super) struct Checks {
     pause: Duration,
     garbage: Garbage,
     read: ReadBack,
+    /// When `read` was last emptied.
+    read_since: Instant,
     reading: JoinSet<Result<ReadBack, (u64, ArchiveError)>>,
     /// The number of failures since the last complete check, and the last of them.
     failures: (u32, String),
@@ -34,6 +40,7 @@ impl Checks {
             pause: LIST_FIRST,
             garbage: Garbage::default(),
             read: ReadBack::default(),
+            read_since: Instant::now(),
             reading: JoinSet::new(),
             failures: Default::default(),
         }
@@ -71,6 +78,9 @@ impl Checks {
         }
         let missing = writer.find_missing().await.inspect_err(|error| self.fail(error)).ok()?;
         if missing.is_none() && !writer.is_broken() && self.reading.is_empty() {
+            if self.read_since.elapsed() >= READ_AGAIN_AFTER.min(retention) {
+                (self.read, self.read_since) = (ReadBack::default(), Instant::now());
+            }
             let (archive, read) = (writer.reader(), self.read.clone());
             self.reading.spawn(async move { archive.read_back(&read).await });
         }

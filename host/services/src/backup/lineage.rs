@@ -1,6 +1,7 @@
 //! Tells the host that has been writing an archive from a copy of it.
 //!
-//! Before each manifest, the writer notes its session and the manifest's number in its data directory. A copy of that
+//! Before each manifest, the writer notes its session, the manifest's number and the archive's place in its data
+//! directory, which also tells it if manifests vanish while it is down. A copy of that
 //! directory soon finds a manifest in its own name that it knows nothing of, and never writes. A host that has never
 //! written has no such evidence: it is part of a copied cluster if the archive grows without any of its peers knowing.
 
@@ -36,12 +37,18 @@ pub(super) struct Lineage {
     earlier: Vec<Claim>,
     /// The highest manifest that this process may have written.
     number: u64,
+    /// A hash of the archive's URL.
+    place: u64,
+    /// The last manifest that was claimed for this place on this directory. All before it were written.
+    last_claimed: u64,
     /// How often in a row another host has written while this one waited to take over, and the newest point before that.
     rival: Option<(u32, u64)>,
 }
 
 impl Lineage {
-    pub(super) fn open(data: &Path) -> Lineage {
+    pub(super) fn open(data: &Path, url: &str) -> Lineage {
+        let hash = blake3::hash(url.as_bytes());
+        let (place, mut last_claimed) = (u64::from_le_bytes(hash.as_bytes().as_chunks().0[0]), 0);
         let path = data.join(FILE);
         let bytes = std::fs::read(&path).inspect_err(|error| {
             if error.kind() != io::ErrorKind::NotFound {
@@ -61,6 +68,9 @@ impl Lineage {
                     .iter()
                     .map(|[session, number]| (*session, *number)),
             );
+            if numbers.get(4) == Some(&place) {
+                last_claimed = numbers[1];
+            }
         } else if !bytes.is_empty() {
             tracing::warn!("ignoring the damaged file {FILE}");
         }
@@ -71,6 +81,8 @@ impl Lineage {
             session,
             earlier,
             number: 0,
+            place,
+            last_claimed,
             rival: None,
         }
     }
@@ -92,6 +104,11 @@ impl Lineage {
         }
     }
 
+    /// Whether an archive that ends at the manifest `newest` lacks one that this host has written. Says so only once.
+    pub(super) fn finds_loss(&mut self, newest: u64) -> bool {
+        newest + 1 < std::mem::take(&mut self.last_claimed)
+    }
+
     /// Whether this process has written to the archive, or tried to.
     pub(super) fn has_claimed(&self) -> bool {
         self.number > 0
@@ -99,10 +116,10 @@ impl Lineage {
 
     /// Notes durably that this process is about to write the manifest `number`.
     pub(super) fn claim(&mut self, number: u64) -> io::Result<()> {
-        self.number = self.number.max(number);
+        (self.number, self.last_claimed) = (self.number.max(number), number);
         // In place and of one size, so that it needs no new space on a full disk.
         let earlier = self.earlier.first().copied().unwrap_or_default();
-        let bytes = [self.session, number, earlier.0, earlier.1].map(u64::to_le_bytes);
+        let bytes = [self.session, number, earlier.0, earlier.1, self.place].map(u64::to_le_bytes);
         let file = OpenOptions::new()
             .write(true)
             .create(true)
@@ -191,16 +208,26 @@ mod tests {
     #[test]
     fn a_copy_knows_nothing_of_the_manifests_after_it_was_made() {
         let data = tempfile::tempdir().unwrap();
-        let mut original = Lineage::open(data.path());
+        let mut original = Lineage::open(data.path(), "here");
         original.claim(7).unwrap();
-        let mut copy = Lineage::open(data.path());
+        let mut copy = Lineage::open(data.path(), "here");
         assert!(!copy.has_written((original.session, 8)));
         assert!(!original.has_written((original.session, 8)), "restored with its memory");
 
         // A restart whose first manifest fails leaves the earlier process's manifest as the newest.
         assert!(copy.has_written((original.session, 7)));
         copy.claim(8).unwrap();
-        assert!(Lineage::open(data.path()).has_written((original.session, 7)));
-        assert!(Lineage::open(data.path()).has_written((copy.session, 8)));
+        assert!(Lineage::open(data.path(), "here").has_written((original.session, 7)));
+        assert!(Lineage::open(data.path(), "here").has_written((copy.session, 8)));
+    }
+
+    #[test]
+    fn manifests_are_missed_only_where_they_were_written() {
+        let data = tempfile::tempdir().unwrap();
+        Lineage::open(data.path(), "here").claim(7).unwrap();
+        let finds = |url, newest| Lineage::open(data.path(), url).finds_loss(newest);
+        assert!(finds("here", 0) && finds("here", 5));
+        assert!(!finds("here", 6), "the claimed manifest may not have been written");
+        assert!(!finds("a new prefix", 0));
     }
 }
