@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use granary_tests::flip::flip_in;
-use granary_tests::{Cluster, Host, cli, soak, wait};
+use granary_tests::{Cluster, Host, Request, cli, soak, wait};
 use serde_json::Value;
 
 const GRAINS: [&str; 3] = ["probe/large", "probe/small", "probe/recent"];
@@ -265,4 +265,105 @@ fn a_damaged_grain_that_has_stopped_the_archive_is_restored_to_its_last_point() 
     host.kill();
     host.start_again();
     assert_eq!(host.client().call("probe/large/add", "[1]").integer(), 8);
+}
+
+/// Three hosts, whose only grain has the count 5 and has been written to their image files.
+fn with_images(flags: &[&str]) -> Cluster {
+    let mut cluster = Cluster::start_with(3, flags);
+    cluster.deploy("probe");
+    until_whole(&cluster);
+    for (method, args) in [("churn", "[7, 20000]"), ("fill", "[4000000, 1]"), ("add", "[5]")] {
+        cluster.hosts[0]
+            .client()
+            .call(&format!("probe/large/{method}"), args)
+            .expect(200);
+    }
+    if flags.contains(&"--archive") {
+        // This waits for the archive.
+        cli::granary(
+            &cluster.hosts[0],
+            &["restore", "--grain", "probe/large", "--at", "0s", "--dry-run"],
+        )
+        .ok();
+    }
+    until_whole(&cluster);
+    cluster.hosts.iter_mut().for_each(|host| assert!(host.stop().success()));
+    cluster
+}
+
+fn damage_all_replicas(flags: &[&str]) -> Cluster {
+    let mut cluster = with_images(flags);
+    cluster
+        .hosts
+        .iter()
+        .for_each(|host| _ = flip_in(&host.data().join("images")));
+    cluster.hosts.iter_mut().for_each(Host::start_again);
+    cluster
+        .hosts
+        .iter()
+        .for_each(|host| host.until_metric("granary_damaged_grains", 1.0));
+    cluster
+}
+
+#[test]
+fn a_grain_that_is_damaged_on_all_replicas_can_be_deleted_once_all_of_them_say_so() {
+    let mut cluster = damage_all_replicas(&["--scrub-interval", "200ms"]);
+    cluster.hosts[2].kill();
+    let refused = cluster.hosts[0]
+        .client()
+        .send(&Request::new("DELETE", "/v1/grains/probe/large"));
+    assert!(refused.text().contains("start the hosts"), "{}", refused.text());
+    assert_eq!(cluster.hosts[0].metric("granary_damaged_grains"), Some(1.0));
+
+    cluster.hosts[2].start_again();
+    cluster.hosts[2].until_metric("granary_damaged_grains", 1.0);
+    wait::until("the host is back", || cluster.is_settled().then_some(()));
+    cli::granary(&cluster.hosts[0], &["rm", "probe/large"]).ok();
+    until_whole(&cluster);
+    assert_eq!(cluster.hosts[1].client().call("probe/large/add", "[1]").integer(), 1);
+}
+
+#[test]
+fn a_grain_that_is_damaged_on_all_replicas_is_restored_from_the_archive() {
+    let archive = tempfile::tempdir().unwrap();
+    let cluster = damage_all_replicas(&[
+        "--scrub-interval",
+        "200ms",
+        "--archive",
+        archive.path().to_str().unwrap(),
+    ]);
+    wait::until("the hosts are back", || cluster.is_settled().then_some(()));
+    cli::granary(&cluster.hosts[1], &["restore", "--grain", "probe/large", "--at", "0s"]).ok();
+    until_whole(&cluster);
+    assert_eq!(cluster.hosts[2].client().call("probe/large/add", "[1]").integer(), 6);
+}
+
+#[test]
+fn a_grain_in_memory_repairs_replicas_that_are_all_damaged() {
+    let mut cluster = with_images(&["--scrub-interval", "200ms"]);
+    cluster.hosts.iter_mut().for_each(Host::start_again);
+    until_whole(&cluster);
+    let checksum = |host: &Host| {
+        host.client()
+            .fetch("/v1/grains/probe/large/checksum")
+            .expect(200)
+            .json()
+    };
+    let expected = checksum(&cluster.hosts[0]);
+    // No host may repair its replica from another one's before that is damaged too.
+    (0..3).for_each(|at| cluster.freeze(at, true));
+    cluster
+        .hosts
+        .iter()
+        .for_each(|host| _ = flip_in(&host.data().join("images")));
+    (0..3).for_each(|at| cluster.freeze(at, false));
+    cluster
+        .hosts
+        .iter()
+        .for_each(|host| host.until_metric("granary_damage_repaired_total", 1.0));
+    until_whole(&cluster);
+    cluster.hosts.iter_mut().for_each(Host::kill);
+    cluster.hosts.iter_mut().for_each(Host::start_again);
+    until_whole(&cluster);
+    assert_eq!(checksum(&cluster.hosts[1]), expected);
 }

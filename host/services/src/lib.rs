@@ -33,7 +33,7 @@ use std::sync::Arc;
 use granary_base::threads::Background;
 use granary_cluster::{ClusterMember, Router};
 use granary_runtime::activation::Parts;
-use granary_runtime::calls::Calls;
+use granary_runtime::calls::{Calls, GetReplicaHealth};
 use granary_runtime::restart::Restarter;
 
 use self::backup::{ArchiveConfig, BackupService};
@@ -120,6 +120,7 @@ impl Services {
 
     /// Adds the handlers of all services' RPCs.
     pub fn register(&self, router: &mut Router) {
+        router.add::<GetReplicaHealth>(&self.calls);
         self.backup.register(router);
         self.balance.register(router);
         self.claims.register(router);

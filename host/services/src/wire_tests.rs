@@ -9,6 +9,7 @@ use granary_core::api::Code;
 use granary_core::id::HostId;
 use granary_protocol::balance::Resource;
 use granary_protocol::query::plan::Way;
+use granary_runtime::calls::GetReplicaHealth;
 use granary_runtime::restart::restarter;
 use granary_wire_schema::{WireSchema, rpcs};
 
@@ -56,6 +57,7 @@ async fn the_service_rpcs_have_their_released_formats() {
             cluster::GetSecretKeyId,
             cluster::ReportHealth,
             deploy::CountMisfits,
+            GetReplicaHealth,
             inspect::ActivityFilter,
             inspect::GetDigest,
             inspect::GetLastTurns,

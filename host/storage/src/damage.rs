@@ -35,13 +35,13 @@ struct Known {
     /// The same for grains whose damaged state has already given way to a placeholder.
     resumed: BTreeMap<GrainName, Work>,
     modules: BTreeSet<ModuleHash>,
-    listener: Option<Listener>,
+    listeners: Vec<Listener>,
 }
 
 impl Known {
-    /// Under the lock, so that the listener hears the changes of one grain in their order.
+    /// Under the lock, so that a listener hears the changes of one grain in their order.
     fn tell(&self, grain: &GrainName, is_damaged: bool) {
-        if let Some(listener) = &self.listener {
+        for listener in &self.listeners {
             listener(grain, is_damaged);
         }
     }
@@ -82,7 +82,7 @@ impl Damage {
     pub fn listen(&self, listener: impl Fn(&GrainName, bool) + Send + 'static) {
         let mut known = self.lock();
         known.grains.keys().for_each(|grain| listener(grain, true));
-        known.listener = Some(Box::new(listener));
+        known.listeners.push(Box::new(listener));
     }
 
     /// Lets the next activation of a damaged grain discard its state for `work`. Returns false if it is not damaged.

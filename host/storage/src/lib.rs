@@ -89,9 +89,9 @@ impl Stored {
         matches!(self.parts.as_slice(), [only] if only.is_vacancy())
     }
 
-    /// Whether the state is a [placeholder](Delta::placeholder), which must never be served.
+    /// Whether the state is or lies over a [placeholder](Delta::placeholder), which must never be served.
     pub fn is_placeholder(&self) -> bool {
-        matches!(self.parts.as_slice(), [only] if only.patches.is_empty() && *only == Delta::placeholder())
+        matches!(self.parts.as_slice(), [first, ..] if first.patches.is_empty() && *first == Delta::placeholder())
     }
 
     /// Applies the next commit, whose stored form hashes to `hash`. The caller has checked that it follows.

@@ -177,6 +177,14 @@ impl CommitPath {
         }
     }
 
+    /// Stores the state after the commit that was just appended in the place of a damaged one. Returns its place.
+    pub(super) fn store_whole(&self, parts: &Parts, whole: &Commit) -> Lsn {
+        match self {
+            CommitPath::Log => parts.storage.append(whole).lsn,
+            CommitPath::Replicated(replicas) => replicas.repair_with(parts, whole),
+        }
+    }
+
     /// Has `waiter` told once commits hold up to `place`. Replicas tell their listener unasked.
     pub(super) fn notify(&self, parts: &Parts, place: Lsn, waiter: Arc<dyn AwaitsDurable>) {
         if let CommitPath::Log = self {

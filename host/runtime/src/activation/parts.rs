@@ -142,12 +142,24 @@ impl Parts {
                 .is_some_and(|cluster| cluster.is_only_source(self.storage.host(), grain.id()))
     }
 
+    /// Waits a few seconds for storage to take a state in the place of a damaged one, and returns whether it has.
+    pub async fn wait_for_repair(&self, grain: &GrainName) -> bool {
+        for _ in 0..400 {
+            if !self.storage.damage().has(grain) {
+                return true;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        false
+    }
+
     /// The failure of a request that needs a grain's damaged state. The log has named the damage.
     pub fn damaged(&self, grain: &GrainName) -> CallFailure {
         let detail = match self.has_only_copy(grain) {
             false => format!(
-                "this host's replica of {grain} is damaged, and no host with a good one has responded: check `granary \
-                 status`"
+                "this host's replica of {grain} is damaged, and no host with a good one has responded: start the hosts \
+                 that `granary status` shows as down. If all replicas are damaged, send `granary restore --grain {grain} \
+                 --at 0s` or `granary rm` to this host"
             ),
             true => format!(
                 "the stored state of {grain} is damaged. Bring it back from the archive with `granary restore --grain \

@@ -1,5 +1,5 @@
-//! What a host does about a damaged grain that has no other replica. An operator can delete or overwrite it, and a
-//! standalone host stores it again if it is in memory.
+//! What a host does about a damaged grain that no replica repairs. It stores the grain again if it is in memory, and an
+//! operator can delete or overwrite it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,7 @@ const REPEATS: usize = 40;
 const PAUSE: Duration = Duration::from_millis(25);
 
 impl Calls {
-    /// Rewrites grains as their damage is found. Call it before the host takes part in a cluster, which repairs from
-    /// replicas and then replaces this listener.
+    /// Rewrites grains as their damage is found. In a cluster, a replica may be faster.
     pub fn rewrite_damaged(self: &Arc<Self>) -> impl Future<Output = ()> + Send + use<> {
         // Storage bounds the number of damaged grains.
         let (again, mut damaged) = tokio::sync::mpsc::unbounded_channel();
@@ -48,18 +47,18 @@ impl Calls {
         let parts = self.parts();
         // After a planned restart, a grain's memory is not in the catalog until its next request.
         let may_be_here = self.catalog.find(grain.id()).is_some() || parts.handed_over.len() > 0;
-        if parts.cluster().is_some() || !may_be_here {
+        if !may_be_here || !parts.storage.damage().has(grain) {
             return false;
         }
         let work = Work::Memory(Arc::new(MemoryWork::Rewrite));
         let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, REWRITE_TIMEOUT);
-        match self.serve(envelope).await.result {
+        match self.serve_on_this_host(envelope).await.result {
             // A deleted grain has no memory to store. Once it has left, it fails like any other damaged grain.
             Ok(stored) if stored.is_empty() && parts.storage.damage().has(grain) => {
                 self.catalog.find(grain.id()).inspect(|driver| driver.evict());
                 true
             }
-            Ok(_) => false,
+            Ok(_) => parts.cluster().is_some() && !parts.wait_for_repair(grain).await,
             Err(failure) => {
                 tracing::warn!(%grain, %failure, "cannot rewrite a damaged grain from memory");
                 failure.code.is_retryable()
@@ -89,13 +88,18 @@ impl Calls {
         self.catalog.find(envelope.grain.id()).inspect(|driver| driver.evict());
         tokio::time::sleep(PAUSE).await;
         damage.resume_discard(&envelope.grain, envelope.work.clone());
-        let reply = match self.parts().cluster() {
-            Some(cluster) => self.serve_here(cluster, &envelope, None).await,
-            None => self.serve(envelope.clone()).await,
-        };
+        let reply = self.serve_on_this_host(envelope.clone()).await;
         match (damage.take_resumed(&envelope.grain), reply.result) {
             (None, Err(failure)) if failure.code != Code::Moved => Err(failure),
             _ => Ok(()),
+        }
+    }
+
+    /// Serves a request without routing it.
+    async fn serve_on_this_host(&self, envelope: Envelope) -> Reply {
+        match self.parts().cluster() {
+            Some(cluster) => self.serve_here(cluster, &envelope, None).await,
+            None => self.serve(envelope).await,
         }
     }
 
@@ -137,12 +141,12 @@ impl Calls {
         reply
     }
 
-    /// Discards the grain's state if it is damaged and only this host has it. That needs an activation on this host,
+    /// Discards the grain's state if no host has a good replica. That needs an activation on this host,
     /// wherever routing would place one.
     async fn discard_here(&self, cluster: &Handle, envelope: &Envelope) -> Result<(), CallFailure> {
         let (parts, grain) = (self.parts(), &envelope.grain);
         let damage = parts.storage.damage();
-        if !damage.has(grain) || !parts.has_only_copy(grain) {
+        if !self.is_lost(grain).await? {
             return Ok(());
         }
         let envelope = self.with_image(envelope).await?;

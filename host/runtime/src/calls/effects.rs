@@ -109,7 +109,7 @@ impl Calls {
     pub async fn peek<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
         let was_here = self.catalog.find(grain.id()).is_some();
         // Another host would wait for this one's replica until the timeout.
-        if !was_here && self.parts().storage.damage().has(grain) && self.parts().has_only_copy(grain) {
+        if !was_here && self.is_lost(grain).await? {
             return Err(self.parts().damaged(grain));
         }
         let reply = self.system(grain, work).await;

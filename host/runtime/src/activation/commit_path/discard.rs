@@ -1,9 +1,7 @@
-//! Deletes or replaces the damaged state of a grain that has no replica, without reading it.
+//! Deletes or replaces the damaged state of a grain that has no good replica, without reading it.
 //!
 //! Only the grain's own activation may do that, while it loads. Otherwise the two would both append, and a call could
 //! see the grain between its old state and its new one.
-
-use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::{Commit, CommitChange, Delta, Head, NOTHING};
@@ -14,10 +12,6 @@ use granary_core::message::{MemoryWork, Work};
 use crate::activation::Parts;
 use crate::activation::jobs::admission::not_admitted;
 use crate::activation::parts::unreadable;
-
-/// How often, and with what pause, to look whether storage has written a placeholder.
-const POLLS: usize = 400;
-const POLL: Duration = Duration::from_millis(10);
 
 pub(super) struct Discard {
     grain: GrainName,
@@ -81,7 +75,7 @@ impl Discard {
         parts.storage.append(&commit);
     }
 
-    /// A replica promises only with a state that it can read, so a cluster of one host first stores one in its place.
+    /// A replica promises only with a state that it can read, so a member of a cluster first stores one in its place.
     pub(super) async fn store_placeholder(&self, parts: &Parts) -> Result<(), CallFailure> {
         let placeholder = Commit {
             seq: self.head.seq,
@@ -93,11 +87,8 @@ impl Discard {
             ..self.deletion(self.head.ballot)
         };
         parts.storage.repair(&self.grain, encoded(&placeholder).into());
-        for _ in 0..POLLS {
-            if !parts.storage.damage().has(&self.grain) {
-                return Ok(());
-            }
-            tokio::time::sleep(POLL).await;
+        if parts.wait_for_repair(&self.grain).await {
+            return Ok(());
         }
         Err(CallFailure::before(
             Code::Overloaded,

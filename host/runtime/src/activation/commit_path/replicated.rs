@@ -211,6 +211,20 @@ impl Replicas {
         appended
     }
 
+    /// Repairs this host's replica with a state from memory, as if another replica had sent it. The others then fetch it.
+    pub(super) fn repair_with(&self, parts: &Parts, whole: &Commit) -> Lsn {
+        let (storage, mut status) = (parts.storage.clone(), self.status.subscribe());
+        let (grain, seq, mut bytes) = (whole.grain.clone(), whole.seq, Vec::new());
+        whole.encode(&mut bytes);
+        tokio::spawn(async move {
+            // Storage takes only a state of its own history, so the commit has to be there first.
+            if status.wait_for(|status| status.committed >= seq).await.is_ok() {
+                storage.repair(&grain, bytes.into());
+            }
+        });
+        Lsn(seq.0)
+    }
+
     /// Waits until a quorum has the commit `seq`.
     pub(super) async fn settled(&self, seq: Seq, patience: Duration) -> Result<(), CallFailure> {
         let mut status = self.status.subscribe();

@@ -196,7 +196,7 @@ impl DriverState {
                 system: system.to_change(),
                 ..commit
             };
-            lsn = grain.commits.append(&grain.parts, &whole).lsn;
+            lsn = grain.commits.store_whole(&grain.parts, &whole);
         }
         grain.notify(&Notice::Changed);
         if order.makes == Makes::Changes {
