@@ -355,25 +355,61 @@ test('a wait that nothing awaits does not absorb a cancellation, which is still 
   assert.deepEqual([late.waits, late.outcome?.error?.code], [[], 'cancelled']);
 });
 
-test('a cancellation that only background code has caught still reaches the function', () => {
+test('code in the background cannot take the cancellation from the function', () => {
   const background = [
     'ctx.sleep(99).catch(() => {})',
     'ctx.request("https://a.test/").catch(() => {})',
     'Promise.all([ctx.sleep(99)]).catch(() => {})',
     '(async () => { try { await ctx.signal("word") } catch {} })()',
+    '(async () => { for (;;) await ctx.sleep(99).catch(() => ctx.signal("word")) })()',
   ];
   for (const code of background) {
-    for (const next of ['ctx.until(() => false)', 'ctx.sleep(5)', 'ctx.signal("word", { timeoutMs: 5 })']) {
+    for (const next of ['ctx.until(() => false)', 'ctx.sleep(5)', 'ctx.signal("word", { timeoutMs: 5 })', CALL]) {
       const guest = new Guest();
+      const undo = 'ctx.grain("other", "b").undo()';
       guest.start(
         'a',
-        `${code}; await ${CALL}; try { await ${next} } catch (error) { note(error.code); await ${CALL} }`,
+        `${code}; await ${CALL}; try { await ${next} } catch (error) { note(error.code); await ${undo} }`,
       );
-      guest.step('a', [], 1);
-      const { waits } = guest.step('a', [value(2)], 1);
-      assert.deepEqual([waits.map(({ kind }) => kind), guest.notes], [['call'], ['cancelled']], `${code}, ${next}`);
+      assert.deepEqual(guest.step('a', [], 1), { ready: [], waits: [], withdrawn: [] });
+      const { waits, withdrawn } = guest.step('a', [value(2)], 1);
+      const methods = waits.flatMap(({ method }) => method ?? []);
+      assert.deepEqual([methods, withdrawn, guest.notes], [['undo'], [1], ['cancelled']], `${code}, ${next}`);
     }
   }
+});
+
+test('nor can it when its own wait ends first', () => {
+  const rest = `try { await ${CALL} } catch (error) { note(error.code); await ctx.until(() => false) }`;
+  const cases: [string, string, object][] = [
+    ['for (;;) await ctx.sleep(99)', CALL, value(1)],
+    ['for (;;) await ctx.sleep(99)', 'ctx.sleep(100)', value(1)],
+    [`await ${CALL}`, CALL, failure(1, 'trap')],
+    [`await ctx.sleep(99); await ${CALL}`, CALL, value(1)],
+  ];
+  for (const [helper, own, result] of cases) {
+    const guest = new Guest();
+    guest.start('a', `(async () => { ${helper} })().catch(() => {}); await ${own}; ${rest}`);
+    const { waits } = guest.step('a', [result, value(2)], 1);
+    assert.deepEqual([waits.map(({ kind }) => kind), guest.notes], [['condition'], ['cancelled']], helper);
+  }
+});
+
+test('a function that a helper wakes by hand sends no further call', () => {
+  const guest = new Guest();
+  const woken = 'new Promise((resolve) => ctx.sleep(9).then(() => resolve()))';
+  guest.start('a', `await Promise.race([${woken}, ${CALL}]); await ${CALL}`);
+  guest.step('a', [], 1);
+  const { waits, outcome } = guest.step('a', [value(1)], 1);
+  assert.deepEqual([waits, outcome?.error?.code], [[], 'cancelled']);
+});
+
+test('the failed call of a helper that the function awaits later is its cancellation', () => {
+  const guest = new Guest();
+  const rest = `try { await h } catch (error) { note(error.code); await ${CALL} }`;
+  guest.start('a', `const h = (async () => await ${CALL})(); await ${CALL}; ${rest}`);
+  guest.step('a', [failure(1, 'trap')], 1);
+  assert.deepEqual([kinds(guest.step('a', [value(2)], 1)), guest.notes], [['3 call'], ['cancelled']]);
 });
 
 test('a function that has learnt of the cancellation from background code compensates undisturbed', () => {
@@ -391,33 +427,23 @@ test('a function that has learnt of the cancellation from background code compen
     guest.step('a', [], 1);
     assert.deepEqual(kinds(guest.step('a', [value(2)], 1)), ['3 sleep'], helper);
   }
-  const guest = new Guest();
-  guest.start('a', `let undo; ctx.sleep(99).catch(() => { undo = true }); await ${CALL}; if (undo) await ${CALL}`);
-  guest.step('a', [], 1);
-  assert.deepEqual(kinds(guest.step('a', [value(2)], 1)), ['3 call']);
 });
 
 test('a helper that the function has joined may sleep while it compensates', () => {
   const guest = new Guest();
   const helper = `(async () => { try { await ctx.sleep(99) } finally { await ctx.sleep(5); await ${CALL} } })()`;
   guest.start('a', `const h = ${helper}.catch(() => {}); await ${CALL}; await h`);
-  assert.deepEqual(kinds(guest.step('a', [], 1)), ['3 sleep']);
-  assert.deepEqual(guest.step('a', [value(2)], 1).withdrawn, []);
+  guest.step('a', [], 1);
+  assert.deepEqual(kinds(guest.step('a', [value(2)], 1)), ['3 sleep']);
   assert.deepEqual(kinds(guest.step('a', [value(3)], 1)), ['4 call']);
 });
 
 test('a helper in the background compensates undisturbed, and passes the cancellation on', () => {
-  for (const order of [
-    [2, 3],
-    [3, 2],
-  ]) {
-    const guest = new Guest();
-    const helper = `(async () => { try { await ctx.sleep(99) } catch (error) { await ${CALL}; note('undone'); throw error } })()`;
-    guest.start('a', `const h = ${helper}; await ${CALL}; try { await h } catch { await ${CALL} }`);
-    assert.deepEqual(kinds(guest.step('a', [], 1)), ['3 call']);
-    const replies = order.map((wait) => kinds(guest.step('a', [value(wait)], 1)));
-    assert.deepEqual([replies, guest.notes], [[[], ['4 call']], ['undone']]);
-  }
+  const guest = new Guest();
+  const helper = `(async () => { try { await ctx.sleep(99) } catch (error) { await ${CALL}; note('undone'); throw error } })()`;
+  guest.start('a', `const h = ${helper}; await ${CALL}; try { await h } catch { await ${CALL} }`);
+  const replies = [[], [value(2)], [value(3)]].map((results) => kinds(guest.step('a', results, 1)));
+  assert.deepEqual([replies, guest.notes], [[[], ['3 call'], ['4 call']], ['undone']]);
 });
 
 test('a cancellation that one awaiter gets is not delivered again', () => {

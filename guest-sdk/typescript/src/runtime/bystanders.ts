@@ -1,52 +1,47 @@
-// Keeps a cancellation for a task's own function if only code that it does not await has got it.
+// Keeps a cancellation for a task's own function, away from code that the function does not await.
 //
-// While the function waits for a call, which a cancellation does not interrupt, `ctx.sleep(ms).catch(...)` or a helper in
-// the background gets the error. Without this, the function could go on to sleep for days.
+// A cancellation is delivered once. If `ctx.sleep(ms).catch(...)` or a helper in the background took it while the function
+// waits for a call, the function would go on as if nothing had happened. So such code gets it only after the function.
 
-import { CancelledError } from '../errors.ts';
 import { downstream, type Pending } from './losers.ts';
 import type { Task, Wait } from './tasks.ts';
 
-const PASSIVE = ['condition', 'signal', 'sleep'];
-
-/** What depends on these waits, unless the task's function may be among it. Call this before they fail. */
-export function bystandersOf(task: Task, waits: Wait[]): Pending[] | undefined {
-  const all = waits.map(({ promise }) => promise && downstream(promise));
-  const isAside = all.every((found) => found && !found.has(task.promise));
-  return isAside && waits.length > 0 ? all.flatMap((found) => Array.from(found ?? [])) : undefined;
+/** A call that the host knows may have been sent, and compensation needs its outcome. */
+export function isInterruptible(task: Task, number: number, wait: Wait): boolean {
+  return !wait.isShielded && (wait.request.kind !== 'call' || number > task.lastReported);
 }
 
-/** Whether the function is known to wait for this, and so cannot have seen the cancellation in any other way. */
-export function isAwaitedBy(task: Task, promise: Pending | undefined): boolean {
-  return promise !== undefined && downstream(promise)?.has(task.promise) === true;
+/** Whether it is known what the function waits for. It is not if that is a promise which other code settles by hand. */
+export function hasOwnWait(task: Task): boolean {
+  for (const wait of task.waits.values()) if (isOwn(task, wait)) return true;
+  return false;
 }
 
-/** From now on, the function is taken to know of the cancellation once any code awaits one of these or chains on it. */
-export function watchBystanders(task: Task, promises: Pending[]): void {
-  task.isUnaware = true;
-  for (const promise of new Set(promises)) {
+/** Whether the function is known to wait only for what a cancellation leaves alone. */
+export function isBlocked(task: Task): boolean {
+  const takesIt = ([number, wait]: [number, Wait]) => isInterruptible(task, number, wait) && isOwn(task, wait);
+  return ![...task.waits].some(takesIt) && hasOwnWait(task);
+}
+
+/** What depends on a wait, unless the function may be among it. */
+export function bystandersOf(task: Task, { promise }: Wait): Set<Pending> | undefined {
+  const found = promise && downstream(promise);
+  return found?.has(task.promise) ? undefined : found;
+}
+
+/** The cancellation has become the error of their call. It counts as delivered once any code awaits one of them. */
+export function watchBystanders(task: Task, promises: Set<Pending>): void {
+  for (const promise of promises) {
     // `await`, `then` and the combinators all read this property, and a settled promise shows them in no other way.
     const value = promise.constructor;
     const get = () => {
-      task.isUnaware = false;
+      if (!task.isInBackground) task.isCancelPending = false;
       return value;
     };
-    if (!Reflect.defineProperty(promise, 'constructor', { get, configurable: true })) task.isUnaware = false;
+    if (!Reflect.defineProperty(promise, 'constructor', { get, configurable: true })) task.isCancelPending = false;
   }
 }
 
-/**
- * Fails the function's new sleeps, signals and conditions, and returns whether there were any. Calls and requests go
- * on, as if the cancellation had come later: the function may have learnt of it from a variable, and be compensating.
- */
-export function cancelAgain(task: Task): boolean {
-  if (!task.isUnaware) return false;
-  const isPassive = ({ request, isShielded }: Wait) => !isShielded && PASSIVE.includes(request.kind);
-  const own = [...task.waits].filter(([, wait]) => isPassive(wait) && isAwaitedBy(task, wait.promise));
-  for (const [number, wait] of own) {
-    task.withdraw(number);
-    wait.fail(new CancelledError());
-  }
-  task.isUnaware = own.length === 0;
-  return own.length > 0;
+function isOwn(task: Task, { promise }: Wait): boolean {
+  return promise !== undefined && downstream(promise)?.has(task.promise) === true;
 }

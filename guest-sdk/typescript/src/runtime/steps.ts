@@ -6,7 +6,7 @@ import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import type { Signatures } from '../schema.ts';
 import { abort } from './abort.ts';
-import { bystandersOf, cancelAgain, isAwaitedBy, watchBystanders } from './bystanders.ts';
+import { bystandersOf, hasOwnWait, isBlocked, isInterruptible, watchBystanders } from './bystanders.ts';
 import { drain } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
@@ -67,11 +67,10 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   if (!task) return host.abort(`Uncaught Error: the task ${request.task} is not in this grain's memory`);
   step.task = task;
   host.setOwner(task.owner);
-  const isCancelled = Boolean(request.cancels) && !task.isCancelled;
-  if (isCancelled) task.isCancelled = task.isCancelPending = true;
+  if (request.cancels && !task.isCancelled) task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
   if (args) start(task, grain, args as unknown[]);
-  advance(task, request.results ?? []);
-  if (isCancelled && !task.outcome) cancel(task);
+  if (task.isCancelPending || task.isCancelDeferred) advanceCancelled(task, request.results ?? []);
+  else advance(task, request.results ?? []);
   // Already here, so that a step which traps logs nothing about the task's end.
   abortIfRejected();
   const waits = takeNewWaits(task);
@@ -156,24 +155,39 @@ function advance(task: Task, results: Result[]): void {
   }
 }
 
-function cancel(task: Task): void {
+/** Like `advance`, and delivers the cancellation unless the function has to go on waiting. */
+function advanceCancelled(task: Task, results: Result[]): void {
+  // Later waits are those of the compensation, since the cancellation has been delivered if there is any.
+  let lastEarlier = task.lastReported;
+  const run = (isInBackground: boolean, wake: () => void) => {
+    task.isInBackground = isInBackground;
+    wake();
+    runUntilIdle(task);
+    task.isInBackground = false;
+    if (isInBackground) lastEarlier = task.lastWait;
+  };
+  run(task.isCancelPending === true && isBlocked(task), () => {});
+  const isKnown = hasOwnWait(task);
+  for (const result of results) {
+    const wait = task.waits.get(result.wait);
+    if (!wait || task.outcome) continue;
+    const bystanders = task.isCancelPending && isKnown ? bystandersOf(task, wait) : undefined;
+    run(bystanders !== undefined, () => handOver(task, result));
+    if (bystanders && result.error && wait.request.kind === 'call' && !wait.isShielded)
+      watchBystanders(task, bystanders);
+  }
+  if (task.isCancelDeferred && !task.outcome && !(task.isCancelPending && isBlocked(task))) cancel(task, lastEarlier);
+}
+
+function cancel(task: Task, lastEarlier: number): void {
+  task.isCancelDeferred = false;
   task.failSuspended(() => new CancelledError());
-  // A newer wait is one of the compensation, since the cancellation has been delivered if there is any.
-  const earlier = [...task.waits].filter(([number]) => number <= task.lastReported);
-  const failed = earlier.filter(([, wait]) => wait.request.kind !== 'call' && !wait.isShielded);
-  const bystanders = bystandersOf(
-    task,
-    failed.map(([, wait]) => wait),
-  );
-  const wasPending = task.isCancelPending;
-  for (const [number, wait] of failed) {
+  for (const [number, wait] of [...task.waits]) {
+    if (number > lastEarlier || !isInterruptible(task, number, wait)) continue;
     task.withdraw(number);
     task.interrupt(wait, new CancelledError());
   }
   runUntilIdle(task);
-  const isUndisturbed = () =>
-    earlier.some(([number, wait]) => task.waits.has(number) && isAwaitedBy(task, wait.promise));
-  if (bystanders && wasPending && !task.isCancelPending && isUndisturbed()) watchBystanders(task, bystanders);
   if (task.outcome || task.waits.size > 0) return;
   const why = 'it awaits a promise that only other code can settle. `granary tasks kill` ends it';
   host.log(LOG_WARN, `Task ${task.id} cannot be cancelled yet, because ${why}.`);
@@ -198,13 +212,15 @@ function handOver(task: Task, { wait: number, value, error }: Result): boolean {
 function failCall(task: Task, wait: Wait, cause: CallError): void {
   if (task.isCancelPending && !wait.isShielded) {
     const message = `the task was cancelled, and its call failed with ${cause.code}: ${cause.message}`;
-    task.interrupt(wait, new CancelledError(message, { cause }));
+    const error = new CancelledError(message, { cause });
+    if (task.isInBackground) wait.fail(error);
+    else task.interrupt(wait, error);
   } else wait.fail(cause);
 }
 
 function runUntilIdle(task: Task): void {
   do drain();
-  while (!task.outcome && (dropOrphanedJobs() || endCondition(task) || yieldSignals(task) || cancelAgain(task)));
+  while (!task.outcome && (dropOrphanedJobs() || endCondition(task) || yieldSignals(task)));
 }
 
 /** Returns whether there were any jobs of tasks that have ended or been forgotten. */

@@ -78,8 +78,10 @@ export class Task {
   declare suspended?: Map<SignalWait, boolean>;
   declare isCancelled?: boolean;
   declare isCancelPending?: boolean;
-  /** Whether only code in the background has got the cancellation. */
-  declare isUnaware?: boolean;
+  /** Whether the waits from before the cancellation have yet to fail. */
+  declare isCancelDeferred?: boolean;
+  /** Whether the running code is not the function's own, and must leave a pending cancellation to that. */
+  declare isInBackground?: boolean;
   /** Whether it needs a step even if it has no jobs. */
   declare isReady?: boolean;
   declare hasEnded?: boolean;
@@ -100,12 +102,17 @@ export class Task {
     tasks.set(this.owner, this);
   }
 
+  /** Whether a wait that begins now has to fail. */
+  get takesCancellation(): boolean {
+    return this.isCancelPending === true && !this.isInBackground;
+  }
+
   /** Returns the wait's number, unless it has failed at once. */
   begin(wait: Wait): number | undefined {
     if (this.hasEnded) {
       this.refusals = (this.refusals ?? 0) + 1;
       if (this.refusals <= REFUSALS_AFTER_END) wait.fail(endedError());
-    } else if (this.isCancelPending && !wait.isShielded) {
+    } else if (this.takesCancellation && !wait.isShielded) {
       this.interrupt(wait, new CancelledError());
     } else {
       this.waits.set(++this.lastWait, wait);

@@ -39,8 +39,8 @@ export class Exchange {
   send(head: string, body: string): Promise<Part> {
     const { task, signal } = this;
     signal?.throwIfAborted();
-    if (!this.wasShielded && (task.isCancelPending || task.refusedRequests?.has(this.target))) {
-      task.isCancelPending = false;
+    if (!this.wasShielded && (task.takesCancellation || task.refusedRequests?.has(this.target))) {
+      if (!task.isInBackground) task.isCancelPending = false;
       throw this.failure(new CancelledError());
     }
     this.#unwatch = signal && onAbort(signal, () => this.#abort(signal.reason));
