@@ -8,7 +8,9 @@ use granary_tests::bucket::text;
 use granary_tests::cli::{Ended, granary, granary_in};
 use granary_tests::openssl::{Keys, user_flags};
 use granary_tests::streams::Socket;
-use granary_tests::tasks::{control, read, result, start, survive_migration_and_fail_over, until_waiting, view};
+use granary_tests::tasks::{
+    break_upgrade_cycles, control, read, result, start, survive_migration_and_fail_over, until_waiting, view,
+};
 use granary_tests::web_server::WebServer;
 use granary_tests::{Client, Cluster, Host, Reply, Request, built, postgres, recovery, wait};
 use serde_json::{Value, json};
@@ -279,18 +281,20 @@ fn a_task_awaits_every_kind_of_thing() {
 }
 
 #[test]
-fn a_child_that_needs_the_new_code_of_its_waiting_parent_gets_an_error() {
+fn a_call_fails_only_if_the_upgrade_that_it_needs_waits_for_it() {
     let host = rust_host();
-    let parents = ["recent", "novel"].map(|method| {
-        let args = json!([method, "child", method]).to_string();
-        (method, start(&host, &format!("worker/{method}/boomerang"), &args))
-    });
+    break_upgrade_cycles(&[&host]);
+}
+
+#[test]
+fn a_cycle_is_broken_after_a_crash() {
+    let mut host = rust_host();
+    let parent = start(&host, "worker/parent/boomerang", r#"["parent", "child", "novel"]"#);
     deploy_rust(&host, &[]).ok();
-    for (key, parent) in parents {
-        call(&host, &format!("worker/{key}/approve"), r#"["go"]"#).expect(200);
-        assert_eq!(result(&host, &parent).value(), "deadlock", "{key}");
-        assert_eq!(read(&host, key, "version"), 2);
-    }
+    call(&host, "worker/parent/approve", r#"["go"]"#).expect(200);
+    host.kill();
+    host.start_again();
+    assert_eq!(result(&host, &parent).value(), "deadlock");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Starts and watches the tasks of the guests `worker` and `job`, and of their TypeScript twins.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::{Cluster, Host, Reply, Request, wait};
+use crate::{Cluster, Host, Reply, Request, built, wait};
 
 /// Starts a task at `TYPE/KEY/METHOD`, and returns its path below `/v1/tasks`.
 #[track_caller]
@@ -81,4 +81,68 @@ pub fn survive_migration_and_fail_over(mut cluster: Cluster) {
         (keys.status == 200 && keys.json()["keys"] == serde_json::json!([])).then_some(())
     });
     assert_eq!(read(one, "shared", "get"), 40);
+}
+
+/// Deploys the second revision of `worker` while tasks are about to need it, in cycles and outside of them.
+pub fn break_upgrade_cycles(hosts: &[&Host]) {
+    let host = |at: usize| hosts[at % hosts.len()];
+    let approve = |key: &str| {
+        _ = host(1)
+            .client()
+            .call(&format!("worker/{key}/approve"), r#"["go"]"#)
+            .expect(200)
+    };
+    let boomerang = |key: &str, callee: &str, method: &str| {
+        let args = json!([callee, format!("{key}-child"), method]).to_string();
+        start(host(0), &format!("worker/{key}/boomerang"), &args)
+    };
+    // `recent` is a method, whose call stays with its sender. `novel` is a task, which is queued in its grain.
+    let cycles = [
+        &["recent"][..],
+        &["novel"],
+        &["recent", "novel", "recent"],
+        &["novel", "novel"],
+    ];
+    let cycles = cycles.into_iter().enumerate().map(|(n, methods)| {
+        let key = |at: usize| format!("cycle-{n}-{}", at % methods.len());
+        let tasks = methods
+            .iter()
+            .enumerate()
+            .map(|(at, method)| (key(at), boomerang(&key(at), &key(at + 1), method)));
+        tasks.collect::<Vec<_>>()
+    });
+    let cycles: Vec<_> = cycles.collect();
+    // This one waits for a task of `shared`. Another task of that grain needs its new code, and is in no cycle.
+    let args = json!(["worker", "shared", "approval", [3_600_000]]).to_string();
+    let parent = start(host(0), "worker/parent/forward", &args);
+    wait::until("the parent waits", || {
+        (view(host(0), &parent)["state"] == "waiting").then_some(())
+    });
+    let unrelated = start(host(2), "worker/other/boomerang", r#"["parent", "shared", "novel"]"#);
+    for task in cycles.iter().flatten().map(|(_, task)| task).chain([&unrelated]) {
+        until_waiting(host(0), task, "signal");
+    }
+    host(0)
+        .client()
+        .deploy("worker", &built::module_bytes("worker-2"))
+        .expect(201);
+    for host in hosts {
+        wait::until_equal("each host has the revision", json!(2), || {
+            host.client().fetch("/v1/modules/worker").value()["revision"].take()
+        });
+    }
+    approve("other");
+
+    cycles.iter().flatten().for_each(|(key, _)| approve(key));
+    for cycle in cycles {
+        let mut results: Vec<_> = cycle.iter().map(|(_, task)| result(host(2), task).value()).collect();
+        results.retain(|result| result != "ok");
+        assert_eq!(results, ["deadlock"], "{cycle:?}");
+        cycle
+            .iter()
+            .for_each(|(key, _)| assert_eq!(read(host(1), key, "version"), 2));
+    }
+    assert_eq!(view(host(0), &unrelated)["state"], "waiting");
+    approve("shared");
+    assert_eq!(result(host(0), &unrelated).value(), "ok");
 }

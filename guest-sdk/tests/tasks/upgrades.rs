@@ -191,3 +191,19 @@ fn a_call_that_would_wait_for_its_own_caller_fails() {
         );
     }
 }
+
+#[test]
+fn a_cycle_of_any_length_fails_one_call() {
+    for method in ["only_new", "new_task"] {
+        let host = Host::new().with::<Old>();
+        let relay = |key: &str, keys: &[&str]| {
+            let keys = keys.iter().map(|key| (*key).to_owned()).collect();
+            host.start(host.prepare::<Old>(key).relay(keys, method.into())).unwrap()
+        };
+        let tasks = [relay("a", &["b"]), relay("b", &["c"]), relay("c", &["x", "y", "a"])];
+        host.upgrade::<New>();
+        host.advance(10 * SECOND);
+        let results = tasks.map(|task| task.result().unwrap().unwrap());
+        assert_eq!(results, ["2", "2", "deadlock"], "{method}");
+    }
+}

@@ -249,6 +249,17 @@ test('calls that need the new code wait for it, unless the old code waits for th
   }
 });
 
+test('a cycle through several upgrades fails one call', async () => {
+  for (const method of ['decline', 'novel']) {
+    const { host } = start();
+    const worker = (key: string) => host.start<Worker>('worker', key);
+    const tasks = [await worker('a').boomerang('b', 'x', method), await worker('b').boomerang('a', 'y', method)];
+    host.deploy(second);
+    for (const key of ['a', 'b']) await host.grain<Worker>('worker', key).approve('go');
+    assert.deepEqual([await tasks[0]?.result(), await tasks[1]?.result()].sort(), ['deadlock', 'guest_error']);
+  }
+});
+
 test('a repeat of its first call attaches to a workflow, also after a restart and from tasks', async () => {
   const { host } = start();
   const begin = host.start<Flow>('flow', '1');

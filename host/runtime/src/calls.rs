@@ -39,6 +39,7 @@ mod request;
 mod scheduling_delay;
 mod stale;
 mod stateless;
+mod upgrade_cycles;
 mod waits;
 
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ use granary_core::api::CallFailure;
 use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::id::{GrainId, GrainName, Lsn};
 use granary_core::message::{Caller, Envelope, Reply};
-use granary_core::system::Release;
+use granary_core::system::{Held, Release};
 use granary_core::time::Time;
 use granary_protocol::balance::CallGraph;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -70,6 +71,7 @@ use self::read_cache::{Lookup, Reads};
 use self::releases::Releases;
 pub use self::replica_health::GetReplicaHealth;
 pub use self::request::{Deletion, Freshness, IdempotencyKey, Invocation};
+use self::upgrade_cycles::Searches;
 pub use self::waits::Wait;
 use crate::activation::{CallRouter, Catalog, Delivery, Parts, Receipted, Replies};
 
@@ -86,6 +88,7 @@ pub struct Calls {
     remote_calls: RemoteCalls,
     deliveries: Deliveries,
     releases: Releases,
+    searches: Searches,
     held_images: HeldImages,
     /// Which grains call each other.
     graph: Mutex<CallGraph>,
@@ -108,6 +111,7 @@ impl Calls {
             remote_calls: RemoteCalls::default(),
             deliveries: Deliveries::new(),
             releases: Releases::default(),
+            searches: Searches::default(),
             held_images: HeldImages::default(),
             graph,
             read_cache: read_cache::new(),
@@ -277,6 +281,10 @@ impl CallRouter for Calls {
 
     fn release(self: Arc<Self>, sender: &GrainName, release: Release) {
         self.queue_release(sender, release);
+    }
+
+    fn check_held(self: Arc<Self>, grain: &GrainName, held: Held) {
+        self.start_search(grain, held);
     }
 
     fn call_all(self: Arc<Self>, calls: Vec<Envelope>) -> Replies {

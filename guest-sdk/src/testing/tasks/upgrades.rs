@@ -1,5 +1,7 @@
 //! Grains that a task holds back on an old revision, and the calls that wait for their new code.
 
+use std::collections::BTreeSet;
+
 use crate::Fault;
 use crate::call::Failure;
 use crate::testing::Host;
@@ -73,22 +75,27 @@ impl Known {
         }
     }
 
-    /// The failure of a task's call that needs the new code of `grain`, if a task that holds the upgrade back is waiting
-    /// for the caller's grain.
+    /// The failure of a task's call that needs the new code of `grain`, if that upgrade is waiting for the task.
     pub(in crate::testing) fn upgrade_deadlock(&self, grain: &GrainName, (caller, _): WaitId) -> Option<Failure> {
-        let caller = &self.tasks.running.get(&caller)?.grain;
-        let of_tasks = self.tasks.of(caller).flat_map(|(_, task)| &task.parents);
-        let of_messages = self.agenda.held.values().filter(|(to, _)| to == caller);
-        let lasting: Vec<&WaitId> = of_tasks
-            .chain(of_messages.filter_map(|(_, wait)| wait.as_ref()))
-            .collect();
-        let blocks =
-            |(number, task): &(u64, &Record)| task.waits.keys().any(|wait| lasting.contains(&&(*number, *wait)));
-        let id = table::id(self.tasks.pins(grain).find(blocks)?.0);
-        let why = format!(
-            "the call needs the grain's new revision, which its task {id} holds back while it waits for {caller}"
-        );
-        Some(failure("deadlock", &why))
+        let pins = |grain| self.tasks.pins(grain).map(|(number, _)| number);
+        let (mut next, mut seen): (Vec<u64>, _) = (pins(grain).collect(), BTreeSet::new());
+        while let Some(number) = next.pop() {
+            if number == caller {
+                let id = table::id(caller);
+                let why = format!("the call needs the new revision of {grain}, whose upgrade waits for its task {id}");
+                return Some(failure("deadlock", &why));
+            }
+            let Some(task) = self.tasks.running.get(&number).filter(|_| seen.insert(number)) else {
+                continue;
+            };
+            let is_pending = |(by, wait): &WaitId| *by == number && task.waits.contains_key(wait);
+            let children = (self.tasks.running.iter()).filter(|(_, child)| child.parents.iter().any(is_pending));
+            next.extend(children.map(|(number, _)| *number));
+            let held = (self.agenda.held.values()).filter(|(_, wait)| wait.as_ref().is_some_and(is_pending));
+            let upgrades = held.map(|(to, _)| to).chain(task.awaits_upgrade.then_some(&task.grain));
+            next.extend(upgrades.flat_map(pins));
+        }
+        None
     }
 }
 

@@ -28,6 +28,7 @@ export type Wait = ReportedWait & {
   /** The step that began it. Its number alone repeats after a restart point. */
   step: number;
   ended?: Ended;
+  call?: Call;
   /** The task that a call has started. */
   child?: Task;
 };

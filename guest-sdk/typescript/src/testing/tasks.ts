@@ -96,21 +96,26 @@ export class Tasks {
     return !grain.revision.description.methods.some(({ name }) => names.includes(name));
   }
 
-  /** Fails a task's call that needs its callee's upgrade, if a task that holds that back waits for the caller's grain. */
+  /** Fails a task's call that needs its callee's upgrade, if that upgrade is waiting for the task. */
   upgradeDeadlock(call: Call): Failure | undefined {
-    const { awaitedBy: caller } = call;
-    if (!caller || !this.needsUpgrade(call)) return undefined;
-    const blocks = (wait: Wait) =>
-      wait.kind === 'call' &&
-      wait.type === caller.type &&
-      wait.key === caller.key &&
-      !wait.ended &&
-      (wait.child !== undefined || this.needsUpgrade(wait));
-    const task = this.#unfinishedOf(this.world.grain(call.type, call.key)).find(({ waits }) =>
-      [...waits.values()].some(blocks),
-    );
-    const message = `the call needs the grain's new revision, which its task ${task?.id} holds back while it waits for ${caller.type}/${caller.key}`;
-    return task && { code: 'deadlock', message };
+    if (!call.awaitedBy || !this.needsUpgrade(call)) return undefined;
+    const pins = ({ type, key }: Omit<Call, 'args'>) => this.#pins(this.world.grain(type, key));
+    // A set's iteration includes what is added meanwhile.
+    const reached = new Set(pins(call));
+    for (const task of reached) {
+      const held: Omit<Call, 'args'>[] = task.hasStarted ? [] : [task.call];
+      for (const wait of task.waits.values()) {
+        if (wait.kind !== 'call' || wait.ended) continue;
+        if (wait.call === call) {
+          const message = `the call needs the new revision of ${call.type}/${call.key}, whose upgrade waits for its task ${task.id}`;
+          return { code: 'deadlock', message };
+        }
+        if (wait.child) reached.add(wait.child);
+        else held.push(wait);
+      }
+      for (const pin of held.filter((it) => this.needsUpgrade(it)).flatMap(pins)) reached.add(pin);
+    }
+    return undefined;
   }
 
   /** Ends a writing turn that is not a step. */
@@ -207,7 +212,11 @@ export class Tasks {
   }
 
   #isPinned(grain: Grain): boolean {
-    return this.#unfinishedOf(grain).some(({ isLive, restartPoint }) => isLive && !restartPoint);
+    return this.#pins(grain).length > 0;
+  }
+
+  #pins(grain: Grain): Task[] {
+    return this.#unfinishedOf(grain).filter(({ isLive, restartPoint }) => isLive && !restartPoint);
   }
 
   /** A workflow's tasks belong together, so they never wait for an upgrade. */
@@ -289,6 +298,7 @@ export class Tasks {
     }
     if (wait.kind !== 'call') return;
     const call = { type: wait.type, key: wait.key, method: wait.method, args: wait.args, awaitedBy: task.grain };
+    wait.call = call;
     const reply = (result: string | Failure) => {
       if (typeof result === 'string' && world.method(call)?.task) {
         wait.child = this.started(result);

@@ -194,7 +194,9 @@ impl Activation {
             | SystemWork::ResolveSome(_)
             | SystemWork::Pause(_)
             | SystemWork::DropMessages(_)
-            | SystemWork::Declare(_) => return false,
+            | SystemWork::Declare(_)
+            | SystemWork::WaitGraph
+            | SystemWork::BreakCycle(..) => return false,
         };
         self.reply(now, Running::of(Some(request)), Ok(reply), RestsOn::State, 0, out);
         true
@@ -215,6 +217,11 @@ impl Activation {
                 Ok(Vec::new())
             }
             SystemWork::Tasks(request) => Ok(ledger.serve_tasks(request, is_held).to_bytes()),
+            SystemWork::WaitGraph => Ok(ledger.wait_graph(is_held).to_bytes()),
+            SystemWork::BreakCycle(held, detail) => {
+                is_held.then(|| ledger.break_cycle(held, detail));
+                Ok(Vec::new())
+            }
             SystemWork::Deliver(batch) => {
                 ledger.witness(batch.clock);
                 let delivery = ledger
@@ -266,6 +273,7 @@ impl Activation {
 
     /// Does the next thing that is due. Returns whether the activation is now busy.
     fn wake(&mut self, now: Now, request: Request, out: &mut Vec<Output>) -> bool {
+        self.recheck_held(now, out);
         let (running, ledger) = (Running::of(Some(&request)), self.ledger(now));
         ledger.promote();
         ledger.resume_stranded();
@@ -409,7 +417,7 @@ impl Activation {
         (mut failure, has_run): (CallFailure, bool),
         out: &mut Vec<Output>,
     ) {
-        let mut is_misfit = matches!(
+        let is_misfit = matches!(
             failure.code,
             Code::UnknownType | Code::UnknownMethod | Code::BadArguments
         );
@@ -422,17 +430,12 @@ impl Activation {
             let reply = self.active().after(now, &delivery, request);
             return self.record(now, running, reply, out);
         }
-        let mut is_deadlock = failure.code == Code::Deadlock && !has_run;
-        if let Some((caller, _)) = delivery.awaited_by().filter(|_| is_misfit && !is_up_to_date)
-            && let Some(deadlock) = self
-                .tasks()
-                .and_then(|tasks| tasks.upgrade_deadlock(&caller, now.wall_ms))
-        {
-            (failure, is_misfit, is_deadlock) = (deadlock, false, true);
+        if is_misfit && !is_up_to_date {
+            self.report_held(&delivery, &request, out);
         }
         // Tasks that wait for room in each other's tables would wait forever.
         let is_full = failure.code == Code::TooManyTasks && delivery.awaited_by().is_some();
-        let is_refused = is_full || is_deadlock || matches!(failure.code, Code::UnknownTask | Code::TaskExists);
+        let is_refused = is_full || matches!(failure.code, Code::UnknownTask | Code::TaskExists);
         let (verdict, calls) = match failure.aftermath.take().map(|aftermath| *aftermath) {
             Some(Aftermath::Undone(verdict, calls)) => (Some(verdict), Some(calls)),
             _ if is_misfit || is_refused => (Some(Verdict::Final), None),

@@ -6,7 +6,7 @@ use crate::api::{CallFailure, Durability};
 use crate::id::{GrainName, Lsn, Revision, Seq};
 use crate::message::{Reply, Request, Token};
 use crate::reply_table::{Outcome, TableTime, Window};
-use crate::system::{Publication, Receipt, Release, Shipment, SystemChange, SystemState};
+use crate::system::{Held, Publication, Receipt, Release, Shipment, SystemChange, SystemState};
 use crate::time::Time;
 
 /// How much an activation takes in and lets run ahead.
@@ -200,6 +200,8 @@ pub enum Output {
     Send(Shipment),
     /// Tell a receiver that it can drop a mark of this grain.
     Release(Release),
+    /// A call waits for the upgrade. [`search`](crate::system::search) for a cycle through it, and break that.
+    Held(Held),
     /// Pass a turn's events to the grain's subscribers. All that they depend on is durable.
     Publish(Arc<Publication>),
     /// Let the caller go on.

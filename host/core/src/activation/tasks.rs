@@ -5,8 +5,9 @@
 use super::upgrade::PendingUpgrade;
 use super::{Activation, Now, Output, Phase, Running};
 use crate::api::{CallFailure, Code};
+use crate::message::{Request, Work};
 use crate::system::rules::Rule;
-use crate::system::{Awake, Encoding, Tasks};
+use crate::system::{Awake, Batch, Delivery, Encoding, Origin, SystemWork, Tasks};
 
 impl Activation {
     /// The grain's committed tasks.
@@ -23,6 +24,31 @@ impl Activation {
     pub(super) fn is_held(&self, now: Now) -> bool {
         let held = self.effects.as_ref().and_then(|active| active.held_from);
         held == Some(now.target) && now.target != self.revision && self.is_pinned()
+    }
+
+    /// Reports the queued tasks whose time for a search has come.
+    pub(super) fn recheck_held(&mut self, now: Now, out: &mut Vec<Output>) {
+        if self.is_held(now) {
+            let due = self.ledger(now).recheck_held();
+            if self.tasks().is_some_and(Tasks::pins_await_calls) {
+                out.extend(due.into_iter().map(|id| Output::Held(Ok(id))));
+            }
+        }
+    }
+
+    /// Reports a message that does not fit the grain's old code.
+    pub(super) fn report_held(&self, delivery: &Delivery, request: &Request, out: &mut Vec<Output>) {
+        if let (Origin::Message(_, number), Work::System(work)) = (&delivery.origin, &request.work)
+            && let SystemWork::Deliver(batch) = &**work
+            && self.tasks().is_some_and(Tasks::pins_await_calls)
+        {
+            let (sender, messages) = (batch.sender.clone(), vec![(*number, delivery.message.clone())]);
+            out.push(Output::Held(Err(Batch {
+                sender,
+                messages,
+                ..*batch
+            })));
+        }
     }
 
     /// Deletes the grain in answer to a wake-up.

@@ -101,7 +101,7 @@ impl World {
             Output::Upgrade => self.log.push("upgrade".into()),
             // Only a replacement publishes anything here.
             Output::Publish(_) => self.published += 1,
-            Output::Send(_) | Output::Release(_) => unreachable!("these grains have no effects"),
+            Output::Send(_) | Output::Release(_) | Output::Held(_) => unreachable!("these grains have no effects"),
             Output::Keep => self.log.push("keep".into()),
             Output::Drop => self.log.push("drop".into()),
             Output::Return(request) => self.log.push(format!("return {}", request.token.0)),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::entries::{Message, Sender};
+use super::tasks::WaitId;
 use super::work::{Batch, Receipt};
 use crate::backoff::doubled;
 use crate::id::GrainName;
@@ -112,6 +113,16 @@ impl Lanes {
             lane.last_reply = number;
         }
         lane.queue.push_back((number, message, now));
+    }
+
+    /// The waits of the calls whose receivers have refused them, or a message before them.
+    pub(super) fn stuck_calls(&self) -> impl Iterator<Item = WaitId> {
+        let queued = self
+            .lanes
+            .values()
+            .filter(|lane| lane.failures > 0)
+            .flat_map(|lane| &lane.queue);
+        queued.filter_map(|(_, message, _)| message.reply_to.filter(|_| message.is_awaited()))
     }
 
     /// Takes messages out. A batch in flight may still deliver them.

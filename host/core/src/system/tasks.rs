@@ -12,11 +12,13 @@
 //!
 //! **Not here:** the guest's protocol (`granary_runtime`), and waiting for a result (`granary_services`).
 
+mod cycles;
 mod requests;
 mod table;
 
 use std::sync::Arc;
 
+pub use self::cycles::{Held, PendingCall, Search, WaitGraph, WaitingTask, search};
 pub use self::requests::{Control, TaskFilter, TaskRequest, TaskView};
 pub(super) use self::table::Ended;
 pub use self::table::{TaskEdit, Tasks};
@@ -76,6 +78,8 @@ pub struct Progress {
     pub pins: bool,
     /// Whether it has yet to start, and does so as soon as no task pins the grain.
     pub awaits_upgrade: bool,
+    /// Whether it cannot start on the old code while it does. It is then due only for a [`search`].
+    pub needs_new_code: bool,
     /// Whether it needs a step, whatever the clock says.
     pub is_ready: bool,
     /// When its next step is due. For an ended task, when its result expires.
@@ -97,8 +101,8 @@ pub struct Progress {
     /// When and how it has ended.
     pub end: Option<(u64, Arc<TaskResult>)>,
 }
-fields!(Progress: order, revision, is_live, pins, awaits_upgrade, is_ready, due_ms, steps, last_wait, wait_base, events,
-    is_cancelled, traps, dead_letter, end);
+fields!(Progress: order, revision, is_live, pins, awaits_upgrade, needs_new_code, is_ready, due_ms, steps, last_wait,
+    wait_base, events, is_cancelled, traps, dead_letter, end);
 
 /// What operators see of a [`Progress`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -272,6 +276,11 @@ impl From<CallFailure> for TaskError {
 }
 
 impl Progress {
+    /// Whether only the grain's upgrade lets the task start.
+    pub(super) fn is_held(&self) -> bool {
+        self.awaits_upgrade && self.needs_new_code
+    }
+
     /// The state at this Unix time.
     pub fn state(&self, wall_ms: u64) -> TaskState {
         match self.end.as_ref().map(|(_, result)| result.is_ok()) {

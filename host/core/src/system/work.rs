@@ -8,7 +8,7 @@ use super::events::Cursor;
 use super::fetches::{Claim, ClaimFetch, CompleteFetch, Part, PendingFetch};
 use super::presence::Declaration;
 use super::retries::{Attempted, Retry};
-use super::tasks::{TaskRequest, WaitId};
+use super::tasks::{Held, TaskRequest, WaitId};
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, Revision};
 
@@ -69,6 +69,10 @@ pub enum SystemWork {
     Tasks(TaskRequest),
     /// Hand a task the next part of a response. Replies with a [`PartReceipt`](super::PartReceipt).
     Part(Part),
+    /// Replies with the grain's [`WaitGraph`](super::WaitGraph). Sent only at format level 3, as is the next.
+    WaitGraph,
+    /// Fail a call that waits for the grain's upgrade in a cycle, with this explanation. The reply is empty.
+    BreakCycle(Held, Arc<str>),
 }
 
 /// Which of a grain's dead letters to remove, and what becomes of them.
@@ -224,7 +228,9 @@ impl SystemWork {
     /// Bytes that the request counts for in a mailbox.
     pub fn cost(&self) -> usize {
         match self {
-            SystemWork::Deliver(batch) => batch.messages.iter().map(|(_, message)| message.cost()).sum(),
+            SystemWork::Deliver(batch) | SystemWork::BreakCycle(Err(batch), _) => {
+                batch.messages.iter().map(|(_, message)| message.cost()).sum()
+            }
             SystemWork::Post { message, .. } => message.cost(),
             SystemWork::CompleteFetch(complete) => complete.cost(),
             SystemWork::Part(part) => part.value.len(),
@@ -253,7 +259,10 @@ impl SystemWork {
 
     /// Whether the grain has to try its upgrade first. Only that shows whether tasks hold it back.
     pub(crate) fn needs_upgrade(&self) -> bool {
-        self.runs_turns() || matches!(self, SystemWork::Tasks(request) if request.filter.is_behind)
+        match self {
+            SystemWork::Tasks(request) => request.filter.is_behind,
+            work => work.runs_turns() || matches!(work, SystemWork::WaitGraph | SystemWork::BreakCycle(..)),
+        }
     }
 
     /// The number of a batch's last message.
@@ -301,6 +310,8 @@ impl Encoding for SystemWork {
             SystemWork::DropMessages(method) => tagged(out, 14, method),
             SystemWork::Tasks(request) => tagged(out, 15, request),
             SystemWork::Part(part) => tagged(out, 16, part),
+            SystemWork::WaitGraph => out.push(17),
+            SystemWork::BreakCycle(held, detail) => tagged(out, 18, &(held.clone(), detail.clone())),
         }
     }
 
@@ -327,7 +338,9 @@ impl Encoding for SystemWork {
             14 => Encoding::take(reader).map(SystemWork::DropMessages),
             15 => Encoding::take(reader).map(SystemWork::Tasks),
             16 => Encoding::take(reader).map(SystemWork::Part),
-            _ => Err(reader.error("a system request from 0 to 16")),
+            17 => Ok(SystemWork::WaitGraph),
+            18 => Encoding::take(reader).map(|(held, detail)| SystemWork::BreakCycle(held, detail)),
+            _ => Err(reader.error("a system request from 0 to 18")),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use granary_core::id::{Ballot, GrainName, Lsn, Seq};
 use granary_core::message::{Envelope, Reply};
-use granary_core::system::{Receipt, Release, Shipment};
+use granary_core::system::{Held, Receipt, Release, Shipment};
 
 /// Replies, each with the place up to which it has seen commits of this host's log.
 pub(crate) type Replies = Pin<Box<dyn Future<Output = Vec<(Reply, Lsn)>> + Send>>;
@@ -36,4 +36,7 @@ pub trait CallRouter: Send + Sync {
 
     /// Tells a receiver, some time later, that it can drop a mark of `sender`.
     fn release(self: Arc<Self>, sender: &GrainName, release: Release);
+
+    /// Fails a call that waits for the upgrade of `grain`, some time later, if that upgrade waits for the call.
+    fn check_held(self: Arc<Self>, grain: &GrainName, held: Held);
 }

@@ -26,7 +26,7 @@ use granary_core::api::{Code, Durability};
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn};
 use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::stream::Notice;
-use granary_core::system::{Release, Shipment};
+use granary_core::system::{Held, Release, Shipment};
 use granary_core::time::Time;
 use granary_wasm::LogLevel;
 
@@ -73,6 +73,7 @@ struct After {
     dropped: Option<Box<ResidentInstance>>,
     shipments: Vec<Shipment>,
     releases: Vec<Release>,
+    held: Vec<Held>,
     spawn: bool,
     gone: bool,
     register: Option<Lsn>,
@@ -258,6 +259,7 @@ impl Driver {
             }
             Output::Send(shipment) => after.shipments.push(shipment),
             Output::Release(release) => after.releases.push(release),
+            Output::Held(held) => after.held.push(held),
             Output::Publish(publication) => self.grain.notify(&Notice::Published(publication)),
             Output::Keep => state.keep_changes(&self.grain),
             Output::Answer { token, reply, horizon } => {
@@ -300,6 +302,10 @@ impl Driver {
         for release in after.releases {
             let Some(router) = parts.call_router() else { break };
             router.release(self.name(), release);
+        }
+        for held in after.held {
+            let Some(router) = parts.call_router() else { break };
+            router.check_held(self.name(), held);
         }
         if let Some(place) = after.register {
             commits.notify(parts, place, self.clone());

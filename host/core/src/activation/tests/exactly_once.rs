@@ -117,7 +117,9 @@ impl World {
                 };
                 self.input(Input::Loaded(loaded));
             }
-            Output::Send(_) | Output::Release(_) | Output::Publish(_) => unreachable!("these grains have no effects"),
+            Output::Send(_) | Output::Release(_) | Output::Held(_) | Output::Publish(_) => {
+                unreachable!("these grains have no effects")
+            }
             Output::Run(request) => self.running = Some(request),
             Output::Upgrade => {
                 let upgraded = Upgraded {

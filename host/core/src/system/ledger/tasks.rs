@@ -3,6 +3,7 @@
 
 mod bodies;
 mod controls;
+mod held;
 mod replies;
 
 use std::sync::Arc;
@@ -84,10 +85,12 @@ impl Ledger {
     /// `caller` is the task that waits for the turn's call. It is taken if that call has started a task.
     pub(super) fn accept_tasks(&mut self, staged: StagedTasks, caller: &mut Option<(GrainName, WaitId)>) {
         if let Some((id, task)) = staged.called.zip(staged.created) {
+            let needs_new_code = staged.queued == Some(None);
             let progress = Progress {
                 order: self.next_number(),
                 awaits_upgrade: staged.queued.is_some(),
-                due_ms: staged.queued.flatten(),
+                needs_new_code,
+                due_ms: (staged.queued.flatten()).or((needs_new_code && caller.is_some()).then_some(self.wall_ms)),
                 ..Progress::default()
             };
             let (method, callers) = (task.call.method.clone(), caller.take().into_iter().collect());
@@ -160,8 +163,10 @@ impl Ledger {
             !progress.is_live && matches!(failure.code, Code::UnknownMethod | Code::BadArguments | Code::Forbidden);
         if is_misfit && is_behind {
             if is_pinned {
+                let is_awaited = self.task_of(id).is_some_and(|task| !task.callers.is_empty());
+                let due_ms = is_awaited.then_some(self.wall_ms + backoff_ms(u32::MAX));
                 self.change(id, |it| {
-                    (it.awaits_upgrade, it.is_ready, it.due_ms) = (true, false, None)
+                    (it.awaits_upgrade, it.needs_new_code, it.is_ready, it.due_ms) = (true, true, false, due_ms)
                 });
             }
             return is_pinned;

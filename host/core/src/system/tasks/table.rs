@@ -5,15 +5,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::{Progress, Signal, Task, TaskEvent, TaskId, TaskResult, Wait, WaitId, WaitKind};
-use crate::api::{CallFailure, Code};
 use crate::id::GrainName;
 use crate::system::entries::Message;
 use crate::system::timing::TIME_LIMIT_MS;
 
 /// What an entry counts for in the limit on bytes, besides its values.
 const ENTRY_COST: usize = 64;
-/// A call that has had no reply for this long is taken to be waiting for an upgrade.
-const STUCK_CALL_MS: u64 = 30_000;
 
 /// Sets an entry, or removes it if the value is `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,22 +68,17 @@ impl Tasks {
         Some((*id, self.tasks.get(id)?))
     }
 
-    /// The failure of a call from a task of `caller` that needs the grain's new code, if a task that holds the upgrade
-    /// back is waiting for `caller`. That may be for another task of that grain, which nothing here can tell.
-    pub fn upgrade_deadlock(&self, caller: &GrainName, now_ms: u64) -> Option<CallFailure> {
-        // A method's reply comes soon, unless its grain is held back too.
-        let lasts = |wait: &Wait| wait.kind == WaitKind::Task || now_ms.saturating_sub(wait.since_ms) >= STUCK_CALL_MS;
-        let blocks = |wait: &Wait| {
-            wait.callee.as_ref() == Some(caller) && wait.end.is_none() && !wait.is_withdrawn && lasts(wait)
-        };
-        let task = self
-            .pinning
-            .iter()
-            .find(|id| self.waits_of(**id).any(|(_, wait)| blocks(wait)))?;
-        let detail = format!(
-            "the call needs the grain's new revision, which its task {task} holds back while it waits for {caller}"
-        );
-        Some(CallFailure::before(Code::Deadlock, detail))
+    /// Whether a task that pins the grain waits for a call. Otherwise its upgrade cannot be in a cycle.
+    pub(crate) fn pins_await_calls(&self) -> bool {
+        self.pinning.iter().any(|id| self.pending_calls(*id).next().is_some())
+    }
+
+    /// The calls that a task waits for, with their callees and the times when they were made.
+    pub(in crate::system) fn pending_calls(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &GrainName, u64)> {
+        let pending = self
+            .waits_of(task)
+            .filter(|(_, wait)| wait.end.is_none() && !wait.is_withdrawn);
+        pending.filter_map(|(id, wait)| Some((id, wait.callee.as_ref()?, wait.since_ms)))
     }
 
     /// The task that the grain exists for.

@@ -461,7 +461,9 @@ impl World {
                     .push(Packet::Reply(asker, result.ok().filter(|_| is_confirmed)));
             }
             Output::Drop | Output::Gone => {}
-            Output::Upgrade | Output::Keep | Output::Return(_) | Output::Release(_) => unreachable!("{output:?}"),
+            Output::Upgrade | Output::Keep | Output::Return(_) | Output::Release(_) | Output::Held(_) => {
+                unreachable!("{output:?}")
+            }
         }
         None
     }

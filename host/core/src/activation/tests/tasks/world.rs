@@ -305,6 +305,7 @@ impl World {
                 let work = system(SystemWork::Deliver(shipment.into_batch(name(at))));
                 self.network.push(Packet::Request(to, work, courier));
             }
+            Output::Held(_) => unreachable!("every revision has every method"),
             Output::Release(release) => {
                 let (grain, generation) = (name(at), release.generation);
                 let work = system(SystemWork::Forget(vec![(Sender { grain, generation }, release.number)]));

@@ -128,13 +128,6 @@ async fn queue(
     if fits && (is_child || !effects.is_draining(options.drain_ms, now_ms)) {
         return Ok(None);
     }
-    if let Identity::Grain(caller) = &request.identity
-        && effects.is_awaited
-        && !fits
-        && let Some(deadlock) = effects.tasks().and_then(|tasks| tasks.upgrade_deadlock(caller, now_ms))
-    {
-        return Err(deadlock);
-    }
     let task = effects.create_task(new_task(grain, request, (method, args), (revision, options))?)?;
     effects.queue_task(fits.then_some(now_ms + options.drain_ms));
     Ok(Some(task))
