@@ -53,6 +53,28 @@ export class Libraries {
     return (await client.paymentIntents.create({ amount: 500, currency: 'eur' })).id;
   }
 
+  /** Sends a secret in each of the other places, and returns what the server has made of it. */
+  @task
+  async places(origin: string): Promise<string[]> {
+    const requests = [
+      fetch(`${origin}/echo`, { headers: { 'x-token': `a ${secret('header')} b` } }),
+      fetch(`${origin}/echo`, { headers: { authorization: `Basic ${btoa(`user:${secret('basic')}`)}` } }),
+      fetch(`${origin}/echo/bot${secret('path')}/send`),
+      fetch(`${origin}/echo?q=a+b&key=${secret('query')}`),
+      fetch(`${origin}/echo`, { method: 'POST', body: new URLSearchParams({ client_secret: secret('form') }) }),
+      fetch(`${origin}/echo?q=${secret('query')}`),
+      fetch(`${origin}/echo`, { headers: { 'x-user': apiKey } }),
+    ];
+    return await Promise.all(requests.map((sent) => sent.then((response) => response.text()).catch(String)));
+  }
+
+  /** With a binary key. */
+  async mac(text: string): Promise<number[]> {
+    const [name, bytes] = [{ name: 'HMAC', hash: 'SHA-256' }, (text: string) => new TextEncoder().encode(text)];
+    const key = await crypto.subtle.importKey('raw', bytes(secret('binary')), name, false, ['sign']);
+    return [...new Uint8Array(await crypto.subtle.sign('HMAC', key, bytes(text)))];
+  }
+
   @task
   async hono(): Promise<unknown> {
     return await visit();

@@ -1,7 +1,7 @@
 // The real packages in tasks on a live host, which is killed while they wait. `run` builds the project.
 
 import assert from 'node:assert/strict';
-import { generateKeyPairSync, randomBytes } from 'node:crypto';
+import { createHmac, generateKeyPairSync, randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
@@ -144,6 +144,39 @@ test('jose verifies, signs and encrypts with secrets', async () => {
   assert.deepEqual((await jwtDecrypt(encrypted, Buffer.from(SHARED))).payload, { sub: 'a' });
   const { detail } = await host.call('libraries/tokens', 'jose', [await token('another')]);
   assert.match(detail, /signature verification failed/);
+});
+
+test('a secret goes to the place that it was set for, and is masked as it was sent', async () => {
+  writeFileSync(inProject('value'), 'top:secret/+&');
+  for (const place of ['header:X-Token', 'basic', 'path', 'query:key', 'form:client_secret']) {
+    const flags = ['--origin', servers.origin, '--in', place, '--file', inProject('value')];
+    host.granary('secret', 'set', 'libraries', place.split(':')[0], ...flags);
+  }
+  const results = await host.call('libraries/places', 'places', [servers.origin]);
+  const expected = [
+    ['/echo a ', 'top:secret/+&', ' b'],
+    ['/echo Basic ', btoa('user:top:secret/+&'), ''],
+    ['/echo/bot', 'top:secret/%2B%26', '/send'],
+    ['/echo?q=a+b&key=', encodeURIComponent('top:secret/+&'), ''],
+    ['/echo client_secret=', encodeURIComponent('top:secret/+&'), ''],
+  ];
+  assert.deepEqual(servers.echoed.toSorted(), expected.map((parts) => parts.join('')).toSorted());
+  assert.deepEqual(
+    results.slice(0, 5),
+    expected.map(([before, sent, after]) => before + '*'.repeat(sent.length) + after),
+  );
+  assert.match(results[5], /may not be sent in `query:q`/);
+  assert.match(results[6], /--in header:x-user/);
+});
+
+test('a binary key is a secret', async () => {
+  const key = randomBytes(32);
+  for (const encoding of ['base64', 'hex']) {
+    writeFileSync(inProject('value'), key.toString(encoding));
+    const flags = ['--crypto', '--encoding', encoding, '--file', inProject('value')];
+    host.granary('secret', 'set', 'libraries', 'binary', ...flags);
+    assert.deepEqual(await host.call('libraries/mac', 'mac', ['a']), [...createHmac('sha256', key).update('a').digest()]);
+  }
 });
 
 test('Hono and zod give the same results as in Node.js', async () => {

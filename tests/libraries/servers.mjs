@@ -38,6 +38,8 @@ export class Servers {
   /** The idempotency key of each request. */
   keys = [];
   charges = new Map();
+  /** What the requests to `/echo` have had. */
+  echoed = [];
   /** How to treat the next requests: `hold` sends nothing, `stall` stops after three words, and a number is a status. */
   plan = [];
 
@@ -57,6 +59,10 @@ export class Servers {
       response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(value));
     const key = headers['idempotency-key'];
     this.keys.push(key);
+    if (url.startsWith('/echo')) {
+      this.echoed.push([url, headers['x-token'], headers.authorization, body].filter(Boolean).join(' '));
+      return response.end(this.echoed.at(-1));
+    }
     if (headers.authorization !== `Bearer ${KEY}` && headers['x-api-key'] !== KEY) return json(401, {});
     if (typeof treatment === 'number') return json(treatment, { error: { message: `refused ${KEY}` } });
     const isCharge = url === '/v1/payment_intents';

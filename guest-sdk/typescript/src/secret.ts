@@ -10,7 +10,7 @@ declare const __granarySalt: string | undefined;
 const SALT = typeof __granarySalt === 'string' ? __granarySalt : 'unbuilt';
 /** Only a placeholder with this project's salt is replaced. Any other is refused where one would be. */
 const PLACEHOLDER = new RegExp(`^(.*)granary-secret\\.${SALT || '(?!)'}\\.([\\w.-]+)\\.placeholder$`, 's');
-/** Only these get a secret, so that a user's text in another header cannot draw one into a request. */
+/** A secret that was set without a place goes only at the end of these, so that a user's text cannot draw it into another. */
 const HEADERS = ['api-key', 'authorization', 'x-api-key', 'x-goog-api-key'];
 
 /**
@@ -32,23 +32,58 @@ export function hasPlaceholder(text: string): boolean {
   return text.includes(MARK) && /granary-secret\.[\w.-]{1,200}\.placeholder/.test(text);
 }
 
+/** A placeholder in a request, as the host takes it. */
+export interface Placeholder {
+  secret: string;
+  text: string;
+  place: string;
+}
+
 /** A placeholder that the host would not replace must not leave in place of the secret. */
 export function refusePlaceholder(text: string, place: string): void {
   if (!hasPlaceholder(text)) return;
   throw new TypeError(
     text.includes(`${MARK}${SALT}.`)
-      ? `a secret cannot be sent in ${place}, only at the end of the headers ${HEADERS.join(', ')}`
+      ? `a secret cannot be sent in ${place}, only in a header, Basic credentials, a path, or as a whole query or form value`
       : `${place} has a secret's placeholder that was not made with this project's \`salt\``,
   );
 }
 
-/** A header as the interface `http` takes it. */
-export function encodeHeader([name, value]: [string, string]): { name: string; value: string; secret?: string } {
+/** The placeholders anywhere in a text. The host refuses them unless their secrets were set for this place. */
+export function placeholdersIn(value: string, place: string): Placeholder[] {
+  if (!value.includes(MARK)) return [];
+  const all = new RegExp(`${MARK.replace('.', '\\.')}${SALT || '(?!)'}\\.([\\w.-]+?)\\.placeholder`, 'g');
+  refusePlaceholder(value.replace(all, ''), `\`${place}\``);
+  return Array.from(value.matchAll(all), ([text, secret = '']) => ({ secret, text, place }));
+}
+
+/** Those of a query or a form, where each must be a field's whole value. */
+export function placeholdersInFields(fields: string, kind: 'query' | 'form'): Placeholder[] {
+  if (!fields.includes(MARK)) return [];
+  return [...new URLSearchParams(fields)].flatMap(([name, text]) => {
+    const [, before, secret] = PLACEHOLDER.exec(text) ?? [];
+    if (secret && before === '') return { secret, text, place: `${kind}:${name}` };
+    refusePlaceholder(`${name}=${text}`, `a part of a ${kind}'s field`);
+    return [];
+  });
+}
+
+/** A header as the interface `http` takes it. Adds its other placeholders to `found`. */
+export function encodeHeader(
+  [name, value]: [string, string],
+  found: Placeholder[],
+): { name: string; value: string; secret?: string } {
   const [, before = value, secret] = (HEADERS.includes(name) && PLACEHOLDER.exec(value)) || [];
-  refusePlaceholder(before, `this part of the header \`${name}\``);
-  const [, credentials] = /^basic ([a-z\d+/]+)=*$/i.exec(before) ?? [];
-  if (credentials && credentials.length % 4 !== 1) refusePlaceholder(atob(credentials), 'Basic credentials');
+  found.push(...placeholdersIn(before, `header:${name}`));
+  const [, credentials] = (name === 'authorization' && /^basic ([a-z\d+/]+)=*$/i.exec(before)) || [];
+  if (credentials && credentials.length % 4 !== 1) found.push(...placeholdersIn(atob(credentials), 'basic'));
   return { name, value: before, secret };
+}
+
+/** Without the salt, it is a user's text. */
+export function refuseInBody(bytes: Uint8Array): void {
+  const text = textOf(bytes);
+  if (SALT && text.includes(`${MARK}${SALT}.`)) refusePlaceholder(text, 'this kind of body');
 }
 
 /** The name of the secret whose placeholder these bytes are. */

@@ -108,11 +108,11 @@ test('redirects are followed, and another origin gets neither credentials nor se
 
 test('a placeholder that the host would not replace is refused', async () => {
   for (const args of [
-    `${URL} + "?key=" + key`,
-    `${URL}, { headers: { "x-user": key } }`,
-    `${URL}, { headers: { authorization: key + " x" } }`,
-    `${URL}, { headers: { authorization: "Basic " + btoa(key + ":") } }`,
-    `${URL}, { method: "POST", body: new URLSearchParams({ key }) }`,
+    `${URL} + "?key=x" + key`,
+    `${URL} + "?" + key`,
+    '`https://${key}.a.test/`',
+    `${URL}, { method: "POST", body: new URLSearchParams({ key: key + " " }) }`,
+    `${URL}, { method: "POST", body: JSON.stringify({ key }) }`,
   ]) {
     const { task } = await start(`const key = secret("key"); return fetch(${args}).catch(({ message }) => message)`);
     assert.match(`${await task.result()}`, /a secret cannot be sent in/, args);

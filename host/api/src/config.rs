@@ -12,6 +12,10 @@ responses! {
 
     pub struct Secret {
         pub origin: String,
+        /// The only part of a request that it is sent in.
+        pub place: Option<String>,
+        /// How the text of a key is decoded.
+        pub encoding: Option<String>,
         /// Why the secret cannot be decrypted.
         pub problem: Option<String>,
     }
@@ -30,6 +34,12 @@ requests! {
     pub struct SecretRequest {
         pub value: String,
         pub origin: String,
+        /// `header:NAME`, `basic`, `path`, `query:NAME` or `form:NAME`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub place: Option<String>,
+        /// `base64` or `hex`, for a binary key.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub encoding: Option<String>,
         #[serde(default)]
         pub new_key: bool,
     }

@@ -3,7 +3,7 @@
 use p256::ecdsa::signature::hazmat::{PrehashSigner, PrehashVerifier};
 use p256::elliptic_curve::Generate;
 use p256::elliptic_curve::sec1::ToSec1Point;
-use p256::pkcs8::{DecodePublicKey, EncodePrivateKey, EncodePublicKey};
+use p256::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePrivateKey, EncodePublicKey};
 use serde_json::Value;
 
 use crate::key::{Jwk, Key, Pair};
@@ -76,14 +76,17 @@ macro_rules! curve {
             fn read(key: &Key) -> Result<$name, CryptoError> {
                 let data = key.bounded()?;
                 let read = match key.format {
+                    // The library also reads compact points, which no standard has.
                     Format::Raw => $library::PublicKey::from_sec1_bytes(data)
                         .ok()
+                        .filter(|_| data[0] <= UNCOMPRESSED)
                         .map($name::of_public),
                     Format::Spki => $library::PublicKey::from_public_key_der(data)
                         .ok()
                         .map($name::of_public),
-                    // Also reads SEC 1, which `openssl ecparam` writes.
-                    Format::Pkcs8 => $library::SecretKey::from_der(data).ok().map($name::of_private),
+                    // Also SEC 1, which `openssl ecparam` writes, and a grain cannot convert once it is a secret.
+                    Format::Pkcs8 if key.is_secret => $library::SecretKey::from_der(data).ok().map($name::of_private),
+                    Format::Pkcs8 => $library::SecretKey::from_pkcs8_der(data).ok().map($name::of_private),
                     Format::Jwk => $name::of_jwk(&key.jwk()?)?,
                 };
                 read.ok_or_else(|| key.invalid($label))

@@ -56,7 +56,7 @@ pub(crate) trait Pair: Sized {
 }
 
 impl GivenKey {
-    pub(crate) fn resolve(self, secret: impl FnOnce(&str) -> Result<String, String>) -> Result<Key, CryptoError> {
+    pub(crate) fn resolve(self, secret: impl FnOnce(&str) -> Result<Vec<u8>, String>) -> Result<Key, CryptoError> {
         let (format, is_secret) = (self.format, self.secret.is_some());
         let data = match self.secret {
             None => self.data,
@@ -78,7 +78,12 @@ impl GivenKey {
     }
 }
 
-fn decode_secret(format: Format, value: String) -> Option<Vec<u8>> {
+fn decode_secret(format: Format, value: Vec<u8>) -> Option<Vec<u8>> {
+    // The secret's own encoding may have given DER already.
+    let value = match String::from_utf8(value) {
+        Ok(text) => text,
+        Err(binary) => return Some(binary.into_bytes()),
+    };
     // A key that was copied out of JSON still has its escapes.
     let pem = || value.replace("\\n", "\n").into_bytes();
     let der = match format {

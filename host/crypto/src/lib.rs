@@ -65,7 +65,7 @@ impl Operation {
     pub fn read(
         method: &str,
         request: &[u8],
-        secret: impl FnOnce(&str) -> Result<String, String>,
+        secret: impl FnOnce(&str) -> Result<Vec<u8>, String>,
     ) -> Result<Operation, CryptoError> {
         let method = match method {
             "digest" => Method::Digest,

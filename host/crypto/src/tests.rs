@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{CryptoError, Operation};
 
 fn run(method: &str, request: &Value, secret: &str) -> Result<Value, CryptoError> {
-    let operation = Operation::read(method, request.to_string().as_bytes(), |_| Ok(secret.to_owned()))?;
+    let operation = Operation::read(method, request.to_string().as_bytes(), |_| Ok(secret.into()))?;
     Ok(serde_json::from_slice(&operation.run()?).unwrap())
 }
 

@@ -59,12 +59,14 @@ impl Default for ClientConfig {
 }
 
 /// What the operator has granted to a request whose origin is allowed.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Grant {
     /// Whether the origin may have private addresses.
     pub private: bool,
     /// The values of [`Request::secrets`].
     pub secrets: BTreeMap<String, String>,
+    /// The same as a request has encoded them.
+    encoded: Vec<String>,
 }
 
 /// Headers that identify a request. They are the same in every attempt, and the guest's own take precedence.
@@ -141,11 +143,13 @@ impl Client {
         attempts: &mut Attempts,
         receiver: &mut impl Receiver,
     ) -> Step {
-        let headers = match check_literal(&request, grant).and_then(|()| headers(&request, grant, labels)) {
-            Ok(headers) => headers,
+        let body_bytes = request.body.len();
+        let grant = check_literal(&request, grant).and_then(|()| grant.insert_into(&mut request));
+        let (headers, ref grant) = match grant.and_then(|grant| Ok((headers(&request, &grant, labels)?, grant))) {
+            Ok(prepared) => prepared,
             Err(failure) => return Step::Done(Outcome::refused(slot, failure).await),
         };
-        let body_permit = slot.split_off_body(request.body.len());
+        let body_permit = slot.split_off_body(body_bytes);
         let (mut message, mut connection) = guarded_request(std::mem::take(&mut request.body), body_permit);
         (*message.method_mut(), *message.uri_mut()) = (request.method.clone(), request.uri.clone());
         *message.headers_mut() = headers;
@@ -210,9 +214,26 @@ impl Outcome {
 }
 
 impl Grant {
+    pub fn new(private: bool, secrets: BTreeMap<String, String>) -> Grant {
+        let encoded = Vec::new();
+        Grant { private, secrets, encoded }
+    }
+
+    /// Replaces the request's placeholders. The grant that it returns also masks the secrets as they are sent.
+    fn insert_into(&self, request: &mut Request) -> Result<Grant, Failure> {
+        let mut grant = self.clone();
+        for placeholder in std::mem::take(&mut request.placeholders) {
+            let (name, place) = (&placeholder.secret, &placeholder.place);
+            let encoded = self.secrets.get(name).and_then(|secret| placeholder.replace(request, secret));
+            let absent = || FailureCode::BadRequest.because(format!("`{place}` has no placeholder of the secret `{name}`"));
+            grant.encoded.push(encoded.ok_or_else(absent)?);
+        }
+        Ok(grant)
+    }
+
     /// The secrets that are masked in responses.
     fn masked(&self) -> impl Iterator<Item = &String> {
-        self.secrets.values().filter(|secret| secret.len() >= MASKED_FROM)
+        self.encoded.iter().chain(self.secrets.values()).filter(|secret| secret.len() >= MASKED_FROM)
     }
 }
 

@@ -13,6 +13,7 @@ mod failure;
 mod limits;
 mod origin;
 mod pending;
+mod placeholders;
 mod request;
 mod retry;
 
@@ -22,4 +23,5 @@ pub use failure::{Failure, FailureCode};
 pub use limits::{Owner, ResponseMemory, Slot};
 pub use origin::Origin;
 pub use pending::{NotAdmitted, PendingRequest, PendingRequests};
+pub use placeholders::Place;
 pub use request::{Request, fuzz_request};

@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use crate::failure::{Failure, FailureCode};
 use crate::origin::{Origin, literal_address, parse_url};
+use crate::placeholders::{PLACEHOLDER_LIMIT, Place, Placeholder};
 
 /// The largest request or response body. Both are held in memory, and pass through a commit or the guest's memory.
 pub(crate) const BODY_LIMIT: usize = 4 << 20;
@@ -41,6 +42,7 @@ pub struct Request {
     /// The URL's host if it is an address, which the connector does not pass to the resolver.
     pub(crate) literal_address: Option<IpAddr>,
     pub(crate) headers: Vec<Header>,
+    pub(crate) placeholders: Vec<Placeholder>,
     pub(crate) body: Bytes,
     pub(crate) timeout: Duration,
     at_most_once: bool,
@@ -68,6 +70,8 @@ struct Head {
     stream_to: Option<String>,
     #[serde(default)]
     stream: bool,
+    #[serde(default)]
+    placeholders: Vec<Placeholder>,
 }
 
 #[derive(Deserialize)]
@@ -110,8 +114,13 @@ impl Request {
         if head.stream && head.stream_to.is_some() {
             return Err("`stream` and `stream_to` cannot be combined".to_owned());
         }
+        // Only `stream` needs the format level that knows this field.
+        if head.placeholders.len() > PLACEHOLDER_LIMIT * usize::from(head.stream) {
+            return Err(format!("a request may have at most {PLACEHOLDER_LIMIT} placeholders, and only with `stream`"));
+        }
         Ok(Request {
             is_in_parts: head.stream,
+            placeholders: head.placeholders,
             method: method.ok_or_else(|| format!("the method {:?} is not allowed", head.method))?,
             uri: url.as_str().parse().map_err(|error| format!("invalid URL: {error}"))?,
             origin: Origin::of(&url),
@@ -132,9 +141,11 @@ impl Request {
         &self.origin
     }
 
-    /// The names of the secrets that the headers need.
-    pub fn secrets(&self) -> impl Iterator<Item = &str> {
-        self.headers.iter().filter_map(|header| header.secret.as_deref())
+    /// The names of the secrets that the request needs and their places, with whether each is only appended to a header.
+    pub fn secrets(&self) -> impl Iterator<Item = (&str, Place, bool)> {
+        let headers = self.headers.iter();
+        let appended = headers.filter_map(|it| Some((it.secret.as_deref()?, Place::Header(it.name.clone()), true)));
+        appended.chain(self.placeholders.iter().map(|it| (&*it.secret, it.place.clone(), false)))
     }
 
     /// The topic that gets the response's chunks while they arrive.
@@ -166,9 +177,12 @@ fn header(HeaderText { name, value, secret }: HeaderText) -> Result<Header, Stri
 /// Fuzz target: the host that hyper connects to is the one whose origin and address were checked.
 #[doc(hidden)]
 pub fn fuzz_request(bytes: &[u8]) {
-    let Ok(request) = Request::parse(bytes, Bytes::new()) else {
+    let Ok(mut request) = Request::parse(bytes, Bytes::copy_from_slice(bytes)) else {
         return;
     };
+    for placeholder in std::mem::take(&mut request.placeholders) {
+        placeholder.replace(&mut request, "//b.example/?#@");
+    }
     let uri = &request.uri;
     let (scheme, host) = uri.scheme_str().zip(uri.host()).expect("the URL is absolute");
     let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();

@@ -12,6 +12,7 @@ mod secrets;
 mod table;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, RwLock};
@@ -20,16 +21,14 @@ use granary_cluster::{Secret, decode, encode};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
 pub use granary_outgoing::Origin;
-use granary_outgoing::{Failure, FailureCode, Grant, Request};
+use granary_outgoing::{Failure, FailureCode, Grant, Place, Request};
 use granary_storage::{Damage, StorageError, type_config as file};
 
 use self::replicated::Replicated;
 use self::secrets::{Binding, SecretKey};
 use self::table::{ConfigTable, Edit};
 pub use self::table::{Section, TypeConfig};
-
-/// Takes the place of the origin of a secret that is a key. No request has it, also on a host of an earlier release.
-pub const CRYPTO_ORIGIN: &str = "crypto.subtle";
+pub use self::usage::{CRYPTO_ORIGIN, KeyEncoding, Usage};
 
 /// A change to one type's configuration. It has no `Debug`, because it may hold a secret.
 pub enum Change {
@@ -40,8 +39,7 @@ pub enum Change {
     SetSecret {
         name: String,
         value: String,
-        /// The only origin that the secret is sent to. Without one, it is a key for `crypto.subtle` and is never sent.
-        origin: Option<Origin>,
+        usage: Usage,
         /// Whether other secrets may be encrypted with another key than this host's, as during a key rotation.
         new_key: bool,
     },
@@ -58,6 +56,8 @@ pub enum Change {
 pub struct SecretStatus<'a> {
     pub name: &'a str,
     pub origin: &'a str,
+    pub place: Option<&'a str>,
+    pub encoding: Option<&'a str>,
     /// Why this host cannot decrypt it.
     pub problem: Option<&'static str>,
 }
@@ -129,10 +129,10 @@ impl TypeConfigs {
 
     /// Lists a type's secrets without their values.
     pub fn secrets<'a>(&self, kind: &GrainType, config: &'a TypeConfig) -> Vec<SecretStatus<'a>> {
-        let status = |(name, sealed): (&'a String, &'a secrets::Sealed)| SecretStatus {
-            name,
-            origin: &sealed.origin,
-            problem: sealed.open(self.key_of(sealed), kind.as_str(), name).err(),
+        let status = |(name, sealed): (&'a String, &'a secrets::Sealed)| {
+            let (origin, place, encoding) = Usage::fields(&sealed.origin);
+            let problem = sealed.open(self.key_of(sealed), kind.as_str(), name).err();
+            SecretStatus { name, origin, place, encoding, problem }
         };
         config.secrets.iter().map(status).collect()
     }
@@ -150,18 +150,20 @@ impl TypeConfigs {
                 "`{kind}` may not send requests to {origin}: run `granary origin allow {kind} {origin}{flag}`"
             ))
         })?;
-        let open = |name: &str| {
-            let value = match config.secrets.get(name) {
-                None => Err(format!(
-                    "is not set: run `granary secret set {kind} {name} --origin {origin}`"
-                )),
-                Some(sealed) if sealed.origin == CRYPTO_ORIGIN => {
-                    Err("is a key for `crypto.subtle`, and is never sent".into())
+        let open = |(name, place, is_appended): (&str, Place, bool)| {
+            let (place, found) = (place.to_string(), config.secrets.get(name));
+            let flag = if is_appended { String::new() } else { format!(" --in {place}") };
+            let set = format!("run `granary secret set {kind} {name} --origin {origin}{flag}`");
+            let value = match found.map(|sealed| (sealed, Usage::fields(&sealed.origin))) {
+                None => Err(format!("is not set: {set}")),
+                Some((_, (CRYPTO_ORIGIN, ..))) => Err("is a key for `crypto.subtle`, and is never sent".into()),
+                Some((_, (only, ..))) if only != origin.as_str() => {
+                    Err(format!("may only be sent to {only}, not to {origin}"))
                 }
-                Some(sealed) if sealed.origin != origin.as_str() => {
-                    Err(format!("may only be sent to {}, not to {origin}", sealed.origin))
+                Some((_, (_, only, _))) if only.map_or(!is_appended, |only| only != place) => {
+                    Err(format!("may not be sent in `{place}`: {set}"))
                 }
-                Some(sealed) => sealed
+                Some((sealed, _)) => sealed
                     .open(self.key_of(sealed), kind.as_str(), name)
                     .map_err(|why| format!("cannot be decrypted: {why}")),
             };
@@ -169,19 +171,18 @@ impl TypeConfigs {
             Ok((name.to_owned(), value.map_err(unknown)?))
         };
         let secrets = request.secrets().map(open).collect::<Result<_, Failure>>()?;
-        Ok(Grant { private, secrets })
+        Ok(Grant::new(private, secrets))
     }
 
     /// Decrypts a secret that was set as a key for `crypto.subtle`.
-    pub fn secret_key(&self, kind: &GrainType, config: &TypeConfig, name: &str) -> Result<String, String> {
+    pub fn secret_key(&self, kind: &GrainType, config: &TypeConfig, name: &str) -> Result<Vec<u8>, String> {
         let set = format!("run `granary secret set {kind} {name:.128} --crypto`");
-        let value = match config.secrets.get(name) {
+        let value = match config.secrets.get(name).map(|sealed| (sealed, Usage::fields(&sealed.origin))) {
             None => Err(format!("is not set: {set}")),
-            Some(sealed) if sealed.origin != CRYPTO_ORIGIN => {
-                Err(format!("may only be sent to {}: {set}", sealed.origin))
-            }
-            Some(sealed) => (sealed.open(self.key_of(sealed), kind.as_str(), name))
-                .map_err(|why| format!("cannot be decrypted: {why}")),
+            Some((sealed, (CRYPTO_ORIGIN, _, encoding))) => (sealed.open(self.key_of(sealed), kind.as_str(), name))
+                .map_err(|why| format!("cannot be decrypted: {why}"))
+                .and_then(|text| Ok(Usage::parse(CRYPTO_ORIGIN, None, encoding)?.decode(&text)?)),
+            Some((_, (origin, ..))) => Err(format!("may only be sent to {origin}: {set}")),
         };
         value.map_err(|why| format!("the secret `{name:.128}` of `{kind}` {why}"))
     }
@@ -220,14 +221,16 @@ impl TypeConfigs {
             Change::SetSecret {
                 name,
                 value,
-                origin,
+                usage,
                 new_key,
             } => {
                 table::check_entry(&name, &value)?;
+                let invalid = |why| CallFailure::before(Code::BadArguments, format!("the secret {why}"));
+                usage.decode(&value).map_err(invalid)?;
                 let binding = Binding {
                     kind: kind.as_str(),
                     name: &name,
-                    origin: origin.as_ref().map_or(CRYPTO_ORIGIN, Origin::as_str),
+                    origin: &usage.to_string(),
                 };
                 let sealed = secrets::seal(self.sealing_key(new_key), binding, &value)?;
                 Edit::Secret { name, sealed, new_key }

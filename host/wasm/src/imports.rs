@@ -106,7 +106,7 @@ pub trait TurnHost: Send + Sync {
     }
 
     /// The value of one of the type's secrets, for a cryptographic operation, or why there is none.
-    fn secret_key(&self, _name: &str) -> Result<String, String> {
+    fn secret_key(&self, _name: &str) -> Result<Vec<u8>, String> {
         Err("secrets cannot be used here".to_owned())
     }
 

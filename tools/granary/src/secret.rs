@@ -30,9 +30,15 @@ pub(crate) enum Secret {
         /// The only origin that the secret is sent to, for example `https://api.example.com`
         #[arg(long, required_unless_present = "crypto")]
         origin: Option<String>,
+        /// The only part of a request that it is sent in: `header:NAME`, `basic`, `path`, `query:NAME` or `form:NAME`
+        #[arg(long = "in", value_name = "PLACE", conflicts_with = "crypto")]
+        place: Option<String>,
         /// Make it a key for `crypto.subtle` instead, which is never sent
         #[arg(long, conflicts_with = "origin")]
         crypto: bool,
+        /// Decode the value, for a binary key
+        #[arg(long, conflicts_with = "origin", value_parser = ["base64", "hex"])]
+        encoding: Option<String>,
         /// Read the value from this file instead of standard input
         #[arg(long)]
         file: Option<PathBuf>,
@@ -63,13 +69,15 @@ impl Secret {
                 of,
                 name,
                 origin,
+                place,
                 crypto,
+                encoding,
                 file,
                 new_key,
             } => {
                 let value = read(file.as_deref())?;
                 let origin = origin.unwrap_or_else(|| CRYPTO_ORIGIN.to_owned());
-                let request = SecretRequest { value, origin, new_key };
+                let request = SecretRequest { value, origin, place, encoding, new_key };
                 let config = of.put("secrets", &name, &request)?;
                 let origin = config.secrets.get(&name).map_or(&request.origin, |set| &set.origin);
                 out!("set {name} for {origin}");
@@ -89,7 +97,10 @@ impl Secret {
 }
 
 fn line((name, secret): (&String, &config::Secret)) -> String {
-    let origin = &secret.origin;
+    let origin = match secret.place.as_ref().or(secret.encoding.as_ref()) {
+        Some(detail) => format!("{} {detail}", secret.origin),
+        None => secret.origin.clone(),
+    };
     match &secret.problem {
         Some(problem) => format!("{name}  {origin}  (cannot be decrypted: {problem})"),
         None => format!("{name}  {origin}"),

@@ -4,7 +4,7 @@ import * as crypto from 'node:crypto';
 import type { Failure } from './world.ts';
 
 const PBKDF2_LIMIT = 2_000_000;
-const CURVES: Record<string, string> = { 'P-256': 'prime256v1', 'P-384': 'secp384r1', 'P-521': 'secp521r1' };
+const CURVES: Record<string, string | Uint8Array> = { 'P-256': 'prime256v1', 'P-384': 'secp384r1', 'P-521': 'secp521r1' };
 
 interface Request {
   name: string;
@@ -33,7 +33,7 @@ class Refusal extends Error {
 }
 
 /** `secrets` are those of the grain's type. */
-export function operate(method: string, args: string, secrets: Record<string, string> = {}): string | Failure {
+export function operate(method: string, args: string, secrets: Record<string, string | Uint8Array> = {}): string | Failure {
   try {
     const result = run(method, JSON.parse(args), secrets);
     return JSON.stringify(Buffer.isBuffer(result) ? result.toString('base64') : result);
@@ -46,7 +46,7 @@ function decode(text = ''): Buffer {
   return Buffer.from(text, 'base64');
 }
 
-function run(method: string, request: Request, secrets: Record<string, string>): unknown {
+function run(method: string, request: Request, secrets: Record<string, string | Uint8Array>): unknown {
   const [hash, data] = [request.hash?.replace('-', ''), decode(request.data)];
   if (method === 'digest') return crypto.createHash(hash).update(data).digest();
   if (method === 'generate') return generate(request);
@@ -58,7 +58,7 @@ function run(method: string, request: Request, secrets: Record<string, string>):
   if (['HMAC', 'AES-GCM', 'HKDF', 'PBKDF2'].includes(request.name)) {
     return symmetric(method, request, value === undefined ? decode(request.key.data) : Buffer.from(value));
   }
-  const key = parse(request, value);
+  const key = parse(request, value instanceof Uint8Array ? Buffer.from(value).toString('base64') : value);
   const padding = request.name === 'RSA-PSS' ? { padding: crypto.constants.RSA_PKCS1_PSS_PADDING } : {};
   const signer = { key, dsaEncoding: 'ieee-p1363', saltLength: request.saltLength, ...padding } as const;
   const cipher = { key, oaepHash: hash, oaepLabel: decode(request.context) };

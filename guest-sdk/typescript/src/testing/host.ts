@@ -148,8 +148,8 @@ export class TestHost {
     this.#world.configuration.set(typeName(type), values);
   }
 
-  /** Sets the secrets that `crypto.subtle` can use as keys. */
-  setSecrets(type: GrainType, secrets: Record<string, string>): void {
+  /** Sets the secrets that `crypto.subtle` can use as keys. Bytes stand for one that was set with `--encoding`. */
+  setSecrets(type: GrainType, secrets: Record<string, string | Uint8Array>): void {
     this.#world.secrets.set(typeName(type), secrets);
   }
 

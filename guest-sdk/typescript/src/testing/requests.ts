@@ -30,7 +30,7 @@ export interface OpenStream {
 export interface PendingRequest {
   method: string;
   url: string;
-  /** A secret appears as `<secret NAME>`. */
+  /** A secret at the end of a header for API keys appears as `<secret NAME>`, and any other as its placeholder. */
   headers: Record<string, string>;
   body: string;
   /** Stands for the header `Idempotency-Key` that a host adds. Only repeats of a request have the same one. */

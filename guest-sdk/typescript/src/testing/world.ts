@@ -104,7 +104,7 @@ export class World {
   now = Date.UTC(2030, 0, 1);
   revisions = new Map<string, Revision>();
   configuration = new Map<string, Record<string, string>>();
-  secrets = new Map<string, Record<string, string>>();
+  secrets = new Map<string, Record<string, string | Uint8Array>>();
   grains = new Map<string, Grain>();
   logs: string[] = [];
   nextFetchId = 1n;

@@ -6,7 +6,7 @@ import { EffectError } from '../errors.ts';
 import { fromBase64, toBase64 } from '../json.ts';
 import { host } from '../runtime/host.ts';
 import { isShielded, requireTask } from '../runtime/tasks.ts';
-import { encodeHeader, hasPlaceholder, refusePlaceholder } from '../secret.ts';
+import { encodeHeader, hasPlaceholder, placeholdersIn, placeholdersInFields, refuseInBody, refusePlaceholder } from '../secret.ts';
 import { Content, contentIn, isForm } from './body.ts';
 import { Exchange, type Part } from './exchange.ts';
 import { frozenHeaders } from './headers.ts';
@@ -16,6 +16,8 @@ import { REDIRECTS, type Response, responseOf, WITHOUT_BODY } from './response.t
 const REDIRECT_LIMIT = 20;
 /** Of each end of a body. */
 const FINGERPRINT_BYTES = 512;
+/** A longer body is an upload, which is not worth a copy as text to look for a placeholder. */
+const SEARCHED_BYTES = 64 << 10;
 /** As in Node.js. It applies to the response's head, to each part of its body, and to the task's reading them. */
 const IDLE_TIMEOUT_MS = 300_000;
 /** The host sets these itself, and cannot decompress a response. */
@@ -45,11 +47,10 @@ export async function fetch(input: unknown, init?: Init): Promise<Response> {
     headers,
     body: content ? await content.read() : undefined,
   };
-  if (next.body && isForm(request.headers)) refusePlaceholder(host.decodeUtf8(next.body, false) ?? '', 'a form');
   for (let redirects = 0; ; redirects++) {
     next.url.hash = '';
     const exchange = new Exchange(task, fingerprint(next), signal, wasShielded);
-    const part = await exchange.send(encodeHead(next), next.body ? toBase64(next.body) : '');
+    const part = await exchange.send(encodeHead(next, isForm(request.headers)), next.body ? toBase64(next.body) : '');
     const received = frozenHeaders(part.headers);
     const location = REDIRECTS.includes(part.status) && request.redirect !== 'manual' && received.get('location');
     if (typeof location !== 'string') {
@@ -74,10 +75,14 @@ function fingerprint({ url, method, headers, body }: Outgoing): string {
   return `${method} ${url} ${body.length} ${ends.map((bytes) => toBase64(bytes))}`;
 }
 
-function encodeHead({ url, method, headers }: Outgoing): string {
-  refusePlaceholder(url.href, 'a URL');
-  const head = { method, url: url.href, headers: headers.map(encodeHeader), timeout_ms: IDLE_TIMEOUT_MS, stream: true };
-  return JSON.stringify(head);
+function encodeHead({ url, method, headers: given, body }: Outgoing, isForm: boolean): string {
+  refusePlaceholder(`${url.username}@${url.password}@${url.host}`, "a URL's host");
+  const found = [...placeholdersIn(url.pathname, 'path'), ...placeholdersInFields(url.search, 'query')];
+  const headers = given.map((header) => encodeHeader(header, found));
+  if (body && isForm) found.push(...placeholdersInFields(host.decodeUtf8(body, false) ?? '', 'form'));
+  else if (body && body.length <= SEARCHED_BYTES) refuseInBody(body);
+  const placeholders = found.length > 0 ? found : undefined;
+  return JSON.stringify({ method, url: url.href, headers, placeholders, timeout_ms: IDLE_TIMEOUT_MS, stream: true });
 }
 
 function bodyOf(exchange: Exchange, part: Part): Content {

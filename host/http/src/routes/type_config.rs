@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use granary_api::config::{AllowedOrigin, OriginRequest, Secret, SecretRequest, TypeConfig, ValueRequest};
 use granary_core::api::Code;
 use granary_core::id::GrainType;
-use granary_runtime::type_config::{CRYPTO_ORIGIN, Change, Origin, Section, TypeConfigs};
+use granary_runtime::type_config::{Change, Origin, Section, TypeConfigs, Usage};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -68,16 +68,11 @@ fn change_of(section: Section, name: String, body: &[u8]) -> Result<(Change, Val
             (Change::SetValue { name, value }, Value::Null)
         }
         Section::Secrets => {
-            let SecretRequest { value, origin, new_key } =
-                parse(body, r#"{"value": "TEXT", "origin": "https://HOST"}"#)?;
-            let origin = (origin != CRYPTO_ORIGIN).then(|| origin_of(&origin)).transpose()?;
-            let about = json!({ "origin": origin.as_ref().map_or(CRYPTO_ORIGIN, Origin::as_str) });
-            let change = Change::SetSecret {
-                name,
-                value,
-                origin,
-                new_key,
-            };
+            let request: SecretRequest = parse(body, r#"{"value": "TEXT", "origin": "https://HOST"}"#)?;
+            let usage = Usage::parse(&request.origin, request.place.as_deref(), request.encoding.as_deref());
+            let usage = usage.map_err(|why| HttpError::new(Code::BadArguments, why))?;
+            let (about, SecretRequest { value, new_key, .. }) = (json!({ "origin": usage.to_string() }), request);
+            let change = Change::SetSecret { name, value, usage, new_key };
             (change, about)
         }
         Section::Origins => {
@@ -117,8 +112,9 @@ fn origin_of(text: &str) -> Result<Origin, HttpError> {
 fn document(configs: &TypeConfigs, kind: &GrainType) -> TypeConfig {
     let config = configs.of(kind);
     let secrets = configs.secrets(kind, &config).into_iter().map(|secret| {
-        let (origin, problem) = (secret.origin.into(), secret.problem.map(str::to_owned));
-        (secret.name.to_owned(), Secret { origin, problem })
+        let [place, encoding, problem] = [secret.place, secret.encoding, secret.problem].map(|it| it.map(str::to_owned));
+        let origin = secret.origin.into();
+        (secret.name.to_owned(), Secret { origin, place, encoding, problem })
     });
     let origins = config.origins.iter();
     let origins = origins.map(|(origin, &private)| (origin.clone(), AllowedOrigin { private }));

@@ -109,7 +109,7 @@ async fn attempt(client: &Client, private: bool, url: &str, mut head: Value, att
         idempotency_key: "key-1".to_owned(),
         traceparent: Some("00-trace".to_owned()),
     };
-    let (slot, grant) = (client.slot(&owner, Some(bytes)).await, Grant { private, secrets });
+    let (slot, grant) = (client.slot(&owner, Some(bytes)).await, Grant::new(private, secrets));
     client.send(slot, request, (&grant, &labels), attempts, &mut ()).await
 }
 

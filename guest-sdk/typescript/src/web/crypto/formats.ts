@@ -153,7 +153,7 @@ function checkLimits(jwk: Jwk, key: Omit<KeyState, 'material'>, length: number |
   if (new Set(operations).size < operations.length || usages.some((usage) => !operations.includes(usage))) {
     fail('DataError', "the JWK's `key_ops` must have each usage once");
   }
-  if (jwk.ext === false && extractable) fail('DataError', 'the JWK is not extractable');
+  if (jwk.ext !== undefined && !jwk.ext && extractable) fail('DataError', 'the JWK is not extractable');
 }
 
 function numbersOf(jwk: Jwk): Uint8Array {

@@ -41,7 +41,7 @@ impl TurnHost for LogOnly {
         self.config.values.get(name).cloned()
     }
 
-    fn secret_key(&self, name: &str) -> Result<String, String> {
+    fn secret_key(&self, name: &str) -> Result<Vec<u8>, String> {
         self.configs.secret_key(&self.grain.kind, &self.config, name)
     }
 

@@ -452,7 +452,7 @@ impl TurnHost for TurnCalls {
         self.type_config().values.get(name).cloned()
     }
 
-    fn secret_key(&self, name: &str) -> Result<String, String> {
+    fn secret_key(&self, name: &str) -> Result<Vec<u8>, String> {
         self.grain
             .parts
             .configs

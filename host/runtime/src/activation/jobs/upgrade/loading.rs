@@ -221,7 +221,7 @@ impl TurnHost for Silent {
         self.0.config(name)
     }
 
-    fn secret_key(&self, name: &str) -> Result<String, String> {
+    fn secret_key(&self, name: &str) -> Result<Vec<u8>, String> {
         self.0.secret_key(name)
     }
 
