@@ -87,6 +87,12 @@ const CASES: Record<string, string[]> = {
     "setTimeout(see, 40, 'c'); setTimeout(see, 0, 'a'); clearTimeout(setTimeout(see, 0, 'x')); setTimeout(() => { see('b'); queueMicrotask(() => see('m')) }, -1); await new Promise((resolve) => setTimeout(resolve, 80))",
     "await new Promise((resolve) => { const id = setInterval(() => seen.push(0) === 3 && resolve(clearInterval(id)), 1) }); await new Promise((resolve) => setTimeout(resolve, 10)); setTimeout('a')",
   ],
+  'TextEncoder and TextDecoder': [
+    "for (const label of [' UTF8\\n', 'utf-16', 'UCS-2', 'utf-16be', 'latin1', 'ascii', 'iso-8859-1', 'utf-32', '']) see(await attempt(() => new TextDecoder(label, null).encoding))",
+    "for (const input of [undefined, 'ab', 2, [97], new DataView(bytes('abc').buffer, 1), new SharedArrayBuffer(1)]) see(await attempt(() => new TextDecoder().decode(input, null)))",
+    "return [new TextDecoder('utf-8', { fatal: 1 }).fatal, await attempt(() => new TextEncoder().encodeInto('a', new Uint16Array(2)))]",
+    "return new TextDecoder('utf-16').decode(new Uint16Array(100000).fill(0x20ac)) === '€'.repeat(100000)",
+  ],
   streams: [
     'return all(ReadableStream.from([[0xe2, 0x82], [0xac, 0xe2], []].map((it) => Uint8Array.from(it))).pipeThrough(new TextDecoderStream()))',
     "return (await all(ReadableStream.from(['a\\ud83d', '\\ude00', '\\ud83d']).pipeThrough(new TextEncoderStream()))).map((chunk) => [...chunk])",
@@ -99,6 +105,24 @@ for (const [name, cases] of Object.entries(CASES)) {
     for (const code of cases) await same(code);
   });
 }
+
+test('UTF-16 is decoded as in Node.js, wherever it is cut', async () => {
+  const { below, pick } = seeded();
+  for (let round = 0; round < 100; round++) {
+    const data = Array.from({ length: below(10) }, () => pick([0, 0x41, 0xd8, 0xdc, 0xfe, 0xff]));
+    const [label, cut] = [pick(['utf-16le', 'utf-16be']), 1 + below(data.length + 1)];
+    // The extra byte gives the views an odd offset.
+    await same(`const data = Uint8Array.of(0, ${data}), decoder = new TextDecoder('${label}', { ignoreBOM: true });
+      see(decoder.decode(data.subarray(1, ${cut}), { stream: true }) + decoder.decode(data.subarray(${cut})));
+      return new TextDecoder('${label}', { fatal: true }).decode(data.subarray(1))`);
+  }
+});
+
+// Some releases of Node.js decode it as ISO 8859-1.
+test('`latin1` means windows-1252', async () => {
+  const code = "return new TextDecoder('latin1').decode(Uint8Array.of(0x41, 0x80, 0x81, 0x93, 0x9f, 0xa0, 0xff))";
+  assert.equal(await grain.run(code), 'A€\x81“Ÿ\xa0ÿ');
+});
 
 test('forms pass between a grain and Node.js, and a damaged one is read or refused', async () => {
   const { below, pick } = seeded();

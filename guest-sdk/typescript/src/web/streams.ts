@@ -9,7 +9,7 @@ class TextDecoderStream {
   readonly #stream: streams.TransformStream<unknown, string>;
 
   constructor(label?: string, options?: { fatal?: boolean; ignoreBOM?: boolean } | null) {
-    const decoder = new TextDecoder(label === undefined ? label : `${label}`, options ?? {});
+    const decoder = new TextDecoder(label, options);
     this.#decoder = decoder;
     const pass = (controller: streams.TransformStreamDefaultController<string>, text: string) => {
       if (text) controller.enqueue(text);
@@ -28,10 +28,10 @@ class TextDecoderStream {
     return this.#decoder.encoding;
   }
   get fatal(): boolean {
-    return !!this.#decoder.fatal;
+    return this.#decoder.fatal;
   }
   get ignoreBOM(): boolean {
-    return !!this.#decoder.ignoreBOM;
+    return this.#decoder.ignoreBOM;
   }
   get readable(): streams.ReadableStream<string> {
     return this.#stream.readable;

@@ -97,7 +97,7 @@ interface TextDecoder {
 }
 declare var TextDecoder: {
   prototype: TextDecoder;
-  /** Any encoding but UTF-8 is a `RangeError`. */
+  /** Any encoding but UTF-8, UTF-16 and windows-1252 (`latin1`, `ascii`) is a `RangeError`. */
   new (label?: string, options?: { fatal?: boolean; ignoreBOM?: boolean }): TextDecoder;
 };
 
