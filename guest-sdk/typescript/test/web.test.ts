@@ -55,6 +55,8 @@ const CASES: Record<string, string[]> = {
     `const r = new Request(${U}); return [r.url, r.method, r.body, r.bodyUsed, r.redirect, r.mode, r.credentials, r.cache, r.signal.aborted, await r.text()]`,
     `for (const method of ['post', 'link', 'TRACE', 'a b']) see(await attempt(() => new Request(${U}, { method }).method))`,
     `for (const init of [{ body: '' }, { redirect: 'no' }, { method: 'PUT', body: new ReadableStream() }, { signal: {} }]) see(await attempt(() => new Request(${U}, init)))`,
+    `for (const init of [{ mode: 'no-cors', method: 'PUT' }, { cache: 'only-if-cached' }, { cache: 'only-if-cached', mode: 'same-origin' }, { window: 1 }, { window: null }]) see(await attempt(() => new Request(${U}, init).mode))`,
+    `for (const referrer of [undefined, '', 'https://B.test', 'https://[']) see(await attempt(() => new Request(${U}, { referrer }).clone().referrer))`,
     "for (const url of ['/a', 'https://u:p@a.test/']) see(await attempt(() => new Request(url)))",
     `const a = new Request(${U}, { method: 'POST', body: 'x', headers: { a: 'b' } }), c = a.clone(), b = new Request(a, { headers: {} });
      return [a.bodyUsed, await attempt(() => a.text()), await b.text(), [...b.headers], await c.text(), [...c.headers]]`,
@@ -116,6 +118,10 @@ test('UTF-16 is decoded as in Node.js, wherever it is cut', async () => {
       see(decoder.decode(data.subarray(1, ${cut}), { stream: true }) + decoder.decode(data.subarray(${cut})));
       return new TextDecoder('${label}', { fatal: true }).decode(data.subarray(1))`);
   }
+});
+
+test('a relative referrer is accepted, as in a browser', async () => {
+  assert.equal(await grain.run(`return new Request(${U}, { referrer: 'client' }).referrer`), 'about:client');
 });
 
 // Some releases of Node.js decode it as ISO 8859-1.

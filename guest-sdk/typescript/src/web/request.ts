@@ -11,6 +11,7 @@ const CHOICES = {
   credentials: ['same-origin', 'omit', 'include'],
   duplex: ['half'],
   mode: ['cors', 'same-origin', 'no-cors'],
+  priority: ['auto', 'high', 'low'],
   redirect: ['follow', 'error', 'manual'],
   referrerPolicy: [
     '',
@@ -26,7 +27,9 @@ export type Init = Choices & {
   integrity?: string;
   keepalive?: boolean;
   method?: string;
+  referrer?: string;
   signal?: AbortSignal | null;
+  window?: null;
 };
 
 /** The signal that a request follows. Its own would stay registered with that one, so it is made only on demand. */
@@ -35,7 +38,7 @@ export let sourceSignal: (request: Request) => AbortSignal | undefined;
 export class Request extends Body {
   readonly #url: string;
   readonly #method: string;
-  readonly #options: Choices & { integrity?: string; keepalive?: boolean };
+  readonly #options: Choices & { integrity?: string; keepalive?: boolean; referrer?: string };
   readonly #source: AbortSignal | undefined;
   #signal: AbortSignal | undefined;
 
@@ -56,6 +59,9 @@ export class Request extends Body {
     }
     if (init.integrity !== undefined) this.#options.integrity = `${init.integrity}`;
     if (init.keepalive !== undefined) this.#options.keepalive = !!init.keepalive;
+    if (init.referrer !== undefined) this.#options.referrer = parseReferrer(`${init.referrer}`);
+    if (init.window !== undefined && init.window !== null) throw new TypeError('`window` must be null');
+    this.#checkMode();
     this.#source = init.signal === undefined && base ? base.#source : (init.signal ?? undefined);
     if (this.#source !== undefined && !(this.#source instanceof AbortSignal)) {
       throw new TypeError('`signal` must be an AbortSignal');
@@ -106,7 +112,13 @@ export class Request extends Body {
     return '';
   }
   get referrer(): string {
-    return 'about:client';
+    return this.#options.referrer ?? 'about:client';
+  }
+  get isReloadNavigation(): boolean {
+    return false;
+  }
+  get isHistoryNavigation(): boolean {
+    return false;
   }
 
   get signal(): AbortSignal {
@@ -121,6 +133,16 @@ export class Request extends Body {
     return copy;
   }
 
+  #checkMode(): void {
+    const { cache, mode } = this.#options;
+    if (cache === 'only-if-cached' && mode !== 'same-origin') {
+      throw new TypeError("`cache: 'only-if-cached'` needs `mode: 'same-origin'`");
+    }
+    if (mode === 'no-cors' && !['GET', 'HEAD', 'POST'].includes(this.#method)) {
+      throw new TypeError(`\`mode: 'no-cors'\` does not allow the method ${this.#method}`);
+    }
+  }
+
   #choice(name: keyof Choices): string {
     return this.#options[name] ?? (CHOICES[name][0] as string);
   }
@@ -131,6 +153,15 @@ function parseUrl(text: string): string {
   if (!url) throw new TypeError(`invalid URL ${JSON.stringify(text.slice(0, 200))}: it must be absolute`);
   if (url.username || url.password) throw new TypeError("a request's URL cannot contain credentials");
   return url.href;
+}
+
+function parseReferrer(text: string): string {
+  if (text === '') return text;
+  const url = URL.parse(text);
+  if (url) return url.href;
+  // Packages' builds for browsers pass words such as `client`, which are relative URLs there. Node.js refuses them.
+  if (URL.canParse(text, 'https://base.invalid')) return 'about:client';
+  throw new TypeError('`referrer` must be a URL');
 }
 
 function parseMethod(given: unknown): string {
