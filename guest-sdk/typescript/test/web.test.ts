@@ -73,6 +73,7 @@ const CASES: Record<string, string[]> = {
     "for (const body of ['{', ReadableStream.from(['a']), new ReadableStream({ pull(c) { c.error(new RangeError()) } })]) see(await attempt(() => new Response(body).json()))",
   ],
   events: [
+    "const e = new Event('a'); e.initEvent('b', 1, true); e.preventDefault(); return [e.type, e.bubbles, e.defaultPrevented, await attempt(() => e.initEvent())]",
     `const t = new EventTarget(), once = () => see('once'), object = { handleEvent(e) { see([e.type, e.target === t, e.eventPhase, e.detail, e.isTrusted]) } };
      t.addEventListener('a', object); t.addEventListener('a', object); t.addEventListener('a', once, { once: true });
      t.dispatchEvent(new CustomEvent('a', { detail: 1 })); t.dispatchEvent(new CustomEvent('a')); t.removeEventListener('a', object); t.dispatchEvent(new Event('a'))`,

@@ -32,8 +32,8 @@ export class Event {
   static readonly AT_TARGET = 2;
   static readonly BUBBLING_PHASE = 3;
 
-  readonly #type: string;
-  readonly #init: { bubbles: boolean; cancelable: boolean; composed: boolean };
+  #type: string;
+  #init: { bubbles: boolean; cancelable: boolean; composed: boolean };
   readonly #timeStamp = Date.now();
   readonly #state: State = {
     target: null,
@@ -100,6 +100,16 @@ export class Event {
   }
   set cancelBubble(value: boolean) {
     if (value) this.stopPropagation();
+  }
+
+  initEvent(...args: [type: string, bubbles?: boolean, cancelable?: boolean]): void {
+    requireArguments(args, 1, 'initEvent');
+    if (this.#state.isDispatching) return;
+    this.#type = `${args[0]}`;
+    this.#init = { ...this.#init, bubbles: !!args[1], cancelable: !!args[2] };
+    const state = this.#state;
+    state.isCancelled = state.isStopped = state.isStoppedAtOnce = state.isTrusted = false;
+    state.target = null;
   }
 
   composedPath(): EventTarget[] {
