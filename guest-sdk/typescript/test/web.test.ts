@@ -125,6 +125,13 @@ test('a relative referrer is accepted, as in a browser', async () => {
   assert.equal(await grain.run(`return new Request(${U}, { referrer: 'client' }).referrer`), 'about:client');
 });
 
+// Node.js 20 clones a DOMException as an empty object.
+test('a cloned error keeps its name, and gains no message', async () => {
+  const code = `const [aborted, empty] = structuredClone([new DOMException('stop', 'AbortError'), new TypeError()]);
+    return [aborted instanceof DOMException, aborted.name, aborted.message, empty.name, Object.hasOwn(empty, 'message')]`;
+  assert.deepEqual(await grain.run(code), [true, 'AbortError', 'stop', 'TypeError', false]);
+});
+
 // Some releases of Node.js decode it as ISO 8859-1.
 test('`latin1` means windows-1252', async () => {
   const code = "return new TextDecoder('latin1').decode(Uint8Array.of(0x41, 0x80, 0x81, 0x93, 0x9f, 0xa0, 0xff))";

@@ -64,11 +64,17 @@ function create(value: object, kind: string, copies: Map<object, object>): objec
   if (kind === 'Date') return new Date(value as Date);
   if (kind === 'RegExp') return new RegExp(value as RegExp);
   if (kind === 'ArrayBuffer') return copyBuffer(value as ArrayBuffer);
-  if (value instanceof Error) return new (ERRORS.find(({ name }) => name === value.name) ?? Error)(value.message);
+  if (value instanceof Error) return copyError(value);
   if (/^(Boolean|Number|String|BigInt)$/.test(kind)) return Object(value.valueOf());
   if (!TYPED_ARRAY.test(kind)) refuse(`a ${kind}`);
   const { buffer, byteOffset, byteLength, length = byteLength } = value as Uint8Array;
   return new (Reflect.get(globalThis, kind))(clone(buffer, copies), byteOffset, length);
+}
+
+function copyError(error: Error): Error {
+  if (error instanceof DOMException) return new DOMException(error.message, error.name);
+  const type = ERRORS.find(({ name }) => name === error.name) ?? Error;
+  return new type(Object.hasOwn(error, 'message') ? error.message : undefined);
 }
 
 function copyBuffer(buffer: ArrayBuffer): ArrayBuffer {
