@@ -30,6 +30,14 @@ test('Node.js and a grain accept what the other has signed or encrypted', async 
   }
 });
 
+test('data is read after the algorithm', async () => {
+  const [isValid] =
+    await inGrain(`const key = await subtle.generateKey({ name: 'HMAC', hash: 'SHA-256' }, false, ['sign', 'verify']);
+    const algorithm = { get name() { data.fill(7); return 'HMAC' } };
+    return subtle.verify('HMAC', key, await subtle.sign(algorithm, key, data), data)`);
+  assert.equal(isValid, true);
+});
+
 test('a secret is a key from top-level code, and is good for nothing else', async () => {
   const { privateKey, publicKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
   host.setSecrets('signer', { shared: 'hunter2', own: privateKey.export({ type: 'pkcs1', format: 'pem' }) as string });

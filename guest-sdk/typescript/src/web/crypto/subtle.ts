@@ -37,27 +37,26 @@ export class SubtleCrypto {
   }
 
   async sign(algorithm: unknown, key: unknown, data: unknown): Promise<ArrayBuffer> {
-    return transform('sign', 'sign', algorithm, key, { data: encode(data, 'data') });
+    return transform('sign', 'sign', algorithm, key, () => ({ data: encode(data, 'data') }));
   }
 
   async verify(algorithm: unknown, key: unknown, signature: unknown, data: unknown): Promise<boolean> {
-    const inputs = { signature: encode(signature, 'signature'), data: encode(data, 'data') };
+    const inputs = () => ({ signature: encode(signature, 'signature'), data: encode(data, 'data') });
     return run('verify', 'verify', algorithm, key, inputs);
   }
 
   async encrypt(algorithm: unknown, key: unknown, data: unknown): Promise<ArrayBuffer> {
-    return transform('encrypt', 'encrypt', algorithm, key, { data: encode(data, 'data') });
+    return transform('encrypt', 'encrypt', algorithm, key, () => ({ data: encode(data, 'data') }));
   }
 
   async decrypt(algorithm: unknown, key: unknown, data: unknown): Promise<ArrayBuffer> {
-    return transform('decrypt', 'decrypt', algorithm, key, { data: encode(data, 'data') });
+    return transform('decrypt', 'decrypt', algorithm, key, () => ({ data: encode(data, 'data') }));
   }
 
   async deriveBits(algorithm: unknown, key: unknown, length: unknown = null): Promise<ArrayBuffer> {
     // The host refuses a length that is no multiple of 8, after the checks that the standard puts first.
-    return transform('derive', 'deriveBits', algorithm, key, {
-      length: length === null ? 1 : integer(length, 'length'),
-    });
+    const inputs = { length: length === null ? 1 : integer(length, 'length') };
+    return transform('derive', 'deriveBits', algorithm, key, () => inputs);
   }
 
   async deriveKey(
@@ -68,7 +67,8 @@ export class SubtleCrypto {
     usages: unknown,
   ): Promise<CryptoKey> {
     const given = normalize(derived, DERIVED);
-    const bits = transform('derive', 'deriveKey', algorithm, key, { length: lengthOf(given) });
+    const length = lengthOf(given);
+    const bits = transform('derive', 'deriveKey', algorithm, key, () => ({ length }));
     return createKey(importKey('raw', bits, given, !!extractable, usagesOf(usages)));
   }
 
@@ -121,7 +121,7 @@ export class SubtleCrypto {
   async wrapKey(format: unknown, key: unknown, wrapper: unknown, algorithm: unknown): Promise<ArrayBuffer> {
     const exported = exportKey(oneOf(format, FORMATS, 'format'), stateOf(key));
     const data = exported instanceof ArrayBuffer ? exported : host.encodeUtf8(JSON.stringify(exported));
-    return transform('encrypt', 'wrapKey', algorithm, wrapper, { data: encode(data, 'key') });
+    return transform('encrypt', 'wrapKey', algorithm, wrapper, () => ({ data: encode(data, 'key') }));
   }
 
   async unwrapKey(
@@ -138,7 +138,7 @@ export class SubtleCrypto {
       normalize(keyAlgorithm, IMPORTED),
       usagesOf(usages),
     ];
-    const data = transform('decrypt', 'unwrapKey', algorithm, wrapper, { data: encode(wrapped, 'wrappedKey') });
+    const data = transform('decrypt', 'unwrapKey', algorithm, wrapper, () => ({ data: encode(wrapped, 'wrappedKey') }));
     return createKey(importKey(from, from === 'jwk' ? parseJwk(data) : data, given, !!extractable, asked));
   }
 }
@@ -163,12 +163,13 @@ function transform(...args: Parameters<typeof run>): ArrayBuffer {
   return fromBase64(run(...args)).buffer;
 }
 
-function run<T>(method: string, usage: Usage, algorithm: unknown, key: unknown, inputs: object): T {
+/** The standard copies the inputs only after reading the algorithm, whose getters may change them. */
+function run<T>(method: string, usage: Usage, algorithm: unknown, key: unknown, inputs: () => object): T {
   const state = stateOf(key);
   const given = normalize(algorithm, namesFor(usage));
-  const parameters = parametersOf(given);
+  const request = { ...parametersOf(given), ...inputs() };
   checkAccess(state, given, usage);
-  return operateWith(state, method, { ...parameters, ...inputs });
+  return operateWith(state, method, request);
 }
 
 function checkAccess(key: KeyState, { name }: Given, usage: Usage): void {
