@@ -67,12 +67,14 @@ pub use self::presence::{Declaration, Hook};
 pub use self::retries::{Attempted, Holdup, Retry, RetryKey};
 pub use self::staged::{StepInput, TurnEffects};
 pub use self::tasks::{
-    Control, EventKind, Held, PendingCall, Progress, REPLY, SIGNAL_LIMIT, Search, Signal, TASK_BYTE_LIMIT, TASK_LIMIT,
+    Control, EventKind, PendingCall, Progress, REPLY, SIGNAL_LIMIT, Search, Signal, TASK_BYTE_LIMIT, TASK_LIMIT,
     TASK_METHOD, Task, TaskEdit, TaskError, TaskEvent, TaskFilter, TaskId, TaskRequest, TaskResult, TaskState,
     TaskView, Tasks, USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitGraph, WaitId, WaitKind, WaitingTask, search,
 };
 pub use self::timing::{INTERVAL_LEAST_MS, Repeat, TIME_LIMIT_MS, Timing};
-pub use self::work::{Awake, Batch, Details, FetchView, Listing, Receipt, Resolution, Resolved, SystemWork, TopicView};
+pub use self::work::{
+    Awake, Batch, Details, FetchView, Held, Listing, Receipt, Resolution, Resolved, SystemWork, TopicView,
+};
 use crate::codec::{DecodeError, Reader, put_varint};
 use crate::reply_table::{ReplyTable, StoredReply};
 

@@ -86,7 +86,9 @@ macro_rules! curve {
                         .map($name::of_public),
                     // Also SEC 1, which `openssl ecparam` writes, and a grain cannot convert once it is a secret.
                     Format::Pkcs8 if key.is_secret => $library::SecretKey::from_der(data).ok().map($name::of_private),
-                    Format::Pkcs8 => $library::SecretKey::from_pkcs8_der(data).ok().map($name::of_private),
+                    Format::Pkcs8 => $library::SecretKey::from_pkcs8_der(data)
+                        .ok()
+                        .map($name::of_private),
                     Format::Jwk => $name::of_jwk(&key.jwk()?)?,
                 };
                 read.ok_or_else(|| key.invalid($label))

@@ -151,7 +151,7 @@ impl Operation {
 pub fn fuzz_crypto(bytes: &[u8]) {
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
     let (method, request) = bytes.split_at(bytes.iter().position(|byte| *byte == b'\n').unwrap_or(0));
-    let Ok(operation) = Operation::read(&String::from_utf8_lossy(method), request, |_| Ok(SECRET.to_owned())) else {
+    let Ok(operation) = Operation::read(&String::from_utf8_lossy(method), request, |_| Ok(SECRET.into())) else {
         return;
     };
     // Those take seconds by design.

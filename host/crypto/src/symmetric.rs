@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use aes_gcm::aead::consts::{U12, U16};
+use aes_gcm::aead::consts::{U12, U16, U32};
 use aes_gcm::aead::{Aead, Payload};
 use aes_gcm::aes::{Aes128, Aes192, Aes256};
 use aes_gcm::{AesGcm, KeyInit};
@@ -54,6 +54,9 @@ fn aes(method: Method, key: &[u8], request: &Request) -> Result<Vec<u8>, CryptoE
         (16, 16) => apply::<AesGcm<Aes128, U16>>,
         (24, 16) => apply::<AesGcm<Aes192, U16>>,
         (32, 16) => apply::<AesGcm<Aes256, U16>>,
+        (16, 32) => apply::<AesGcm<Aes128, U32>>,
+        (24, 32) => apply::<AesGcm<Aes192, U32>>,
+        (32, 32) => apply::<AesGcm<Aes256, U32>>,
         (16 | 24 | 32, length) => return Err(CryptoError::unsupported(format!("an `iv` of {length} bytes: use 12"))),
         _ => return Err(CryptoError::data("an AES key must have 16, 24 or 32 bytes")),
     };

@@ -28,6 +28,7 @@ use crate::address;
 use crate::failure::{Failure, FailureCode};
 use crate::limits::{DEFAULT_REQUESTS, Limits, Owner, ResponseMemory, Slot};
 use crate::pending::PendingRequests;
+use crate::placeholders::Message;
 use crate::request::Request;
 use crate::retry::{self, Ending};
 
@@ -144,8 +145,8 @@ impl Client {
         receiver: &mut impl Receiver,
     ) -> Step {
         let body_bytes = request.body.len();
-        let grant = check_literal(&request, grant).and_then(|()| grant.insert_into(&mut request));
-        let (headers, ref grant) = match grant.and_then(|grant| Ok((headers(&request, &grant, labels)?, grant))) {
+        let prepared = check_literal(&request, grant).and_then(|()| grant.insert_into(&mut request, labels));
+        let (headers, ref grant) = match prepared {
             Ok(prepared) => prepared,
             Err(failure) => return Step::Done(Outcome::refused(slot, failure).await),
         };
@@ -216,24 +217,37 @@ impl Outcome {
 impl Grant {
     pub fn new(private: bool, secrets: BTreeMap<String, String>) -> Grant {
         let encoded = Vec::new();
-        Grant { private, secrets, encoded }
+        Grant {
+            private,
+            secrets,
+            encoded,
+        }
     }
 
-    /// Replaces the request's placeholders. The grant that it returns also masks the secrets as they are sent.
-    fn insert_into(&self, request: &mut Request) -> Result<Grant, Failure> {
-        let mut grant = self.clone();
-        for placeholder in std::mem::take(&mut request.placeholders) {
+    /// Replaces the request's placeholders. Returns its headers, and a grant that also masks the secrets as they are sent.
+    fn insert_into(&self, request: &mut Request, labels: &Labels) -> Result<(HeaderMap, Grant), Failure> {
+        let (mut all, mut grant) = (headers(request, self, labels)?, self.clone());
+        let (uri, headers, body) = (&mut request.uri, &mut all, &mut request.body);
+        let message = &mut Message { uri, headers, body };
+        for placeholder in &request.placeholders {
             let (name, place) = (&placeholder.secret, &placeholder.place);
-            let encoded = self.secrets.get(name).and_then(|secret| placeholder.replace(request, secret));
-            let absent = || FailureCode::BadRequest.because(format!("`{place}` has no placeholder of the secret `{name}`"));
+            let encoded = self
+                .secrets
+                .get(name)
+                .and_then(|secret| placeholder.replace(message, secret));
+            let absent =
+                || FailureCode::BadRequest.because(format!("`{place}` has no placeholder of the secret `{name}`"));
             grant.encoded.push(encoded.ok_or_else(absent)?);
         }
-        Ok(grant)
+        Ok((all, grant))
     }
 
     /// The secrets that are masked in responses.
     fn masked(&self) -> impl Iterator<Item = &String> {
-        self.encoded.iter().chain(self.secrets.values()).filter(|secret| secret.len() >= MASKED_FROM)
+        self.encoded
+            .iter()
+            .chain(self.secrets.values())
+            .filter(|secret| secret.len() >= MASKED_FROM)
     }
 }
 

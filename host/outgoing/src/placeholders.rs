@@ -8,13 +8,12 @@ use std::str::FromStr;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use hyper::Uri;
+use bytes::Bytes;
+use hyper::{HeaderMap, Uri};
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use url::form_urlencoded;
-
-use crate::request::Request;
 
 /// Placeholders in one request.
 pub(crate) const PLACEHOLDER_LIMIT: usize = 8;
@@ -44,6 +43,13 @@ pub(crate) struct Placeholder {
     pub(crate) place: Place,
 }
 
+/// The parts of a request that can have a placeholder.
+pub(crate) struct Message<'a> {
+    pub(crate) uri: &'a mut Uri,
+    pub(crate) headers: &'a mut HeaderMap,
+    pub(crate) body: &'a mut Bytes,
+}
+
 impl FromStr for Place {
     type Err = String;
 
@@ -56,7 +62,9 @@ impl FromStr for Place {
             _ if text == "basic" => Some(Place::Basic),
             _ => (text == "path").then_some(Place::Path),
         };
-        place.ok_or_else(|| "invalid place of a secret: expected header:NAME, basic, path, query:NAME or form:NAME".into())
+        place.ok_or_else(|| {
+            "invalid place of a secret: expected header:NAME, basic, path, query:NAME or form:NAME".into()
+        })
     }
 }
 
@@ -82,15 +90,15 @@ impl fmt::Display for Place {
 
 impl Placeholder {
     /// Replaces the first occurrence in its place. Returns the secret as it is encoded there, or `None` if there is none.
-    pub(crate) fn replace(&self, request: &mut Request, secret: &str) -> Option<String> {
+    pub(crate) fn replace(&self, request: &mut Message<'_>, secret: &str) -> Option<String> {
         let swap = |text: &str, new: &str| text.contains(&self.text).then(|| text.replacen(&self.text, new, 1));
         let set = if self.place == Place::Path { IN_PATH } else { IN_FIELD };
         let encoded = utf8_percent_encode(secret, set).to_string();
         let (path, query) = (request.uri.path(), request.uri.query());
         match &self.place {
-            Place::Header(name) => change_header(request, name, |value| swap(value, secret)).map(|_| secret.to_owned()),
+            Place::Header(name) => change_header(request.headers, name, |value| swap(value, secret)).map(|_| secret.to_owned()),
             Place::Basic => {
-                let sent = change_header(request, &AUTHORIZATION, |value| {
+                let sent = change_header(request.headers, &AUTHORIZATION, |value| {
                     let (scheme, credentials) = value.split_once(' ')?;
                     let credentials = String::from_utf8(BASE64_STANDARD.decode(credentials).ok()?).ok()?;
                     let credentials = swap(&credentials, secret).filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
@@ -99,15 +107,17 @@ impl Placeholder {
                 Some(sent.split_once(' ')?.1.to_owned())
             }
             Place::Path => {
-                request.uri = with_target(&request.uri, &swap(path, &encoded)?, query)?;
+                *request.uri = with_target(request.uri, &swap(path, &encoded)?, query)?;
                 Some(encoded)
             }
             Place::Query(name) => {
-                request.uri = with_target(&request.uri, path, Some(&self.in_field(query?, name, &encoded)?))?;
+                *request.uri = with_target(request.uri, path, Some(&self.in_field(query?, name, &encoded)?))?;
                 Some(encoded)
             }
             Place::Form(name) => {
-                request.body = self.in_field(str::from_utf8(&request.body).ok()?, name, &encoded)?.into();
+                *request.body = self
+                    .in_field(str::from_utf8(request.body).ok()?, name, &encoded)?
+                    .into();
                 Some(encoded)
             }
         }
@@ -128,12 +138,12 @@ impl Placeholder {
     }
 }
 
-fn change_header(request: &mut Request, name: &HeaderName, change: impl Fn(&str) -> Option<String>) -> Option<String> {
-    let mut named = request.headers.iter_mut().filter(|header| header.name == name);
-    named.find_map(|header| {
-        let changed = change(str::from_utf8(header.value.as_bytes()).ok()?)?;
-        header.value = HeaderValue::try_from(&changed).ok()?;
-        header.value.set_sensitive(true);
+fn change_header(headers: &mut HeaderMap, name: &HeaderName, change: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let mut named = headers.iter_mut().filter(|(each, _)| *each == name);
+    named.find_map(|(_, value)| {
+        let changed = change(str::from_utf8(value.as_bytes()).ok()?)?;
+        *value = HeaderValue::try_from(&changed).ok()?;
+        value.set_sensitive(true);
         Some(changed)
     })
 }
@@ -153,21 +163,20 @@ mod tests {
 
     /// The URL, headers and body after `PH` was replaced in `place`.
     fn replaced(place: &str) -> Option<String> {
-        let headers = [("authorization", "Basic dXNlcjpQSA=="), ("x-token", "a PH b"), ("x-user", "PH")];
-        let head = json!({
-            "method": "POST", "url": "https://a.example/botPH/x?q=PH&key=PH+1&key=PH&z=%7e", "stream": true,
-            "headers": headers.map(|(name, value)| json!({ "name": name, "value": value })),
-            "placeholders": [{ "secret": "s", "text": "PH", "place": place }],
-        });
-        let mut request = Request::parse(head.to_string().as_bytes(), "text=PH&a%5B0%5D=PH".into()).unwrap();
-        request.placeholders.pop().unwrap().replace(&mut request, "s:&/?")?;
-        let headers: Vec<_> = request.headers.iter().map(|it| it.value.to_str().unwrap()).collect();
-        Some(format!("{} {} {}", request.uri, headers.join(","), str::from_utf8(&request.body).unwrap()))
+        let given = [("authorization", "Basic dXNlcjpQSA=="), ("x-token", "a PH b"), ("x-user", "PH")];
+        let headers = &mut HeaderMap::from_iter(given.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())));
+        let uri = &mut Uri::from_static("https://a.example/botPH/x?q=PH&key=PH+1&key=PH&z=%7e");
+        let body = &mut Bytes::from("text=PH&a%5B0%5D=PH");
+        let placeholder: Placeholder = serde_json::from_value(json!({ "secret": "s", "text": "PH", "place": place })).unwrap();
+        placeholder.replace(&mut Message { uri, headers, body }, "s:&/?")?;
+        let headers = given.map(|(name, _)| headers[name].to_str().unwrap()).join(",");
+        Some(format!("{uri} {headers} {}", str::from_utf8(body).unwrap()))
     }
 
     #[test]
     fn a_placeholder_is_replaced_only_in_its_place() {
-        let given = "https://a.example/botPH/x?q=PH&key=PH+1&key=PH&z=%7e Basic dXNlcjpQSA==,a PH b,PH text=PH&a%5B0%5D=PH";
+        let given =
+            "https://a.example/botPH/x?q=PH&key=PH+1&key=PH&z=%7e Basic dXNlcjpQSA==,a PH b,PH text=PH&a%5B0%5D=PH";
         for (place, old, new) in [
             ("header:X-Token", "a PH b", "a s:&/? b"),
             ("basic", "dXNlcjpQSA==", &BASE64_STANDARD.encode("user:s:&/?")),
@@ -178,7 +187,10 @@ mod tests {
             assert_eq!(replaced(place).unwrap(), given.replace(old, new));
             assert_eq!(place.parse::<Place>().unwrap().to_string(), place.to_lowercase());
         }
-        assert_eq!([replaced("query:z"), replaced("form:key"), replaced("header:accept")], [None, None, None]);
+        assert_eq!(
+            [replaced("query:z"), replaced("form:key"), replaced("header:accept")],
+            [None, None, None]
+        );
         for invalid in ["", "header", "header:a b", "query:", "basic:x", "body"] {
             assert!(invalid.parse::<Place>().is_err(), "{invalid}");
         }

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use crate::failure::{Failure, FailureCode};
 use crate::origin::{Origin, literal_address, parse_url};
-use crate::placeholders::{PLACEHOLDER_LIMIT, Place, Placeholder};
+use crate::placeholders::{Message, PLACEHOLDER_LIMIT, Place, Placeholder};
 
 /// The largest request or response body. Both are held in memory, and pass through a commit or the guest's memory.
 pub(crate) const BODY_LIMIT: usize = 4 << 20;
@@ -116,7 +116,9 @@ impl Request {
         }
         // Only `stream` needs the format level that knows this field.
         if head.placeholders.len() > PLACEHOLDER_LIMIT * usize::from(head.stream) {
-            return Err(format!("a request may have at most {PLACEHOLDER_LIMIT} placeholders, and only with `stream`"));
+            return Err(format!(
+                "a request may have at most {PLACEHOLDER_LIMIT} placeholders, and only with `stream`"
+            ));
         }
         Ok(Request {
             is_in_parts: head.stream,
@@ -145,7 +147,11 @@ impl Request {
     pub fn secrets(&self) -> impl Iterator<Item = (&str, Place, bool)> {
         let headers = self.headers.iter();
         let appended = headers.filter_map(|it| Some((it.secret.as_deref()?, Place::Header(it.name.clone()), true)));
-        appended.chain(self.placeholders.iter().map(|it| (&*it.secret, it.place.clone(), false)))
+        appended.chain(
+            self.placeholders
+                .iter()
+                .map(|it| (&*it.secret, it.place.clone(), false)),
+        )
     }
 
     /// The topic that gets the response's chunks while they arrive.
@@ -180,8 +186,10 @@ pub fn fuzz_request(bytes: &[u8]) {
     let Ok(mut request) = Request::parse(bytes, Bytes::copy_from_slice(bytes)) else {
         return;
     };
-    for placeholder in std::mem::take(&mut request.placeholders) {
-        placeholder.replace(&mut request, "//b.example/?#@");
+    let (uri, headers, body) = (&mut request.uri, &mut hyper::HeaderMap::new(), &mut request.body);
+    headers.extend(request.headers.iter().map(|it| (it.name.clone(), it.value.clone())));
+    for placeholder in &request.placeholders {
+        placeholder.replace(&mut Message { uri, headers, body }, "//b.example/?#@");
     }
     let uri = &request.uri;
     let (scheme, host) = uri.scheme_str().zip(uri.host()).expect("the URL is absolute");

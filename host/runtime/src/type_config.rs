@@ -132,7 +132,13 @@ impl TypeConfigs {
         let status = |(name, sealed): (&'a String, &'a secrets::Sealed)| {
             let (origin, place, encoding) = Usage::fields(&sealed.origin);
             let problem = sealed.open(self.key_of(sealed), kind.as_str(), name).err();
-            SecretStatus { name, origin, place, encoding, problem }
+            SecretStatus {
+                name,
+                origin,
+                place,
+                encoding,
+                problem,
+            }
         };
         config.secrets.iter().map(status).collect()
     }
@@ -152,7 +158,11 @@ impl TypeConfigs {
         })?;
         let open = |(name, place, is_appended): (&str, Place, bool)| {
             let (place, found) = (place.to_string(), config.secrets.get(name));
-            let flag = if is_appended { String::new() } else { format!(" --in {place}") };
+            let flag = if is_appended {
+                String::new()
+            } else {
+                format!(" --in {place}")
+            };
             let set = format!("run `granary secret set {kind} {name} --origin {origin}{flag}`");
             let value = match found.map(|sealed| (sealed, Usage::fields(&sealed.origin))) {
                 None => Err(format!("is not set: {set}")),
@@ -177,7 +187,11 @@ impl TypeConfigs {
     /// Decrypts a secret that was set as a key for `crypto.subtle`.
     pub fn secret_key(&self, kind: &GrainType, config: &TypeConfig, name: &str) -> Result<Vec<u8>, String> {
         let set = format!("run `granary secret set {kind} {name:.128} --crypto`");
-        let value = match config.secrets.get(name).map(|sealed| (sealed, Usage::fields(&sealed.origin))) {
+        let value = match config
+            .secrets
+            .get(name)
+            .map(|sealed| (sealed, Usage::fields(&sealed.origin)))
+        {
             None => Err(format!("is not set: {set}")),
             Some((sealed, (CRYPTO_ORIGIN, _, encoding))) => (sealed.open(self.key_of(sealed), kind.as_str(), name))
                 .map_err(|why| format!("cannot be decrypted: {why}"))

@@ -77,7 +77,13 @@ impl Secret {
             } => {
                 let value = read(file.as_deref())?;
                 let origin = origin.unwrap_or_else(|| CRYPTO_ORIGIN.to_owned());
-                let request = SecretRequest { value, origin, place, encoding, new_key };
+                let request = SecretRequest {
+                    value,
+                    origin,
+                    place,
+                    encoding,
+                    new_key,
+                };
                 let config = of.put("secrets", &name, &request)?;
                 let origin = config.secrets.get(&name).map_or(&request.origin, |set| &set.origin);
                 out!("set {name} for {origin}");

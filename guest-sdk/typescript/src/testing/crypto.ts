@@ -83,7 +83,7 @@ function symmetric(method: string, request: Request, key: Buffer): unknown {
   if (name === 'AES-GCM') {
     const [cipherName, iv] = [`aes-${8 * key.length}-gcm` as crypto.CipherGCMTypes, decode(request.iv)];
     if (![16, 24, 32].includes(key.length)) throw new Refusal('DataError', 'an AES key must have 16, 24 or 32 bytes');
-    if (![12, 16].includes(iv.length)) throw new Refusal('NotSupportedError', 'the `iv` must have 12 or 16 bytes');
+    if (![12, 16, 32].includes(iv.length)) throw new Refusal('NotSupportedError', 'the `iv` must have 12, 16 or 32 bytes');
     if (method === 'encrypt') {
       const cipher = crypto.createCipheriv(cipherName, key, iv).setAAD(context);
       return Buffer.concat([cipher.update(data), cipher.final(), cipher.getAuthTag()]);

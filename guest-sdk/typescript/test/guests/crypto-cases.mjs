@@ -93,7 +93,7 @@ export const SAME = [
     async () => subtle.verify('HMAC', await jwk({}), data, data), () => new CryptoKey(), () => structuredClone(key).type]`,
     'it()',
   )}`,
-  `for (const size of [16, 24, 32]) for (const length of [12, 16]) { const key = await ${aes}, algorithm = { name: 'AES-GCM', iv: new Uint8Array(length).fill(1), additionalData: data };
+  `for (const size of [16, 24, 32]) for (const length of [12, 16, 32]) { const key = await ${aes}, algorithm = { name: 'AES-GCM', iv: new Uint8Array(length).fill(1), additionalData: data };
     const sealed = await subtle.encrypt(algorithm, key, data), wrapped = await subtle.wrapKey('raw', key, key, algorithm);
     see([shown(key), (await subtle.exportKey('jwk', key)).alg, hex(sealed), hex(wrapped), shown(await subtle.unwrapKey('jwk', await subtle.wrapKey('jwk', key, key, algorithm), key, algorithm, 'AES-GCM', false, ['encrypt']))]);
     ${each('[[algorithm, sealed], [{ ...algorithm, additionalData: undefined }, sealed], [algorithm, data], [{ ...algorithm, tagLength: 7 }, sealed], [{ name: "AES-GCM" }, sealed]]', 'hex(await subtle.decrypt(it[0], key, it[1]))')} }`,

@@ -18,7 +18,7 @@ mod table;
 
 use std::sync::Arc;
 
-pub use self::cycles::{Held, PendingCall, Search, WaitGraph, WaitingTask, search};
+pub use self::cycles::{PendingCall, Search, WaitGraph, WaitingTask, search};
 pub use self::requests::{Control, TaskFilter, TaskRequest, TaskView};
 pub(super) use self::table::Ended;
 pub use self::table::{TaskEdit, Tasks};

@@ -8,7 +8,7 @@ use super::events::Cursor;
 use super::fetches::{Claim, ClaimFetch, CompleteFetch, Part, PendingFetch};
 use super::presence::Declaration;
 use super::retries::{Attempted, Retry};
-use super::tasks::{Held, TaskRequest, WaitId};
+use super::tasks::{TaskId, TaskRequest, WaitId};
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, Revision};
 
@@ -74,6 +74,9 @@ pub enum SystemWork {
     /// Fail a call that waits for the grain's upgrade in a cycle, with this explanation. The reply is empty.
     BreakCycle(Held, Arc<str>),
 }
+
+/// What waits for a grain's upgrade: a queued task, or the first message of a batch.
+pub type Held = Result<TaskId, Batch>;
 
 /// Which of a grain's dead letters to remove, and what becomes of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -72,7 +72,12 @@ fn change_of(section: Section, name: String, body: &[u8]) -> Result<(Change, Val
             let usage = Usage::parse(&request.origin, request.place.as_deref(), request.encoding.as_deref());
             let usage = usage.map_err(|why| HttpError::new(Code::BadArguments, why))?;
             let (about, SecretRequest { value, new_key, .. }) = (json!({ "origin": usage.to_string() }), request);
-            let change = Change::SetSecret { name, value, usage, new_key };
+            let change = Change::SetSecret {
+                name,
+                value,
+                usage,
+                new_key,
+            };
             (change, about)
         }
         Section::Origins => {
@@ -112,9 +117,18 @@ fn origin_of(text: &str) -> Result<Origin, HttpError> {
 fn document(configs: &TypeConfigs, kind: &GrainType) -> TypeConfig {
     let config = configs.of(kind);
     let secrets = configs.secrets(kind, &config).into_iter().map(|secret| {
-        let [place, encoding, problem] = [secret.place, secret.encoding, secret.problem].map(|it| it.map(str::to_owned));
+        let [place, encoding, problem] =
+            [secret.place, secret.encoding, secret.problem].map(|it| it.map(str::to_owned));
         let origin = secret.origin.into();
-        (secret.name.to_owned(), Secret { origin, place, encoding, problem })
+        (
+            secret.name.to_owned(),
+            Secret {
+                origin,
+                place,
+                encoding,
+                problem,
+            },
+        )
     });
     let origins = config.origins.iter();
     let origins = origins.map(|(origin, &private)| (origin.clone(), AllowedOrigin { private }));

@@ -63,7 +63,7 @@ impl Calls {
         };
         let (grain, key) = (
             grain.clone(),
-            held.as_ref().copied().map_err(|batch| batch.sender.grain.clone()),
+            key_of(&held).map_err(GrainName::clone),
         );
         {
             let mut pending = self.searches.pending();
@@ -91,7 +91,7 @@ impl Calls {
     }
 
     async fn break_cycle(&self, grain: &GrainName, held: Held) -> Result<(), CallFailure> {
-        let Some(cycle) = self.find_cycle(grain, &held).await else {
+        let Some(cycle) = self.find_cycle(grain, key_of(&held)).await else {
             return Ok(());
         };
         let mut tasks: Vec<_> = cycle
@@ -111,7 +111,11 @@ impl Calls {
         self.system_request(grain, work).await.map(drop)
     }
 
-    async fn find_cycle(&self, grain: &GrainName, held: &Held) -> Option<Vec<(GrainName, TaskId)>> {
+    async fn find_cycle(
+        &self,
+        grain: &GrainName,
+        held: Result<TaskId, &GrainName>,
+    ) -> Option<Vec<(GrainName, TaskId)>> {
         let mut graphs = BTreeMap::new();
         loop {
             let needed = match search(grain, held, &graphs) {
@@ -124,15 +128,9 @@ impl Calls {
                 Search::Needs(needed) => needed,
             };
             // The caller closes most cycles, so a parent with many children need not wait for all of them to be asked.
-            let callers =
-                held.as_ref()
-                    .ok()
-                    .zip(graphs.get(grain))
-                    .into_iter()
-                    .flat_map(|(id, graph): (_, &WaitGraph)| {
-                        let task = graph.tasks.iter().filter(move |task| task.id == *id);
-                        task.flat_map(|task| &task.callers).map(|(caller, _)| caller.clone())
-                    });
+            let tasks = graphs.get(grain).into_iter().flat_map(|graph: &WaitGraph| &graph.tasks);
+            let callers = tasks.filter(|task| Ok(task.id) == held).flat_map(|task| &task.callers);
+            let callers = callers.map(|(caller, _)| caller.clone());
             let mut asked: Vec<_> = callers.filter(|caller| !graphs.contains_key(caller)).collect();
             if asked.is_empty() {
                 asked.extend(needed.into_iter().take(GRAIN_LIMIT - graphs.len()));
@@ -148,4 +146,8 @@ impl Calls {
         let graph = graph.inspect_err(|failure| tracing::debug!(%grain, %failure, "cannot ask a grain for its waits"));
         (grain, graph.unwrap_or_default())
     }
+}
+
+fn key_of(held: &Held) -> Result<TaskId, &GrainName> {
+    held.as_ref().copied().map_err(|batch| &batch.sender.grain)
 }

@@ -56,7 +56,9 @@ pub(super) fn seal(key: Option<&SecretKey>, binding: Binding<'_>, value: &str) -
         return Err(refusal("the secret is empty"));
     }
     // Anything else is either invalid in a header, or invisible and a copying mistake.
-    if !binding.origin.starts_with(super::CRYPTO_ORIGIN) && !value.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') {
+    if !binding.origin.starts_with(super::CRYPTO_ORIGIN)
+        && !value.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
+    {
         return Err(refusal(
             "a secret is sent in an HTTP request, so it must be one line of printable ASCII",
         ));

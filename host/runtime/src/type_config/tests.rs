@@ -188,7 +188,12 @@ async fn a_full_table_refuses_additions() {
 
 async fn set(configs: &Arc<TypeConfigs>, value: &str, usage: Result<Usage, String>) -> Result<(), CallFailure> {
     let (name, value, usage) = ("token".to_owned(), value.to_owned(), usage.unwrap());
-    let change = Change::SetSecret { name, value, usage, new_key: false };
+    let change = Change::SetSecret {
+        name,
+        value,
+        usage,
+        new_key: false,
+    };
     configs.change(shop(), change).await
 }
 
@@ -202,9 +207,16 @@ async fn a_secret_is_granted_only_in_its_place() {
         let request = Request::parse(head.to_string().as_bytes(), bytes::Bytes::new()).unwrap();
         configs.grant(&shop(), &configs.of(&shop()), &request).map(drop)
     };
-    assert!(in_place("header:x-key").unwrap_err().message.ends_with("--in header:x-key`"));
+    assert!(
+        in_place("header:x-key")
+            .unwrap_err()
+            .message
+            .ends_with("--in header:x-key`")
+    );
     for (place, is_appended) in [("query:key", false), ("header:X-Key", true)] {
-        set(&configs, VALUE, Usage::parse(ORIGIN, Some(place), None)).await.unwrap();
+        set(&configs, VALUE, Usage::parse(ORIGIN, Some(place), None))
+            .await
+            .unwrap();
         assert_eq!(in_place(place), Ok(()));
         assert_eq!(in_place("query:q").unwrap_err().code, FailureCode::UnknownSecret);
         assert_eq!(grant(&configs, ORIGIN, "token").is_ok(), is_appended);
@@ -217,12 +229,28 @@ async fn a_binary_key_is_decoded_and_never_sent() {
     let data = tempfile::tempdir().unwrap();
     let configs = configured(data.path()).await;
     let key = |encoding| Usage::parse(CRYPTO_ORIGIN, None, Some(encoding));
-    for (encoding, text) in [("hex", "fb FF\n"), ("base64", "+/8="), ("base64", "-_8"), ("base64", "whsec_+/8=")] {
+    for (encoding, text) in [
+        ("hex", "fb FF\n"),
+        ("base64", "+/8="),
+        ("base64", "-_8"),
+        ("base64", "whsec_+/8="),
+    ] {
         set(&configs, text, key(encoding)).await.unwrap();
-        assert_eq!(configs.secret_key(&shop(), &configs.of(&shop()), "token"), Ok(vec![0xfb, 0xff]));
-        assert!(grant(&configs, ORIGIN, "token").unwrap_err().message.contains("never sent"));
+        assert_eq!(
+            configs.secret_key(&shop(), &configs.of(&shop()), "token"),
+            Ok(vec![0xfb, 0xff])
+        );
+        assert!(
+            grant(&configs, ORIGIN, "token")
+                .unwrap_err()
+                .message
+                .contains("never sent")
+        );
     }
     for (encoding, text) in [("hex", "abc"), ("hex", "0x00"), ("base64", "a"), ("base64", "=")] {
-        assert_eq!(set(&configs, text, key(encoding)).await.unwrap_err().code, Code::BadArguments);
+        assert_eq!(
+            set(&configs, text, key(encoding)).await.unwrap_err().code,
+            Code::BadArguments
+        );
     }
 }

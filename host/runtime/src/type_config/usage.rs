@@ -58,7 +58,11 @@ impl Usage {
         let digits = || text.split_ascii_whitespace().collect::<String>();
         let bytes = match self {
             Usage::Key(Some(KeyEncoding::Base64)) => {
-                let decode = |digits: &str| STANDARD_NO_PAD.decode(digits).or_else(|_| URL_SAFE_NO_PAD.decode(digits));
+                let decode = |digits: &str| {
+                    STANDARD_NO_PAD
+                        .decode(digits)
+                        .or_else(|_| URL_SAFE_NO_PAD.decode(digits))
+                };
                 // With its prefix, a key of Standard Webhooks is valid in the URL-safe alphabet, and another key.
                 decode(digits().trim_start_matches("whsec_").trim_end_matches('=')).ok()
             }
@@ -69,7 +73,9 @@ impl Usage {
             }
             _ => return Ok(text.into()),
         };
-        bytes.filter(|bytes| !bytes.is_empty()).ok_or("is not valid in its encoding")
+        bytes
+            .filter(|bytes| !bytes.is_empty())
+            .ok_or("is not valid in its encoding")
     }
 }
 

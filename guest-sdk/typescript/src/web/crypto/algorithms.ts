@@ -106,6 +106,8 @@ export function lengthOf(given: Given): number {
 export function usagesOf(value: unknown): Usage[] {
   if (!isObject(value) || !(Symbol.iterator in value)) throw new TypeError('the usages must be an array');
   const given = Array.from(value as Iterable<unknown>, (usage) => `${usage}` as Usage);
+  const unused = given.find((usage) => /^(en|de)capsulate(Key|Bits)$/.test(usage));
+  if (unused) fail('SyntaxError', `no supported algorithm has the usage \`${unused}\``);
   const unknown = given.find((usage) => !USAGES.includes(usage));
   if (unknown !== undefined) throw new TypeError(`\`${unknown}\` is not a usage of keys`);
   return USAGES.filter((usage) => given.includes(usage));

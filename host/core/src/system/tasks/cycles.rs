@@ -11,10 +11,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::{TaskId, WaitId};
 use crate::id::GrainName;
 use crate::system::encoding::fields;
-use crate::system::work::Batch;
-
-/// What waits for a grain's upgrade: a queued task, or the next message of a batch.
-pub type Held = Result<TaskId, Batch>;
 
 /// What the unfinished tasks of one grain wait for in other grains.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,11 +63,11 @@ pub enum Search {
 type Edge<'a> = (u64, &'a GrainName, Result<TaskId, &'a GrainName>);
 type Node<'a> = (&'a GrainName, &'a WaitingTask);
 
-/// Looks for a cycle through a call that `grain` holds, in which that is the newest held call.
-pub fn search(grain: &GrainName, held: &Held, graphs: &BTreeMap<GrainName, WaitGraph>) -> Search {
-    let origin = held.as_ref().copied().map_err(|batch| &batch.sender.grain);
+/// Looks for a cycle through a call that `grain` holds, in which that is the newest held call. The call is a queued
+/// task, or else the next message of a sender.
+pub fn search(grain: &GrainName, held: Result<TaskId, &GrainName>, graphs: &BTreeMap<GrainName, WaitGraph>) -> Search {
     let mut walk = Walk::new(graphs);
-    let Some(origin) = walk.edge(grain, origin) else {
+    let Some(origin) = walk.edge(grain, held) else {
         return Search::Needs(walk.missing);
     };
     walk.enter_pins(grain, None);

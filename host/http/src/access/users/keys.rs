@@ -125,10 +125,7 @@ impl KeySet {
             return read.map_err(|error| error.to_string())?;
         };
         // The operator has chosen the URL, so it may be in a private network.
-        let grant = Grant {
-            private: true,
-            ..Grant::default()
-        };
+        let grant = Grant::new(true, Default::default());
         let labels = Labels {
             idempotency_key: crate::access::request_id::fresh().to_string(),
             traceparent: None,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::api::{CallFailure, Code};
-use crate::system::Verdict;
 use crate::system::ledger::Ledger;
-use crate::system::tasks::{Held, PendingCall, Progress, Task, TaskId, WAIT_LIMIT, WaitGraph, WaitingTask};
+use crate::system::tasks::{PendingCall, Progress, Task, TaskId, WAIT_LIMIT, WaitGraph, WaitingTask};
+use crate::system::{Held, Verdict};
 
 /// The shortest and the longest pause before a queued task's cycle is looked for again. In between, it is the task's age.
 const RECHECK_MS: (u64, u64) = (1000, 600_000);

@@ -1,7 +1,8 @@
+//! The search against a model that lets every task end that can.
+
 use super::*;
 use crate::id::{GrainKey, GrainType};
 use crate::rng::Rng;
-use crate::system::entries::Sender;
 
 const GRAINS: u64 = 5;
 type Graphs = BTreeMap<GrainName, WaitGraph>;
@@ -88,7 +89,7 @@ fn never_ending(graphs: &Graphs) -> BTreeSet<TaskId> {
 }
 
 /// Searches as a host does, with only the graphs that it is asked for.
-fn cycle(graphs: &Graphs, grain: &GrainName, held: &Held) -> Option<Vec<(GrainName, TaskId)>> {
+fn cycle(graphs: &Graphs, grain: &GrainName, held: Result<TaskId, &GrainName>) -> Option<Vec<(GrainName, TaskId)>> {
     let mut known = Graphs::new();
     loop {
         match search(grain, held, &known) {
@@ -99,16 +100,6 @@ fn cycle(graphs: &Graphs, grain: &GrainName, held: &Held) -> Option<Vec<(GrainNa
     }
 }
 
-fn from(grain: &GrainName) -> Held {
-    let (grain, generation) = (grain.clone(), 0);
-    Err(Batch {
-        sender: Sender { grain, generation },
-        clock: 0,
-        ticket: None,
-        messages: Vec::new(),
-    })
-}
-
 #[test]
 fn exactly_the_tasks_that_could_never_end_have_a_cycle() {
     let (mut rng, mut longest, mut free) = (Rng::new(1), 0, 0);
@@ -116,13 +107,8 @@ fn exactly_the_tasks_that_could_never_end_have_a_cycle() {
         let graphs = world(&mut rng);
         let (stuck, mut found) = (never_ending(&graphs), false);
         for (grain, graph) in &graphs {
-            for held in graph
-                .tasks
-                .iter()
-                .map(|task| Ok(task.id))
-                .chain(graphs.keys().map(from))
-            {
-                let path = cycle(&graphs, grain, &held).unwrap_or_default();
+            for held in graph.tasks.iter().map(|task| Ok(task.id)).chain(graphs.keys().map(Err)) {
+                let path = cycle(&graphs, grain, held).unwrap_or_default();
                 assert!(
                     path.iter().all(|(_, id)| stuck.contains(id)),
                     "round {round}: {path:?} can end"
@@ -153,6 +139,6 @@ fn only_the_newest_call_of_a_cycle_fails() {
     let graphs = (0..3)
         .map(|at| (name(at), WaitGraph { tasks: vec![pin(at)] }))
         .collect();
-    let fails = [0, 1, 2].map(|at| cycle(&graphs, &name((at + 1) % 3), &from(&name(at))).is_some());
+    let fails = [0, 1, 2].map(|at| cycle(&graphs, &name((at + 1) % 3), Err(&name(at))).is_some());
     assert_eq!(fails, [false, true, false]);
 }
