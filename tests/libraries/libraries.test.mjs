@@ -73,7 +73,10 @@ const MODELS = {
   ai: {
     type: 'agent',
     start: (grain) => start(grain, 'ask', 'question=Refund order 17'),
-    approve: (grain, task) => host.call(grain, 'decide', [true, task.id]),
+    approve: async (grain, task) => {
+      const { turns } = await host.call(grain, 'conversation');
+      return host.call(grain, 'decide', [turns[0].proposals[0].id, true, task.id]);
+    },
     written: async (grain) => (await host.call(grain, 'conversation')).turns[0].answer,
   },
 };

@@ -6,6 +6,7 @@ import { z } from 'zod';
 const KEPT_TURNS = 50;
 const MAX_CHARACTERS = 8000;
 const APPROVAL_MS = 3 * 86_400_000;
+const REPLACED = 'a newer question has replaced this one';
 // Only a placeholder: the host inserts the key, which `granary secret set` has stored.
 const apiKey = secret('api-key');
 
@@ -13,6 +14,7 @@ export interface Turn {
   question: string;
   /** Grows while the model writes. */
   answer: string;
+  proposals: Proposal[];
   /** Why the answer has ended early. */
   failure?: string;
 }
@@ -22,16 +24,24 @@ export interface Refund {
   cents: number;
 }
 
+export interface Proposal extends Refund {
+  id: string;
+  /** It is withdrawn if its answer ends or its time runs out before a decision. */
+  status: 'waiting' | 'approved' | 'declined' | 'withdrawn';
+}
+
+/** The next piece of the last answer, or a notice to read the conversation again. One topic keeps them in order. */
+export type Update = { kind: 'text'; text: string } | { kind: 'changed' };
+
 /** One user's assistant. The key is the user's ID. */
 @grain({ name: 'agent' })
 export class Agent {
-  /** The next piece of the last turn's answer. */
-  static text = topic<string>({ users: { key: 'sub' } });
+  static updates = topic<Update>({ users: { key: 'sub' } });
 
   private turns: Turn[] = [];
-  /** The task that is answering. */
+  /** The task that is answering the last turn. */
   private answering: string | undefined;
-  private proposal: Refund | undefined;
+  /** Stands in for a payment provider. */
   private refunds: Refund[] = [];
 
   /** Answers a question. That may take days, if the model wants to do something that needs approval. */
@@ -42,43 +52,51 @@ export class Agent {
       throw new GrainError(`a question must have 1 to ${MAX_CHARACTERS} characters`);
     }
     // A newer question takes over, so that a task which was killed cannot block the conversation.
-    const [id, turn]: [string | undefined, Turn] = [ctx.task?.id, { question, answer: '' }];
-    [this.answering, this.proposal] = [id, undefined];
+    if (this.answering) this.endAnswer(REPLACED);
+    const turn: Turn = { question, answer: '', proposals: [] };
     this.turns = [...this.turns.slice(1 - KEPT_TURNS), turn];
+    this.answering = ctx.task?.id;
+    Agent.updates.publish({ kind: 'changed' });
     try {
-      for await (const part of this.generate()) {
-        if (this.answering !== id) throw new GrainError('a newer question has replaced this one');
+      for await (const part of this.generate(turn)) {
+        if (!this.isOpen(turn)) break;
         if (part.type === 'error') throw part.error;
-        if (part.type !== 'text-delta') continue;
-        turn.answer += part.text;
-        Agent.text.publish(part.text);
+        if (part.type === 'text-start' && turn.answer && !turn.answer.endsWith('\n')) this.write(turn, '\n\n');
+        if (part.type === 'text-delta') this.write(turn, part.text);
       }
-      return turn.answer;
     } catch (error) {
-      turn.failure = error instanceof Error ? error.message : `${error}`;
+      if (this.isOpen(turn)) this.endAnswer(reasonOf(error));
       throw error;
-    } finally {
-      if (this.answering === id) this.answering = this.proposal = undefined;
     }
+    if (!this.isOpen(turn)) throw new GrainError(REPLACED);
+    this.endAnswer();
+    return turn.answer;
   }
 
-  /** Approves or declines the proposed refund. `task` is the conversation's `answering`. */
+  /**
+   * Approves or declines the proposal with this ID. `task` is the conversation's `answering`.
+   *
+   * The conversation's own user decides, which suits staff who may issue refunds. If your users are the customers,
+   * remove `@users`, so that only your backend can decide.
+   */
   @signal
-  decide(approved: boolean, _task: string): boolean {
-    if (!this.proposal) throw new GrainError('no refund is waiting for a decision');
-    this.proposal = undefined;
-    return approved;
+  @users({ key: 'sub' })
+  decide(proposal: string, approved: boolean, task: string): void {
+    // A repeated click or an outdated page must not decide a proposal that the user has not seen.
+    const waiting = this.waiting();
+    if (waiting?.id !== proposal || task !== this.answering) throw new GrainError('this refund is no longer waiting');
+    this.settle(waiting, approved ? 'approved' : 'declined');
   }
 
-  /** Subscribe to `text` from `cursor` to get exactly what the last answer still lacks, as a reloaded page does. */
+  /** Subscribe to `updates` from `cursor` to get exactly what this still lacks, as a reloaded page does. */
   @read
   @users({ key: 'sub' })
-  conversation(): { turns: Turn[]; answering?: string; proposal?: Refund; refunds: Refund[]; cursor: string } {
-    const { turns, answering, proposal, refunds } = this;
-    return { turns, answering, proposal, refunds, cursor: Agent.text.cursor() };
+  conversation(): { turns: Turn[]; answering?: string; refunds: Refund[]; cursor: string } {
+    const { turns, answering, refunds } = this;
+    return { turns, answering, refunds, cursor: Agent.updates.cursor() };
   }
 
-  private generate(): AsyncIterable<TextStreamPart<ToolSet>> {
+  private generate(turn: Turn): AsyncIterable<TextStreamPart<ToolSet>> {
     const messages = this.turns.flatMap(({ question, answer }): ModelMessage[] => [
       { role: 'user', content: question },
       ...(answer ? [{ role: 'assistant' as const, content: answer }] : []),
@@ -86,27 +104,65 @@ export class Agent {
     const refund = tool({
       description: 'Refunds an order. A person has to approve it.',
       inputSchema: z.object({ order: z.string(), cents: z.number().int().positive() }),
-      execute: (proposal) => this.refund(proposal),
+      execute: (input) => this.refund(turn, input),
     });
     return streamText({
       model: createOpenAI({ apiKey, baseURL: ctx.config('base-url') }).chat(ctx.config('model') ?? 'gpt-5'),
       messages,
       tools: { refund },
-      stopWhen: stepCountIs(8),
+      stopWhen: [stepCountIs(8), () => !this.isOpen(turn)],
       // `ask` gets the error from the stream.
       onError() {},
     }).fullStream;
   }
 
-  private async refund(proposal: Refund): Promise<string> {
-    if (this.proposal) return 'another refund is waiting for approval: ask again afterwards';
-    this.proposal = proposal;
+  private async refund(turn: Turn, refund: Refund): Promise<string> {
+    if (!this.isOpen(turn)) return 'withdrawn';
+    if (this.waiting()) return 'another refund is waiting for approval: ask again afterwards';
+    const proposal: Proposal = { ...refund, id: ctx.newId(), status: 'waiting' };
+    turn.proposals.push(proposal);
+    Agent.updates.publish({ kind: 'changed' });
     try {
-      if (!(await ctx.signal<boolean>('decide', { timeoutMs: APPROVAL_MS }))) return 'declined';
-      this.refunds.push(proposal);
-      return 'refunded';
+      // A task that went on waiting for a withdrawn proposal would hold back deploys for days.
+      const withdrawn = ctx.until(() => proposal.status === 'withdrawn');
+      await Promise.race([ctx.signal('decide', { timeoutMs: APPROVAL_MS }), withdrawn]);
     } finally {
-      if (this.proposal === proposal) this.proposal = undefined;
+      if (proposal.status === 'waiting') this.settle(proposal, 'withdrawn');
     }
+    if (proposal.status !== 'approved') return proposal.status;
+    this.refunds.push(refund);
+    return 'refunded';
   }
+
+  private isOpen(turn: Turn): boolean {
+    return this.answering !== undefined && turn === this.turns.at(-1);
+  }
+
+  private waiting(): Proposal | undefined {
+    return this.turns.at(-1)?.proposals.find(({ status }) => status === 'waiting');
+  }
+
+  private write(turn: Turn, text: string): void {
+    turn.answer += text;
+    Agent.updates.publish({ kind: 'text', text });
+  }
+
+  private settle(proposal: Proposal, status: Proposal['status']): void {
+    proposal.status = status;
+    Agent.updates.publish({ kind: 'changed' });
+  }
+
+  private endAnswer(failure?: string): void {
+    const [turn, waiting] = [this.turns.at(-1), this.waiting()];
+    if (turn) turn.failure = failure;
+    if (waiting) waiting.status = 'withdrawn';
+    this.answering = undefined;
+    Agent.updates.publish({ kind: 'changed' });
+  }
+}
+
+/** `ai` wraps a network error in one that does not say what has happened. */
+function reasonOf(error: unknown): string {
+  if (!(error instanceof Error)) return `${error}`;
+  return error.cause instanceof Error ? reasonOf(error.cause) : error.message;
 }

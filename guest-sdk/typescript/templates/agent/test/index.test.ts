@@ -20,7 +20,14 @@ async function ask(question: string) {
   const task = await host.start<Agent>('agent', 'ann', { user: 'ann' }).ask(question);
   const request = () => host.requests()[0] ?? assert.fail('the agent has not asked the model');
   const reply = () => request().stream({ headers: { 'content-type': 'text/event-stream' } });
-  return { host, agent: host.grain<Agent>('agent', 'ann'), task, request, reply };
+  const agent = host.grain<Agent>('agent', 'ann', { user: 'ann' });
+  async function propose() {
+    const body = reply();
+    body.write(event({ tool_calls: [REFUND] }, 'tool_calls'));
+    body.end();
+    return (await agent.conversation()).turns.at(-1)?.proposals.at(-1) ?? assert.fail('nothing is proposed');
+  }
+  return { host, agent, task, request, reply, propose };
 }
 
 test('a page that loads in mid-answer gets what has been written so far', async () => {
@@ -34,20 +41,46 @@ test('a page that loads in mid-answer gets what has been written so far', async 
   assert.equal(await task.result(), 'Hello there');
 });
 
-test('a refund waits for approval, which the user cannot give', async () => {
-  const { host, agent, task, request, reply } = await ask('Refund order 17');
-  const first = reply();
-  first.write(event({ tool_calls: [REFUND] }, 'tool_calls'));
-  first.end();
+test('a refund waits for the approval of the user, and of no other', async () => {
+  const { host, agent, task, request, reply, propose } = await ask('Refund order 17');
+  const { id, ...proposal } = await propose();
+  assert.deepEqual(proposal, { order: '17', cents: 500, status: 'waiting' });
   host.advance(2 * 86_400_000);
-  assert.deepEqual((await agent.conversation()).proposal, { order: '17', cents: 500 });
-  await assert.rejects(host.grain<Agent>('agent', 'ann', { user: 'ann' }).decide(true, task.id), { code: 'forbidden' });
-  await agent.decide(true, task.id);
+  const bob = host.grain<Agent>('agent', 'ann', { user: 'bob' });
+  await assert.rejects(bob.decide(id, true, task.id), { code: 'forbidden' });
+  await agent.decide(id, true, task.id);
   assert.match(request().body, /refunded/);
-  const second = reply();
-  second.write(event({ content: 'Done.' }, 'stop'));
-  second.end();
+  const body = reply();
+  body.write(event({ content: 'Done.' }, 'stop'));
+  body.end();
   assert.deepEqual([await task.result(), (await agent.conversation()).refunds.length], ['Done.', 1]);
+});
+
+test('a repeated decision does not apply to the next proposal', async () => {
+  const { agent, task, propose } = await ask('Refund order 17');
+  const { id } = await propose();
+  await agent.decide(id, true, task.id);
+  await propose();
+  await assert.rejects(agent.decide(id, true, task.id), /no longer waiting/);
+  assert.equal((await agent.conversation()).refunds.length, 1);
+});
+
+test('a newer question withdraws the proposal and ends its task', async () => {
+  const { host, agent, task, propose } = await ask('Refund order 17');
+  await propose();
+  await host.start<Agent>('agent', 'ann', { user: 'ann' }).ask('Never mind');
+  await assert.rejects(task.result(), /a newer question/);
+  const { turns, refunds } = await agent.conversation();
+  assert.deepEqual([turns[0]?.proposals[0]?.status, refunds], ['withdrawn', []]);
+  for (const { body } of host.requests()) assert.match(body, /Never mind/);
+});
+
+test('a proposal without a decision expires', async () => {
+  const { host, agent, propose } = await ask('Refund order 17');
+  await propose();
+  host.advance(4 * 86_400_000);
+  const { turns, refunds } = await agent.conversation();
+  assert.deepEqual([turns[0]?.proposals[0]?.status, refunds], ['withdrawn', []]);
 });
 
 test('a lost connection keeps the beginning of the answer', async () => {
