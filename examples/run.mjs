@@ -5,7 +5,8 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 
-import { configure, startModel } from './agent/model.mjs';
+import { configure, resumeModel } from './agent/model.mjs';
+import { prepareProject, watchTemplate } from './agent/project.mjs';
 import { bundleOptions } from './bundle.mjs';
 
 const [name, ...flags] = process.argv.slice(2);
@@ -41,8 +42,11 @@ const bundler = await esbuild.context(bundleOptions(name, page));
 await bundler.rebuild();
 await bundler.watch();
 
+const project = name === 'agent' ? prepareProject(granary) : directory;
+if (name === 'agent') watchTemplate();
+
 const dev = spawn(granary, ['dev', '--static', page, ...flags], {
-  cwd: directory,
+  cwd: project,
   stdio: ['inherit', 'pipe', 'inherit'],
 });
 dev.on('exit', (code) => process.exit(code ?? 1));
@@ -59,7 +63,9 @@ for await (const line of createInterface({ input: dev.stdout })) {
   if (isAnnounced || !line.startsWith('deployed in ')) continue;
   if (name === 'agent') {
     const { MODEL_URL, MODEL_KEY = '', MODEL_NAME = '' } = process.env;
-    const model = MODEL_URL ? { url: MODEL_URL, key: MODEL_KEY, name: MODEL_NAME } : await startModel();
+    const model = MODEL_URL
+      ? { url: MODEL_URL, key: MODEL_KEY, name: MODEL_NAME }
+      : await resumeModel(join(directory, 'target/model-port'));
     configure(model, (args, input) => execFileSync(granary, [...args, '--host', url], { input }));
   }
   console.log(`\nOpen ${url} in a browser.\n`);

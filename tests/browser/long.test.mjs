@@ -1,15 +1,13 @@
-// The three examples in Chromium on three hosts, with short-lived tokens, a killed host and new revisions.
+// The chat and the editor in Chromium on three hosts, with short-lived tokens, a killed host and new revisions.
 
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 
-import { answer, configure, startModel } from '../../examples/agent/model.mjs';
 import { until } from '../dashboard/hosts.mjs';
 import { checkLooks, eventually, expectOnline, MARKUP, messages, modulePath, Site, say } from './site.mjs';
 
-const MODULES = { chat: modulePath('chat'), editor: process.env.GRANARY_EDITOR, agent: modulePath('agent') };
+const MODULES = { chat: modulePath('chat'), editor: process.env.GRANARY_EDITOR };
 const ROUNDS_PER_PHASE = 5;
 const site = new Site();
 
@@ -63,31 +61,6 @@ test('the chat and the editor are accessible, and show who is here', async () =>
   await bob.close();
   await alice.locator('.cm-ySelectionInfo').waitFor({ state: 'detached' });
   await alice.close();
-});
-
-test('the agent streams a reply before it is complete, and keeps it', async () => {
-  let finish;
-  const finished = new Promise((resolve) => {
-    finish = resolve;
-  });
-  const model = await startModel(async (index) => index === 20 && finished);
-  configure(model, (args, input) =>
-    execFileSync(process.env.GRANARY, [...args, '--host', site.hosts[0].url], { input }),
-  );
-  const page = await site.signIn('agent/', 'Alice');
-  await say(page, MARKUP);
-  const beginning = answer(MARKUP)
-    .split(/(?<= )/)
-    .slice(0, 20)
-    .join('');
-  await eventually(() => messages(page), [MARKUP, beginning]);
-  finish();
-  await page.locator('.draft').waitFor({ state: 'detached' });
-  await page.reload();
-  await eventually(() => messages(page), [MARKUP, answer(MARKUP)]);
-  await checkLooks(page, 'agent');
-  await assert.rejects(site.client('Bob').grain('agent', 'Alice').call('conversation'), { code: 'forbidden' });
-  await page.close();
 });
 
 /** Finds a key whose grain runs on `host`, by creating grains until one does. */

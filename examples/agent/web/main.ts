@@ -1,37 +1,63 @@
 import { element, find, onSubmit, showError, showOnline, signIn } from '../../shared/page.js';
-import type { Agent, Chunk, Grains } from './grains.js';
+import type { Grains, Proposal, Turn } from './grains.js';
+
+const STATUS = { waiting: 'Needs your approval', approved: 'Approved', declined: 'Declined', withdrawn: 'Withdrawn' };
 
 const [client, user] = await signIn<Grains>();
 const agent = client.grain('agent', user);
-let conversation: Agent = { messages: [], pending: null, failure: null };
-let draft = { request: -1, attempt: '', next: 0, text: '' };
-const draftView = bubble('draft', '');
 
-agent.subscribe('reply', { onEvent: extendDraft, onError: showError });
-agent.watch('conversation', {}, { onValue: showConversation, onError: showError });
-onSubmit((text) => agent.call('ask', { text }));
+follow();
+// The answer comes from the topic, so that every tab gets it, and not only the one that has asked.
+onSubmit((question) => agent.start('ask', { question }));
 showOnline([user]);
 
-function showConversation(value: Agent): void {
-  conversation = value;
-  const bubbles = value.messages.map(({ role, content }) => bubble(role === 'user' ? 'own' : '', content));
-  find('#messages').replaceChildren(...bubbles, ...(value.pending === null ? [] : [draftView]));
-  find('#error').textContent = value.failure ?? '';
-  find<HTMLButtonElement>('.composer button').disabled = value.pending !== null;
-  showDraft();
+/** Shows the conversation, and then exactly the text that it does not have yet. A reload needs nothing else. */
+function follow(): void {
+  const stream = agent.follow('conversation', 'updates', {
+    onState: ({ turns, answering }) => {
+      const views = turns.flatMap((turn) => renderTurn(turn, turn === turns.at(-1) ? answering : undefined));
+      find('#messages').replaceChildren(...views);
+    },
+    onEvent: (update) => {
+      if (update.kind === 'text') return find('.draft .text').append(update.text);
+      stream.close();
+      follow();
+    },
+    onError: showError,
+  });
 }
 
-// Chunks are ephemeral, so some may be missing. The whole reply arrives with the conversation.
-function extendDraft({ request, attempt, index, data }: Chunk): void {
-  if (request !== draft.request || attempt !== draft.attempt) draft = { request, attempt, next: 0, text: '' };
-  if (index !== draft.next) draft.text += '… ';
-  draft.next = index + 1;
-  if (data?.startsWith('{')) draft.text += JSON.parse(data).choices?.[0]?.delta?.content ?? '';
-  showDraft();
+/** `task` is set while the answer is being written. */
+function renderTurn({ question, answer, proposals, failure }: Turn, task?: string | null): HTMLElement[] {
+  const views = [bubble('own', question)];
+  if (answer || task) views.push(bubble(task ? 'draft' : '', answer));
+  views.push(...proposals.map((proposal) => renderProposal(proposal, task)));
+  if (failure) views.push(element('p', 'failure', `The answer has ended early: ${failure}`));
+  return views;
 }
 
-function showDraft(): void {
-  draftView.children[0].textContent = draft.request === conversation.pending ? draft.text : '';
+function renderProposal({ id, order, cents, status }: Proposal, task?: string | null): HTMLElement {
+  const amount = (cents / 100).toLocaleString('en-US', { style: 'currency', currency: 'USD' });
+  const summary = element('p', '', element('strong', '', `Refund ${amount} for order `, element('bdi', '', order)));
+  const view = element('div', 'proposal', summary, element('p', 'status', STATUS[status]));
+  if (status !== 'waiting' || !task) return view;
+  const buttons = [true, false].map((approved) => {
+    const button = element('button', approved ? '' : 'secondary', approved ? 'Approve' : 'Decline');
+    button.onclick = () => {
+      setDisabled(true);
+      find('#error').textContent = '';
+      agent.call('decide', { proposal: id, approved, task }).catch((error) => {
+        showError(error);
+        setDisabled(false);
+      });
+    };
+    return button;
+  });
+  function setDisabled(disabled: boolean): void {
+    for (const button of buttons) button.toggleAttribute('disabled', disabled);
+  }
+  view.append(...buttons);
+  return view;
 }
 
 function bubble(kind: string, text: string): HTMLElement {
