@@ -1,4 +1,5 @@
-// `run.mjs client|short|long DIR`: copies the scripts to DIR, installs their packages there, and runs one suite.
+// `run.mjs client|short|long|agent DIR`: copies the scripts to DIR, installs their packages there, and runs one suite.
+// `long` includes `agent`.
 //
 // `cargo xtask test` and `cargo xtask browser` call this, with the paths of the binary and the modules in the environment.
 
@@ -9,7 +10,7 @@ import { basename, delimiter, join, resolve } from 'node:path';
 const [suite, directory] = process.argv.slice(2);
 if (!import.meta.dirname) {
   console.log(`\nskipped: browser::${suite} wants Node.js 20.11 or later`);
-  process.exit(suite === 'long' ? 1 : 0);
+  process.exit(['long', 'agent'].includes(suite) ? 1 : 0);
 }
 const repository = join(import.meta.dirname, '../..');
 // Suites run concurrently, so each has its own copy.
@@ -61,5 +62,9 @@ if (suite === 'client') {
   const candidates = process.env.PATH.split(delimiter).map((path) => join(path, 'chromium'));
   process.env.CHROMIUM ??= candidates.find((path) => existsSync(path));
   if (process.env.GRANARY_SCREENSHOTS) mkdirSync(process.env.GRANARY_SCREENSHOTS, { recursive: true });
-  test(`tests/browser/${suite}.test.mjs`);
+  if (suite !== 'agent') test(`tests/browser/${suite}.test.mjs`);
+  if (suite === 'long' || suite === 'agent') {
+    stage('guest-sdk/typescript/templates/agent');
+    test('tests/browser/agent.test.mjs');
+  }
 }

@@ -56,14 +56,20 @@ export class Site {
     while (this.hosts.length < hostCount) {
       this.hosts.push(await Host.start(...flags, '--join', this.hosts[0].granary('token').trim()));
     }
+    await this.settle();
+    this.browser = await launch();
+  }
+
+  /** Waits until every host keeps its share of the copies. */
+  async settle() {
+    if (this.hosts.length === 1) return;
     await until(async () => {
-      const { members, cluster } = await this.get(this.hosts[0], '/v1/cluster');
-      return (
-        hostCount === 1 ||
-        (members.filter(({ slots }) => slots > 0).length === hostCount && cluster.slots_degraded === 0)
+      const views = await Promise.all(this.hosts.map((host) => this.get(host, '/v1/cluster')));
+      return views.every(
+        ({ members, cluster }) =>
+          members?.filter(({ slots }) => slots > 0).length === this.hosts.length && cluster.slots_degraded === 0,
       );
     });
-    this.browser = await launch();
   }
 
   async stop() {
