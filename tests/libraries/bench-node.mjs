@@ -7,7 +7,8 @@ const [baseURL, count] = process.argv.slice(2);
 
 async function answer() {
   const model = createOpenAI({ apiKey: 'sk-test', baseURL }).chat('mock');
-  for await (const part of streamText({ model, prompt: 'Go on' }).fullStream) if (part.type === 'error') throw part.error;
+  for await (const part of streamText({ model, prompt: 'Go on' }).fullStream)
+    if (part.type === 'error') throw part.error;
 }
 
 const round = () => Promise.all(Array.from({ length: Number(count) }, answer));

@@ -79,7 +79,12 @@ async function delays(host, origin) {
   await times(RELAYS, (at) => relay(`k${at}`, at));
   const [p50, p99] = [0.5, 0.99].map((share) => percentile(all, share));
   const cpu = (cpuMicros(host.child.pid) - before) / all.length;
-  return [`fetch: p99 of ${RELAYS} tasks at 50 tokens/s (p50 ${p50.toFixed(0)} ms, ${cpu.toFixed(0)} µs each)`, p99, 100, 'ms'];
+  return [
+    `fetch: p99 of ${RELAYS} tasks at 50 tokens/s (p50 ${p50.toFixed(0)} ms, ${cpu.toFixed(0)} µs each)`,
+    p99,
+    100,
+    'ms',
+  ];
 }
 
 async function cpuTime(host, origin) {
@@ -99,14 +104,19 @@ async function cpuTime(host, origin) {
     theirs.push(await inNode());
   }
   const [grain, node] = [ours, theirs].map((all) => percentile(all, 0.5) / (ANSWERS * ANSWER_TOKENS));
-  return [`ai: CPU time per token, ${grain.toFixed(0)} µs against ${node.toFixed(0)} µs in Node.js`, grain / node, 20, 'x'];
+  return [
+    `ai: CPU time per token, ${grain.toFixed(0)} µs against ${node.toFixed(0)} µs in Node.js`,
+    grain / node,
+    20,
+    'x',
+  ];
 }
 
 async function memory(host) {
   const wait = async (key) => {
     const request = { method: 'POST', headers: { prefer: 'respond-async' }, body: '["Refund order 17"]' };
     assert.equal((await fetch(`${host.url}/v1/grains/agent/${key}/ask`, request)).status, 202);
-    await until(async () => (await host.call(`agent/${key}`, 'conversation')).proposal);
+    await until(async () => (await host.call(`agent/${key}`, 'conversation')).turns[0]?.proposals.length > 0);
   };
   const after = async (name, count) => {
     for (let at = 0; at < count; at += 10) await times(10, (next) => wait(`${name}-${at + next}`));

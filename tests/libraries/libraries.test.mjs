@@ -178,7 +178,9 @@ test('a binary key is a secret', async () => {
     writeFileSync(inProject('value'), key.toString(encoding));
     const flags = ['--crypto', '--encoding', encoding, '--file', inProject('value')];
     host.granary('secret', 'set', 'libraries', 'binary', ...flags);
-    assert.deepEqual(await host.call('libraries/mac', 'mac', ['a']), [...createHmac('sha256', key).update('a').digest()]);
+    assert.deepEqual(await host.call('libraries/mac', 'mac', ['a']), [
+      ...createHmac('sha256', key).update('a').digest(),
+    ]);
   }
 });
 

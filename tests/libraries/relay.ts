@@ -13,7 +13,8 @@ export class Relay {
     for await (const bytes of body ?? []) {
       const events = (rest + decoder.decode(bytes, { stream: true })).split('\n\n');
       rest = events.pop() ?? '';
-      for (const event of events) Relay.tokens.publish(JSON.parse(event.slice('data: '.length)).choices[0].delta.content);
+      for (const event of events)
+        Relay.tokens.publish(JSON.parse(event.slice('data: '.length)).choices[0].delta.content);
     }
   }
 }

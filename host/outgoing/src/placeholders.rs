@@ -9,8 +9,8 @@ use std::str::FromStr;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use hyper::{HeaderMap, Uri};
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
+use hyper::{HeaderMap, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use url::form_urlencoded;
@@ -96,7 +96,9 @@ impl Placeholder {
         let encoded = utf8_percent_encode(secret, set).to_string();
         let (path, query) = (request.uri.path(), request.uri.query());
         match &self.place {
-            Place::Header(name) => change_header(request.headers, name, |value| swap(value, secret)).map(|_| secret.to_owned()),
+            Place::Header(name) => {
+                change_header(request.headers, name, |value| swap(value, secret)).map(|_| secret.to_owned())
+            }
             Place::Basic => {
                 let sent = change_header(request.headers, &AUTHORIZATION, |value| {
                     let (scheme, credentials) = value.split_once(' ')?;
@@ -138,7 +140,11 @@ impl Placeholder {
     }
 }
 
-fn change_header(headers: &mut HeaderMap, name: &HeaderName, change: impl Fn(&str) -> Option<String>) -> Option<String> {
+fn change_header(
+    headers: &mut HeaderMap,
+    name: &HeaderName,
+    change: impl Fn(&str) -> Option<String>,
+) -> Option<String> {
     let mut named = headers.iter_mut().filter(|(each, _)| *each == name);
     named.find_map(|(_, value)| {
         let changed = change(str::from_utf8(value.as_bytes()).ok()?)?;
@@ -163,11 +169,17 @@ mod tests {
 
     /// The URL, headers and body after `PH` was replaced in `place`.
     fn replaced(place: &str) -> Option<String> {
-        let given = [("authorization", "Basic dXNlcjpQSA=="), ("x-token", "a PH b"), ("x-user", "PH")];
-        let headers = &mut HeaderMap::from_iter(given.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())));
+        let given = [
+            ("authorization", "Basic dXNlcjpQSA=="),
+            ("x-token", "a PH b"),
+            ("x-user", "PH"),
+        ];
+        let headers =
+            &mut HeaderMap::from_iter(given.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())));
         let uri = &mut Uri::from_static("https://a.example/botPH/x?q=PH&key=PH+1&key=PH&z=%7e");
         let body = &mut Bytes::from("text=PH&a%5B0%5D=PH");
-        let placeholder: Placeholder = serde_json::from_value(json!({ "secret": "s", "text": "PH", "place": place })).unwrap();
+        let placeholder: Placeholder =
+            serde_json::from_value(json!({ "secret": "s", "text": "PH", "place": place })).unwrap();
         placeholder.replace(&mut Message { uri, headers, body }, "s:&/?")?;
         let headers = given.map(|(name, _)| headers[name].to_str().unwrap()).join(",");
         Some(format!("{uri} {headers} {}", str::from_utf8(body).unwrap()))

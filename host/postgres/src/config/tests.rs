@@ -143,7 +143,11 @@ fn a_default_key_is_used_only_with_its_own_certificate() {
     let [own, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["u".to_owned()]).unwrap());
     std::fs::write(files.join("postgresql.crt"), pem("CERTIFICATE", own.cert.der())).unwrap();
     for (pair, is_used) in [(&own, true), (&other, false)] {
-        std::fs::write(files.join("postgresql.key"), pem("PRIVATE KEY", &pair.signing_key.serialize_der())).unwrap();
+        std::fs::write(
+            files.join("postgresql.key"),
+            pem("PRIVATE KEY", &pair.signing_key.serialize_der()),
+        )
+        .unwrap();
         let config = parse("postgres://u@db/d", &[("HOME", home.path().to_str().unwrap())]).unwrap();
         assert_eq!(config.tls.identity.is_some(), is_used);
         assert!(crate::tls::connector(&config.tls).is_ok());

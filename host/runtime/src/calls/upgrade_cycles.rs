@@ -61,10 +61,7 @@ impl Calls {
         let Ok(place) = self.searches.waiting.clone().try_acquire_owned() else {
             return;
         };
-        let (grain, key) = (
-            grain.clone(),
-            key_of(&held).map_err(GrainName::clone),
-        );
+        let (grain, key) = (grain.clone(), key_of(&held).map_err(GrainName::clone));
         {
             let mut pending = self.searches.pending();
             let pending = pending.entry(grain.clone()).or_default();

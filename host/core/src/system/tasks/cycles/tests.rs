@@ -76,12 +76,12 @@ fn never_ending(graphs: &Graphs) -> BTreeSet<TaskId> {
         };
         let can_end = |(grain, task): &Node<'_>| {
             let is_child = |it: &WaitingTask| it.callers.iter().any(|(_, wait)| wait.task == task.id);
-            left.contains(&task.id)
-                && !(task.held_since_ms.is_some() && is_pinned(grain))
-                && !task.calls.iter().any(|call| call.is_stuck && is_pinned(&call.callee))
-                && !all().any(|(_, other)| is_child(other) && left.contains(&other.id))
+            let waits = (task.held_since_ms.is_some() && is_pinned(grain))
+                || task.calls.iter().any(|call| call.is_stuck && is_pinned(&call.callee))
+                || all().any(|(_, other)| is_child(other) && left.contains(&other.id));
+            left.contains(&task.id) && !waits
         };
-        match all().filter(can_end).map(|(_, task)| task.id).last() {
+        match all().find(can_end).map(|(_, task)| task.id) {
             Some(id) => left.remove(&id),
             None => return left,
         };
