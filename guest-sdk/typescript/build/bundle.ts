@@ -51,8 +51,10 @@ export async function bundler(
   const isRuntime = (file: string) => path.resolve(file).startsWith(runtime + path.sep);
   const streams = isInstalled(runtime, STREAMS_PACKAGE) ? 'web/streams.ts' : 'web/no-streams.ts';
   const preludes = ['web/globals.ts', ...urlPrelude(runtime), streams];
-  const intl = locales && (await intlPlugin(locales, runtime));
+  let intl: Plugin | undefined;
   return async (selection) => {
+    // A bundle without exports only looks for errors, which need not wait for locale data.
+    if (locales && selection.exports.length > 0) intl ??= intlPlugin(locales, runtime);
     const { text, map } = await run(typescript, script, runtime, preludes, selection, intl);
     const sources = map.sources.map((file) =>
       isRuntime(file) || file === '<stdin>' || file.startsWith('intl:') ? '' : file,

@@ -1,39 +1,42 @@
-// Writes the module that installs `Intl`, with FormatJS's data for the project's locales.
+// Writes the module that installs `Intl`, with the data of the project's locales.
 //
-// Loaded as FormatJS intends, one locale and the time zones take 16 MB of the engine's heap, which is more than a
-// module may have. So the data is prepared here, and its large tables become text that is parsed an entry at a time.
+// Numbers, plurals, lists and relative times are FormatJS's, as are the offsets of time zones. Date patterns, names and
+// sort orders come from the ICU library in the Node.js that runs the build.
 
+import { createHash } from 'node:crypto';
 import fs from 'node:fs';
 import path from 'node:path';
-import { pathToFileURL } from 'node:url';
 import vm from 'node:vm';
 import type { Plugin } from 'esbuild';
-import { type DateData, fieldsOf, type IntlData, type LocaleData, type Packed } from '../src/web/intl/data.ts';
-import { deriveCollation } from './collation.ts';
-import type { Locale, Locales, Package } from './locales.ts';
+import type { IntlData, LocaleData, Packed } from '../src/web/intl/data.ts';
+import { FORMATJS, type Locale, type Locales, type Package } from './locales.ts';
+import { deriveDates, deriveDigits } from './patterns.ts';
+import { Collations } from './weights.ts';
+import { deriveZones, type ZoneSource } from './zones.ts';
 
 /** What the bundle imports. */
 export const INTL_MODULE = 'granary:intl';
 
+const CACHE = '.granary/intl';
+
 type Table = Record<string, unknown>;
-type Transition = [seconds: number, abbreviation: string, offset: number, isDaylight: boolean];
+type Cache = <T>(name: string, derive: () => T) => T;
 
-/** The static members of FormatJS's `DateTimeFormat`. */
-interface DateLibrary {
-  __addLocaleData(entry: unknown): void;
-  __addTZData(zones: unknown): void;
-  localeData: Record<string, Table & { formats: { gregory: Table[] }; timeZoneName: Table }>;
-  tzData: Record<string, Transition[] & { future?: unknown }>;
-}
-
-export async function intlPlugin(locales: Locales, runtime: string): Promise<Plugin> {
-  const dates: DateLibrary = (await import(pathToFileURL(locales.file('datetimeformat', 'index.js')).href))
-    .DateTimeFormat;
-  dates.__addTZData(load(locales.file('datetimeformat', 'add-all-tz.js')));
+export function intlPlugin(locales: Locales, runtime: string): Plugin {
+  const source = zoneSource(locales);
+  const cached = openCache(JSON.stringify(source));
+  const { zones, samples } = cached('zones', () => deriveZones(source));
+  const collations = new Collations();
   const data: IntlData = {
     default: locales.default,
-    locales: locales.all.map((locale) => localeData(locales, locale, dates)),
-    ...packZones(dates.tzData),
+    locales: locales.all.map((locale) => ({
+      ...formatterData(locales, locale),
+      dates: cached(`dates-${locale.tag}`, () => deriveDates(locale.tag, samples)),
+      collation: cached(`collation-${locale.tag}`, () => collations.derive(locale.tag)),
+    })),
+    rootWeights: cached('collation', () => collations.rootWeights()),
+    zones,
+    digits: deriveDigits(),
   };
   const contents = `import { installIntl } from './web/intl/install.ts'; installIntl(${literal(data)});`;
   return {
@@ -55,6 +58,32 @@ export async function intlPlugin(locales: Locales, runtime: string): Promise<Plu
   };
 }
 
+/** Deriving takes seconds, so the results are kept for as long as this code, Node.js and `inputs` stay the same. */
+function openCache(inputs: string): Cache {
+  const code = fs.readFileSync(new URL(import.meta.url));
+  const key = createHash('sha256').update(code).update(JSON.stringify(process.versions)).update(inputs).digest('hex');
+  fs.mkdirSync(CACHE, { recursive: true });
+  return (name, derive) => {
+    const file = path.join(CACHE, `${name}.json`);
+    const kept = fs.existsSync(file) ? fs.readFileSync(file, 'utf8') : '';
+    if (kept.startsWith(`["${key}",`) && kept.endsWith(']\n')) return JSON.parse(kept)[1];
+    const text = `${JSON.stringify([key, derive()])}\n`;
+    // Another build may be reading it.
+    fs.writeFileSync(`${file}.${process.pid}`, text);
+    fs.renameSync(`${file}.${process.pid}`, file);
+    return JSON.parse(text)[1];
+  };
+}
+
+function zoneSource({ file }: Locales): ZoneSource {
+  // The package does not export its table of the zones' other names.
+  const links = /^var links_default = (\{[^}]+\});$/m.exec(fs.readFileSync(file('datetimeformat', 'index.js'), 'utf8'));
+  if (!links?.[1]) {
+    throw new Error(`cannot read the time zones: install @formatjs/intl-datetimeformat@${FORMATJS.datetimeformat}`);
+  }
+  return { ...load<ZoneSource>(file('datetimeformat', 'add-all-tz.js')), links: JSON.parse(links[1]) };
+}
+
 /** The data that one of FormatJS's scripts registers. */
 function load<T>(file: string): T {
   let found: unknown;
@@ -64,55 +93,21 @@ function load<T>(file: string): T {
   return found as T;
 }
 
-function localeData({ file }: Locales, { tag, spellings }: Locale, dates: DateLibrary): LocaleData {
+function formatterData({ file }: Locales, { tag, spellings }: Locale): Omit<LocaleData, 'dates' | 'collation'> {
   const read = (name: Package, ...tags: string[]) => {
     const found = [tag, ...tags].map((it) => file(name, `locale-data/${it}.js`)).find(fs.existsSync);
     if (!found) throw new Error(`@formatjs/intl-${name} lacks the locale \`${tag}\`: check \`locales\` in grain.toml`);
     return load<{ data: Table }>(found).data;
   };
   const numbers = read('numberformat');
-  dates.__addLocaleData({ locale: tag, data: read('datetimeformat') });
   return {
     tag,
     spellings,
     numbers: { ...numbers, currencies: pack(numbers.currencies as Table) },
-    dates: packDates(tag, dates),
     plurals: read('pluralrules', new Intl.Locale(tag).language),
     relativeTimes: read('relativetimeformat'),
     lists: read('listformat'),
-    collation: deriveCollation(tag),
   };
-}
-
-function packDates(tag: string, { localeData }: DateLibrary): DateData {
-  const { formats, timeZoneName, calendarData: _, ...rest } = localeData[tag] as DateLibrary['localeData'][string];
-  // Patterns for ranges are most of the data, and `formatRange` is refused.
-  const withoutRanges = JSON.stringify(rest, (key, it) => (key.startsWith('rangePatterns') ? {} : it));
-  const groups: Record<number, Table[]> = {};
-  for (const [index, format] of formats.gregory.entries()) {
-    // Not a spread, which would run the getters that build those patterns.
-    const keys = Object.keys(format).filter((key) => !/^(rangePatterns|skeleton)/.test(key));
-    const kept = Object.fromEntries(keys.map((key) => [key, format[key]]));
-    if (kept.pattern12 === kept.pattern) delete kept.pattern12;
-    groups[fieldsOf(format)] = [...(groups[fieldsOf(format)] ?? []), { ...kept, index }];
-  }
-  return {
-    // FormatJS's data does not say that Thai and Persian, for example, have another default.
-    calendar: new Intl.DateTimeFormat([tag, 'en']).resolvedOptions().calendar,
-    rest: JSON.parse(withoutRanges),
-    formats: pack(groups),
-    zoneNames: pack(timeZoneName),
-  };
-}
-
-function packZones(tzData: DateLibrary['tzData']): Pick<IntlData, 'zones' | 'transitions'> {
-  const numbers: number[] = [];
-  const zones: IntlData['zones'] = {};
-  for (const [name, rows] of Object.entries(tzData)) {
-    zones[name] = { start: numbers.length, length: rows.length, future: rows.future };
-    for (const [seconds, , offset, isDaylight] of rows) numbers.push(seconds, offset * 2 + Number(isDaylight));
-  }
-  return { zones, transitions: Buffer.from(Float64Array.from(numbers).buffer).toString('base64') };
 }
 
 function pack(table: Table): Packed {

@@ -45,7 +45,7 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   for (const { name, module, signatures } of built) {
     if (locales && module.length > MODULE_BYTES) {
       console.error(
-        `warning: \`${name}\` exceeds a host's limit of 16 MiB: each of \`locales\` in grain.toml takes up to 1 MB`,
+        `warning: \`${name}\` exceeds a host's limit of 16 MiB: each of \`locales\` in grain.toml takes up to 0.6 MB`,
       );
     }
     // The signatures are for the test host, which converts results as a calling grain does.

@@ -1,26 +1,31 @@
 // `Intl.Collator`, which compares by the weights that build/collation.ts has derived.
 
-import { type Collation, slotOf } from './data.ts';
+import { numberAt } from './data.ts';
 import { type Options, request, supportedLocalesOf, unsupported } from './requests.ts';
+import { type Collation, elementsIn, PLAIN, PRIMARY, primaryOf, SECONDARY, shifted, type Weights } from './weights.ts';
 
 /** How many of the three weights count. */
 const LEVELS: Record<string, number> = { base: 1, accent: 2, variant: 3 };
+/** The factor of each weight in an element, and that of the one before it. */
+const FACTORS = [Infinity, PRIMARY, SECONDARY, 1];
+/** Unassigned and private characters follow all others, in the order of their code points. */
+const FIRST_UNASSIGNED = 2 ** 20;
+const DIGIT = /\p{Nd}/u;
+/** Has the highest combining class, so that normalization moves any other mark before it. */
+const LAST_MARK = '\u0345';
 
 /** The rules for one set of options. */
 interface Rules {
   collation: Collation;
-  contractions: RegExp | undefined;
   levels: number;
   isNumeric: boolean;
-  /** Primary weights up to this are ignored. */
-  skipped: number;
+  ignorePunctuation: boolean;
 }
 
-/** Each matches a unit of text in a locale with contractions. They are compiled during the build. */
-const contractions = new Map<Collation, RegExp>();
+let root: Weights;
 
-export function addCollation(collation: Collation): void {
-  if (collation.contractions) contractions.set(collation, new RegExp(collation.contractions, 'y'));
+export function setRootWeights(weights: Weights): void {
+  root = weights;
 }
 
 export class Collator {
@@ -30,17 +35,28 @@ export class Collator {
   constructor(locales?: unknown, given?: unknown) {
     const { locale, name, options } = request(locales, given, ['co', 'kf', 'kn']);
     const { collation } = locale;
-    const { sensitivity = 'variant', ignorePunctuation = collation.ignorePunctuation, numeric } = options;
+    if (!collation) throw unsupported(`sorting in the locale \`${name}\``);
+    const { sensitivity = 'variant' } = options;
     const fixed = { usage: 'sort', collation: 'default', caseFirst: collation.caseFirst };
     for (const [key, value] of Object.entries(fixed)) {
-      if ((options[key] ?? value) !== value) throw unsupported(`sorting with \`${key}: '${options[key]}'\``);
+      if (`${options[key] ?? value}` !== value) throw unsupported(`sorting with \`${key}: '${options[key]}'\``);
     }
     const levels = LEVELS[`${sensitivity}`];
     if (typeof levels !== 'number') throw unsupported(`sorting with \`sensitivity: '${sensitivity}'\``);
-    this.#options = { locale: name, ...fixed, sensitivity, ignorePunctuation: !!ignorePunctuation, numeric: !!numeric };
-    const skipped = ignorePunctuation ? collation.lastPunctuation : 0;
-    const rules = { collation, contractions: contractions.get(collation), levels, isNumeric: !!numeric, skipped };
-    this.#compare = (a, b) => compare(rules, `${a}`, `${b}`);
+    const numeric = !!options.numeric;
+    const ignorePunctuation = !!(options.ignorePunctuation ?? collation.ignorePunctuation);
+    const { usage, caseFirst } = fixed;
+    this.#options = {
+      locale: name,
+      usage,
+      sensitivity,
+      ignorePunctuation,
+      collation: fixed.collation,
+      numeric,
+      caseFirst,
+    };
+    const rules = { collation, levels, isNumeric: numeric, ignorePunctuation };
+    this.#compare = (a, b) => compare(rules, `${a}`.normalize('NFD'), `${b}`.normalize('NFD'));
   }
 
   static supportedLocalesOf = supportedLocalesOf;
@@ -54,73 +70,113 @@ export class Collator {
   }
 }
 
+/** The texts must be decomposed. */
 function compare(rules: Rules, a: string, b: string): number {
-  const [left, right] = [weightsOf(rules, a), weightsOf(rules, b)];
-  const length = Math.min(left.length, right.length);
+  if (a === b) return 0;
+  const early = compareStarts(rules, a, b);
+  if (early) return early;
+  const [left, right] = [elementsOf(rules, a), elementsOf(rules, b)];
   for (let level = 0; level < rules.levels; level++) {
-    const isBackward = level === 1 && rules.collation.hasBackwardAccents;
-    for (let at = 0; at < length; at += 3) {
-      const index = (isBackward ? length - 3 - at : at) + level;
-      const difference = left.charCodeAt(index) - right.charCodeAt(index);
-      if (difference !== 0) return Math.sign(difference);
+    if (level > 0 && rules.collation.hasBackwardAccents) for (const side of [left, right]) side.reverse();
+    const [limit, factor] = [FACTORS[level] as number, FACTORS[level + 1] as number];
+    for (let i = 0, j = 0; i < left.length || j < right.length; ) {
+      let [x, y] = [0, 0];
+      while (x === 0 && i < left.length) x = Math.floor(((left[i++] as number) % limit) / factor);
+      while (y === 0 && j < right.length) y = Math.floor(((right[j++] as number) % limit) / factor);
+      if (x !== y) return x < y ? -1 : 1;
     }
-    if (left.length !== right.length) return Math.sign(left.length - right.length);
   }
   return 0;
 }
 
-function weightsOf({ collation, contractions, isNumeric, skipped }: Rules, given: string): string {
-  const { table, others } = collation;
-  const text = given.normalize();
-  let all = '';
-  for (let at = 0; at < text.length; ) {
-    const code = text.codePointAt(at) as number;
-    if (isNumeric && code >= 0x30 && code <= 0x39) {
+/** Most texts differ in their first letters, which saves weighing the rest. Zero if those do not decide. */
+function compareStarts({ collation, isNumeric }: Rules, a: string, b: string): number {
+  const isSimple = (it: string) => it < '\ud800' && !collation.starters.includes(it) && !(isNumeric && isDigit(it));
+  for (let at = 0; at < a.length && at < b.length; at++) {
+    const x = a[at] as string;
+    const y = b[at] as string;
+    if (!isSimple(x) || !isSimple(y)) break;
+    if (x === y) continue;
+    const left = primaryOf(unitElements(collation, x)[0] ?? 0);
+    const right = primaryOf(unitElements(collation, y)[0] ?? 0);
+    return Math.min(left, right) > collation.lastPunctuation ? Math.sign(left - right) : 0;
+  }
+  return 0;
+}
+
+function elementsOf({ collation, isNumeric, ignorePunctuation }: Rules, text: string): number[] {
+  const characters = [...text];
+  const all: number[] = [];
+  for (let at = 0; at < characters.length; at++) {
+    let unit = characters[at] as string;
+    if (isNumeric && isDigit(unit)) {
       const start = at;
-      while (text.charCodeAt(at) >= 0x30 && text.charCodeAt(at) <= 0x39) at++;
-      all += numberWeights(table, text.slice(start, at));
+      while (isDigit(characters[at + 1])) at++;
+      addNumber(collation, characters.slice(start, at + 1), all);
       continue;
     }
-    if (contractions) contractions.lastIndex = at;
-    const contraction = contractions?.exec(text)?.[0];
-    const slot = 3 * slotOf(code);
-    const weights: string | undefined =
-      !contraction && table.charCodeAt(slot)
-        ? table.slice(slot, slot + 3)
-        : others[contraction ?? String.fromCodePoint(code)];
-    if (weights === undefined) {
-      const name = `U+${code.toString(16).toUpperCase().padStart(4, '0')}`;
-      throw new RangeError(
-        `cannot sort ${name} in a grain: only Latin, Greek and Cyrillic letters and common symbols have an order`,
-      );
-    }
-    all += skipped ? withoutPunctuation(weights, skipped) : weights;
-    at += contraction?.length ?? (code > 0xffff ? 2 : 1);
+    if (!unit) continue;
+    if (collation.starters.includes(unit)) unit = takeContraction(collation, characters, at);
+    for (const element of unitElements(collation, unit)) all.push(element);
   }
-  if (contractions) contractions.lastIndex = 0;
-  return all;
+  return ignorePunctuation ? withoutPunctuation(all, collation.lastPunctuation) : all;
 }
 
-function withoutPunctuation(weights: string, skipped: number): string {
-  let kept = '';
-  for (let at = 0; at < weights.length; at += 3)
-    if (weights.charCodeAt(at) > skipped) kept += weights.slice(at, at + 3);
-  return kept;
+function unitElements({ ascii, own, shifts }: Collation, unit: string): number[] {
+  const single = unit.length === 1 && unit < '\x80' && numberAt(ascii, unit.charCodeAt(0));
+  if (single) return [single];
+  const found = elementsIn(own, unit) ?? elementsIn(root, unit)?.map((element) => shifted(shifts, element));
+  if (found) return found;
+  const code = unit.codePointAt(0) as number;
+  // These two are last by definition.
+  return [(FIRST_UNASSIGNED + code + (code === 0xfffd || code === 0xffff ? 0x110000 : 0)) * PRIMARY + PLAIN];
 }
 
-/** A number sorts just before the digit zero, then by its length, and then by its digits. */
-function numberWeights(table: string, text: string): string {
-  const digits = text.replace(/^0+/, '');
-  const header = String.fromCharCode(
-    table.charCodeAt(3 * 0x30) - 1,
-    0,
-    0,
-    digits.length >> 16,
-    0,
-    0,
-    digits.length,
-    0,
-    0,
-  );
-  return header + digits.replace(/./g, '$&\0\0');
+/** The longest unit that starts at `start`. Its other characters are emptied. */
+function takeContraction({ own, longest }: Collation, characters: string[], start: number): string {
+  const isKnown = (text: string) => Object.hasOwn(own.contractions, text) || Object.hasOwn(root.contractions, text);
+  let unit = characters[start] as string;
+  let end = start + 1;
+  for (let at = end, text = unit; at < characters.length && at < start + longest; at++) {
+    text += characters[at];
+    if (isKnown(text)) [unit, end] = [text, at + 1];
+  }
+  characters.fill('', start + 1, end);
+  // A mark also joins across marks of other classes: Vietnamese `ậ` has its dot before the circumflex of `â`.
+  for (let at = end, skipped = ''; at < characters.length; at++) {
+    const mark = characters[at] as string;
+    if (!mark) continue;
+    if (mark < '\u0300' || !reorders(LAST_MARK, mark)) break;
+    if (isKnown(unit + mark) && (!skipped || reorders(mark, skipped))) [unit, characters[at]] = [unit + mark, ''];
+    else skipped = mark;
+  }
+  return unit;
+}
+
+/** Whether `second` is a mark of a lower combining class than `first`. */
+function reorders(first: string, second: string): boolean {
+  return (first + second).normalize('NFD') !== first + second;
+}
+
+/** The accents of what is skipped go with it. */
+function withoutPunctuation(elements: number[], last: number): number[] {
+  let isKept = true;
+  return elements.filter((element) => {
+    if (element >= PRIMARY) isKept = primaryOf(element) > last;
+    return isKept;
+  });
+}
+
+function isDigit(character = ''): boolean {
+  return character < '\x80' ? character >= '0' && character <= '9' : DIGIT.test(character);
+}
+
+/** A number sorts by its length, and then by its digits, which may be of any script. */
+function addNumber(collation: Collation, digits: string[], all: number[]): void {
+  const primary = (digit: string) => primaryOf(unitElements(collation, digit)[0] as number);
+  const [zero, values] = [primary('0'), digits.map(primary)];
+  const first = values.findIndex((value) => value !== zero);
+  const significant = first < 0 ? [] : values.slice(first);
+  all.push(collation.numbers * PRIMARY + PLAIN, (significant.length + 1) * PRIMARY);
+  for (const value of significant) all.push(value * PRIMARY);
 }

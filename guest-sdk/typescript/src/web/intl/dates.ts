@@ -1,55 +1,82 @@
-// `Intl.DateTimeFormat`: FormatJS's, on views of the compact data that build/intl.ts has prepared.
+// `Intl.DateTimeFormat`, which fills in the patterns that the build has derived.
 
-import { DateTimeFormat as Dates } from '@formatjs/intl-datetimeformat';
+import type { IntlData } from './data.ts';
 import {
-  DATE_FIELDS,
-  fieldsOf,
-  type IntlData,
-  type LocaleData,
-  type Packed,
-  TIME_FIELDS,
-  unpacked,
-  type Zone,
-} from './data.ts';
-import { restricted } from './formatters.ts';
-import { type Options, type Request, unsupported } from './requests.ts';
+  COMPONENTS,
+  choosePattern,
+  type DateData,
+  FIRST_FIELD,
+  type Field,
+  gapIn,
+  HOUR_CYCLES,
+  type Pattern,
+  TABLES,
+  type Wanted,
+} from './patterns.ts';
+import { choice, type Options, request, supportedLocalesOf, unsupported } from './requests.ts';
+import { DAY, findZone, NAMED_STYLES, offsetName, periodAt, type Zone } from './zones.ts';
 
-interface Format {
-  /** Its place in FormatJS's list, which breaks ties. */
-  index: number;
-  pattern: string;
-  pattern12?: string;
-  rangePatterns?: object;
-  rangePatterns12?: object;
+interface Part {
+  type: string;
+  value: string;
 }
 
-const library = Dates as unknown as { localeData: Options; availableLocales: Set<string>; tzData: Options };
-const HOUR = fieldsOf({ hour: true });
-const MINUTE = fieldsOf({ minute: true });
-const SECOND = fieldsOf({ second: true });
-const PERIOD = fieldsOf({ dayPeriod: true });
-const ZONE = fieldsOf({ timeZoneName: true });
-/** What FormatJS charges a format for a field that it lacks, in units of one that it has in excess. */
-const MISSING_PENALTY = 6;
-const NO_RANGES = {};
+/** What a formatter has resolved. */
+interface Settings {
+  locale: string;
+  data: DateData;
+  numberingSystem: string;
+  zone: Zone;
+  wanted: Wanted;
+  pattern: Pattern;
+}
 
-/** The formats among which the running constructor chooses. */
-const offered: Format[] = [];
+/** An instant in a zone. The UTC fields of `local` are the zone's, but for the year, which may be beyond a `Date`. */
+interface Moment {
+  local: Date;
+  year: number;
+  offset: number;
+  kind: number;
+}
 
-export class DateTimeFormat extends restricted(Dates, ['ca', 'hc', 'nu'], prepare) {
-  constructor(locales?: unknown, options?: unknown) {
-    try {
-      super(locales, options);
-    } finally {
-      // FormatJS keeps the list for `Temporal`, which would make a formatter several times larger.
-      offered.length = 0;
+const DATE_FIELDS = ['weekday', 'year', 'month', 'day'];
+const TIME_FIELDS = ['dayPeriod', 'hour', 'minute', 'second', 'fractionalSecondDigits'];
+const FOUR_CENTURIES = 146097 * DAY * 1000;
+
+let shared: Pick<IntlData, 'zones' | 'digits'>;
+
+export function setDateData({ zones, digits }: IntlData): void {
+  shared = { zones, digits };
+}
+
+export class DateTimeFormat {
+  readonly #settings: Settings;
+  #format: ((date?: unknown) => string) | undefined;
+
+  constructor(locales?: unknown, given?: unknown) {
+    const { locale, name, options } = request(locales, given, ['ca', 'hc', 'nu']);
+    const data = locale.dates;
+    const calendar = `${options.calendar ?? data.calendar}`;
+    if (calendar !== 'gregory') {
+      throw new RangeError(`a grain lacks the calendar \`${calendar}\`: use the option \`calendar: 'gregory'\``);
     }
+    const numberingSystem = `${options.numberingSystem ?? data.numberingSystem}`;
+    if (!Object.hasOwn(shared.digits, numberingSystem))
+      throw unsupported(`the numbering system \`${numberingSystem}\``);
+    const zone = findZone(shared.zones, options.timeZone === undefined ? 'UTC' : `${options.timeZone}`);
+    const wanted = readOptions(options, data);
+    this.#settings = { locale: name, data, numberingSystem, zone, wanted, pattern: choosePattern(data, wanted) };
   }
 
-  override get format(): (date: unknown) => string {
-    const format = super.format;
-    // V8 does this too, because much code expects an ordinary space before AM and PM.
-    return (date) => format(date).replaceAll('\u202f', ' ');
+  static supportedLocalesOf = supportedLocalesOf;
+
+  get format(): (date?: unknown) => string {
+    this.#format ??= formatterOf(this.#settings);
+    return this.#format;
+  }
+
+  formatToParts(date?: unknown): Part[] {
+    return partsOf(this.#settings, date);
   }
 
   formatRange(): never {
@@ -59,6 +86,19 @@ export class DateTimeFormat extends restricted(Dates, ['ca', 'hc', 'nu'], prepar
   formatRangeToParts(): never {
     throw unsupported('`formatRangeToParts` of dates');
   }
+
+  resolvedOptions(): Options {
+    const { locale, data, numberingSystem, zone, wanted, pattern } = this.#settings;
+    const { hourCycle, dateStyle, timeStyle, fractionalSecondDigits } = wanted;
+    const all: Options = { locale, calendar: 'gregory', numberingSystem, timeZone: zone.name };
+    if (wanted.hour || timeStyle) Object.assign(all, { hourCycle, hour12: hourCycle?.startsWith('h1') });
+    if (dateStyle || timeStyle) Object.assign(all, { dateStyle, timeStyle });
+    else {
+      for (const type in COMPONENTS) all[type] = fieldOf(data, pattern, type)?.style;
+      all.fractionalSecondDigits = fractionalSecondDigits && Number(fractionalSecondDigits);
+    }
+    return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined));
+  }
 }
 
 /** Adds the fields of `defaults`, unless the options have a style or one of those of `required`. */
@@ -67,73 +107,125 @@ export function addDefaults(
   required: 'date' | 'time' | 'any',
   defaults: 'date' | 'time' | 'all',
 ): void {
-  const fields = [
-    ...(required === 'time' ? [] : DATE_FIELDS),
-    ...(required === 'date' ? [] : [...TIME_FIELDS, 'fractionalSecondDigits']),
-  ];
+  const fields = [...(required === 'time' ? [] : DATE_FIELDS), ...(required === 'date' ? [] : TIME_FIELDS)];
   if ([...fields, 'dateStyle', 'timeStyle'].some((field) => options[field] !== undefined)) return;
   if (defaults !== 'time') options.year = options.month = options.day = 'numeric';
   if (defaults !== 'date') options.hour = options.minute = options.second = 'numeric';
 }
 
-function prepare({ locale, options }: Request): void {
-  const calendar = options.calendar ?? locale.dates.calendar;
-  if (calendar !== 'gregory') {
-    throw new RangeError(`a grain lacks the calendar \`${calendar}\`: use the option \`calendar: 'gregory'\``);
-  }
+function readOptions(options: Options, data: DateData): Wanted {
   addDefaults(options, 'any', 'date');
-  offered.push(...candidates(locale.dates.formats, wantedFields(options)));
-}
-
-/** The sets of fields for which FormatJS will look for formats. */
-function wantedFields(options: Options): number[] {
-  if (options.dateStyle !== undefined || options.timeStyle !== undefined) {
-    // A style has its own pattern, unless the hour cycle is another.
-    const isOwn = options.timeStyle === undefined || (options.hour12 ?? options.hourCycle) === undefined;
-    return isOwn ? [] : [HOUR | MINUTE, HOUR | MINUTE | SECOND, HOUR | MINUTE | SECOND | ZONE];
+  const wanted: Wanted = {};
+  for (const name in COMPONENTS) {
+    if (options[name] !== undefined) wanted[name] = choice(options, name, COMPONENTS[name] as string[]);
   }
-  const fields = fieldsOf(options);
-  // A 24-hour clock has no period of the day.
-  if (fields & PERIOD) return [fields, fields & ~PERIOD, fields & ~ZONE];
-  // FormatJS appends the zone to a format that has no time.
-  return fields & ZONE && !(fields & (HOUR | MINUTE | SECOND)) ? [fields, fields & ~ZONE] : [fields];
-}
-
-/** Those with the closest sets of fields. FormatJS would otherwise score all 1,800 formats of a locale. */
-function candidates(groups: Packed, wanted: number[]): Format[] {
-  const keys = new Set(wanted.flatMap((fields) => (fields in groups ? [fields] : closest(groups, fields))));
-  const formats = [...keys].flatMap((key): Format[] => JSON.parse(groups[key] as string));
-  for (const format of formats) {
-    format.pattern12 ??= format.pattern;
-    format.rangePatterns = format.rangePatterns12 = NO_RANGES;
+  const [component] = Object.keys(wanted);
+  for (const name of ['dateStyle', 'timeStyle'] as const) {
+    if (options[name] === undefined) continue;
+    wanted[name] = choice(options, name, TABLES.styles[name]);
+    if (component) throw new TypeError(`the option \`${component}\` cannot be combined with \`${name}\``);
   }
-  return formats.sort((a, b) => a.index - b.index);
+  const gap = gapIn(wanted);
+  if (gap) throw new RangeError(`these fields of a time have a gap: add the option \`${gap}\``);
+  choice(options, 'formatMatcher', ['basic', 'best fit']);
+  const hourCycle = choice(options, 'hourCycle', HOUR_CYCLES) ?? data.hourCycle;
+  wanted.hourCycle = options.hour12 === undefined ? hourCycle : options.hour12 ? 'h12' : 'h23';
+  return wanted;
 }
 
-function closest(groups: Packed, fields: number): number[] {
-  const count = (bits: number): number => bits && 1 + count(bits & (bits - 1));
-  const keys = Object.keys(groups).map(Number);
-  const penalties = keys.map((key) => MISSING_PENALTY * count(fields & ~key) + count(key & ~fields));
-  const least = Math.min(...penalties);
-  return keys.filter((_, index) => penalties[index] === least);
+function fieldOf({ fields }: DateData, pattern: Pattern, type: string): Field | undefined {
+  for (let at = 0; at < pattern.length; at++) {
+    const code = pattern.charCodeAt(at);
+    if (code >= FIRST_FIELD && fields[code - FIRST_FIELD]?.type === type) return fields[code - FIRST_FIELD];
+  }
+  return undefined;
 }
 
-export function addDateData({ tag, dates }: LocaleData): void {
-  library.localeData[tag] = { ...dates.rest, timeZoneName: unpacked(dates.zoneNames), formats: { gregory: offered } };
-  library.availableLocales.add(tag);
+function formatterOf(settings: Settings): (date?: unknown) => string {
+  // V8 replaces the narrow space too, because much code expects an ordinary one before AM and PM.
+  return (date) =>
+    partsOf(settings, date)
+      .reduce((text, { value }) => text + value, '')
+      .replaceAll('\u202f', ' ');
 }
 
-/** FormatJS expects an array of arrays for each zone, which would take 3 MB. */
-export function addZones({ zones, transitions }: IntlData): void {
-  const bytes = (Uint8Array as unknown as { fromBase64(text: string): Uint8Array }).fromBase64(transitions);
-  const numbers = new Float64Array(bytes.buffer);
-  const handler: ProxyHandler<Zone> = {
-    get(zone, key: string) {
-      if (key === 'length' || key === 'future') return zone[key];
-      const at = zone.start + 2 * Number(key);
-      const offset = numbers[at + 1] as number;
-      return [numbers[at], '', offset >> 1, (offset & 1) === 1];
-    },
-  };
-  library.tzData = Object.fromEntries(Object.entries(zones).map(([name, zone]) => [name, new Proxy(zone, handler)]));
+function partsOf(settings: Settings, date: unknown): Part[] {
+  const time = new Date(date === undefined ? Date.now() : +(date as number)).getTime();
+  if (Number.isNaN(time)) throw new RangeError('invalid time value');
+  const { data, zone, pattern } = settings;
+  const [offset, kind] = periodAt(shared.zones, zone, time);
+  const local = new Date((time % FOUR_CENTURIES) + 1000 * offset);
+  const year = local.getUTCFullYear() + 400 * Math.round((time - (time % FOUR_CENTURIES)) / FOUR_CENTURIES);
+  const moment = { local, year, offset, kind };
+  const parts: Part[] = [];
+  let last: Part | undefined;
+  for (const character of pattern) {
+    const code = character.charCodeAt(0);
+    const field = code >= FIRST_FIELD ? data.fields[code - FIRST_FIELD] : undefined;
+    const type = !field || field.type === 'decimal' ? 'literal' : field.type;
+    const value = field ? textOf(settings, field, moment) : character;
+    if (type === 'literal' && last?.type === type) last.value += value;
+    else {
+      last = { type, value };
+      parts.push(last);
+    }
+  }
+  return parts;
+}
+
+function textOf(settings: Settings, { type, style, names }: Field, moment: Moment): string {
+  const { data, numberingSystem, wanted } = settings;
+  const { local, year } = moment;
+  const show = (value: number) =>
+    names ? (names[value] as string) : digitsOf(numberingSystem, value, style === '2-digit' ? 2 : 1);
+  switch (type) {
+    case 'era':
+      return show(year > 0 ? 1 : 0);
+    case 'year':
+      return show((year > 0 ? year : 1 - year) % (style === '2-digit' ? 100 : Infinity));
+    case 'month':
+      return show(local.getUTCMonth() + (names ? 0 : 1));
+    case 'weekday':
+      return show(local.getUTCDay());
+    case 'day':
+      return show(local.getUTCDate());
+    case 'dayPeriod':
+      return show(isNoon(settings, local) ? 24 : local.getUTCHours());
+    case 'hour': {
+      const hours = wanted.hourCycle?.startsWith('h1') ? 12 : 24;
+      return show(local.getUTCHours() % hours || (wanted.hourCycle === `h${hours}` ? hours : 0));
+    }
+    case 'minute':
+      return show(local.getUTCMinutes());
+    case 'second':
+      return show(local.getUTCSeconds());
+    case 'decimal':
+      return data.decimals[numberingSystem] ?? (data.decimals.latn as string);
+    case 'fractionalSecond': {
+      const width = Number(wanted.fractionalSecondDigits);
+      return digitsOf(numberingSystem, Math.floor(local.getUTCMilliseconds() / 10 ** (3 - width)), width);
+    }
+    default:
+      return zoneName(settings, style as string, moment);
+  }
+}
+
+/** Only the fields that are shown count. */
+function isNoon({ data, pattern }: Settings, local: Date): boolean {
+  if (local.getUTCHours() !== 12 || (local.getUTCMinutes() && fieldOf(data, pattern, 'minute'))) return false;
+  return !(local.getUTCSeconds() && fieldOf(data, pattern, 'second'));
+}
+
+function zoneName({ data, numberingSystem }: Settings, style: string, { offset, kind }: Moment): string {
+  const { texts, byKind, offsets } = data.zoneNames;
+  const column = NAMED_STYLES.indexOf(style);
+  const name = column >= 0 && kind >= 0 && texts[byKind.charCodeAt(kind * NAMED_STYLES.length + column)];
+  return name || offsetName(offsets, style, offset, (value, width) => digitsOf(numberingSystem, value, width));
+}
+
+function digitsOf(numberingSystem: string, value: number, width: number): string {
+  const text = `${value}`.padStart(width, '0');
+  if (numberingSystem === 'latn') return text;
+  const digits = [...(shared.digits[numberingSystem] as string)];
+  return Array.from(text, (digit) => digits[Number(digit)]).join('');
 }

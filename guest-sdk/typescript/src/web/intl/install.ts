@@ -2,9 +2,9 @@
 
 import { explainAbsence } from '../alternatives.ts';
 import { expose } from '../idl.ts';
-import { addCollation, Collator } from './collator.ts';
+import { Collator, setRootWeights } from './collator.ts';
 import type { IntlData } from './data.ts';
-import { addDateData, addZones, DateTimeFormat } from './dates.ts';
+import { DateTimeFormat, setDateData } from './dates.ts';
 import { addFormatterData, ListFormat, NumberFormat, PluralRules, RelativeTimeFormat } from './formatters.ts';
 import { installMethods } from './methods.ts';
 import { setLocales } from './requests.ts';
@@ -41,15 +41,14 @@ export function installIntl(data: IntlData): void {
   expose({ Intl: intl });
 
   setLocales(data.locales, data.default);
-  addZones(data);
+  setDateData(data);
+  setRootWeights(data.rootWeights);
   for (const locale of data.locales) {
     addFormatterData(locale);
-    addDateData(locale);
-    addCollation(locale.collation);
   }
   installMethods(
     data.default,
-    data.locales.flatMap(({ spellings }) => spellings),
+    data.locales.flatMap(({ spellings, collation }) => (collation ? spellings : [])),
   );
   for (const { tag } of data.locales) warmUp(tag);
 }
@@ -64,6 +63,4 @@ function warmUp(tag: string): void {
   ]) {
     for (const value of [1234.5, -1]) new NumberFormat(tag, options).format(value);
   }
-  const time = { hour: 'numeric', minute: 'numeric', second: 'numeric', fractionalSecondDigits: 3 };
-  new DateTimeFormat(tag, { ...time, calendar: 'gregory' }).format(0);
 }

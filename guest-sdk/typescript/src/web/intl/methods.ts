@@ -3,28 +3,9 @@
 import { Collator } from './collator.ts';
 import { addDefaults, DateTimeFormat } from './dates.ts';
 import { NumberFormat } from './formatters.ts';
-import { type Options, request } from './requests.ts';
+import { copyOptions } from './requests.ts';
 
 type Method = (this: unknown, ...args: unknown[]) => unknown;
-
-/** A date's formatter takes several times longer to construct than to use. Each one kept adds 4 KB to the grain. */
-const KEPT_FORMATTERS = 4;
-const formatters = new Map<string, DateTimeFormat>();
-
-function dateFormatter(locales: unknown, options: Options): DateTimeFormat {
-  // Only such values have a text that identifies them.
-  const isPlain = (value: unknown) =>
-    ['string', 'boolean', 'undefined'].includes(typeof value) || Number.isFinite(value);
-  if (![...[locales].flat(), ...Object.values(options)].every(isPlain)) return new DateTimeFormat(locales, options);
-  const key = JSON.stringify([locales, options]);
-  let formatter = formatters.get(key);
-  if (!formatter) {
-    formatter = new DateTimeFormat(locales, options);
-    if (formatters.size === KEPT_FORMATTERS) formatters.delete(formatters.keys().next().value as string);
-    formatters.set(key, formatter);
-  }
-  return formatter;
-}
 
 function replace(prototype: object, name: string, method: Method): void {
   Object.defineProperty(method, 'name', { value: name });
@@ -36,14 +17,15 @@ function dateMethod(required: 'date' | 'time' | 'any', excluded?: string): Metho
   return function (locales, given) {
     const time = Date.prototype.getTime.call(this);
     if (Number.isNaN(time)) return 'Invalid Date';
-    const options: Options = request(locales, given, []).options;
+    const options = copyOptions(given);
     if (excluded && options[excluded] !== undefined) throw new TypeError(`invalid option \`${excluded}\``);
     addDefaults(options, required, required === 'any' ? 'all' : required);
-    return dateFormatter(locales, options).format(time);
+    return new DateTimeFormat(locales, options).format(time);
   };
 }
 
-export function installMethods(defaultLocale: string, spellings: string[]): void {
+/** `sortable` has the tags for which there is a `Collator`. */
+export function installMethods(defaultLocale: string, sortable: string[]): void {
   for (const { prototype } of [Number, BigInt]) {
     replace(prototype, 'toLocaleString', function (locales, options) {
       return new NumberFormat(locales, options).format((prototype.valueOf as Method).call(this));
@@ -60,8 +42,8 @@ export function installMethods(defaultLocale: string, spellings: string[]): void
   replace(Date.prototype, 'toLocaleTimeString', dateMethod('time', 'dateStyle'));
 
   // A sort calls this for each comparison, mostly without options. These are in the base image.
-  const plain = new Map<unknown, Collator>([[undefined, new Collator()]]);
-  for (const tag of spellings) plain.set(tag, new Collator(tag));
+  const plain = new Map<unknown, Collator | undefined>(sortable.map((tag) => [tag, new Collator(tag)]));
+  plain.set(undefined, plain.get(defaultLocale));
   replace(String.prototype, 'localeCompare', function (other, locales, options) {
     if (this === undefined || this === null) throw new TypeError('`localeCompare` needs a string');
     return ((options === undefined && plain.get(locales)) || new Collator(locales, options)).compare(this, other);

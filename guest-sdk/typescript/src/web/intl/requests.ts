@@ -38,9 +38,26 @@ export function unsupported(what: string): RangeError {
   return new RangeError(`${what} is not supported in a grain`);
 }
 
+/** Options may be inherited, or the getters of a class, which `for...in` would miss. */
+export function copyOptions(given: unknown): Options {
+  if (given === null) throw new TypeError('the options must be an object');
+  const options: Options = {};
+  for (let from = Object(given); from && from !== Object.prototype; from = Object.getPrototypeOf(from)) {
+    for (const key of Object.getOwnPropertyNames(from)) options[key] = (given as Options)[key];
+  }
+  return options;
+}
+
+/** An option that must be absent or one of `values`. */
+export function choice(options: Options, name: string, values: readonly string[]): string | undefined {
+  if (options[name] === undefined) return undefined;
+  const value = values[values.indexOf(`${options[name]}`)];
+  if (value === undefined) throw new RangeError(`invalid \`${name}\` \`${options[name]}\`: use ${values.join(', ')}`);
+  return value;
+}
+
 /** `keys` are the extensions that matter to the caller. The standard ignores the others. */
 export function request(locales: unknown, given: unknown, keys: string[]): Request {
-  if (given === null) throw new TypeError('the options must be an object');
   const tags = tagsOf(locales);
   const found = (tags.length > 0 ? tags : [defaultTag]).map(find).find(Boolean);
   if (!found) {
@@ -48,9 +65,8 @@ export function request(locales: unknown, given: unknown, keys: string[]): Reque
       `there is no data for the locale \`${tags.join('`, `')}\`: add it to \`locales\` in grain.toml`,
     );
   }
-  // Options may be inherited, or getters.
-  const options: Options = {};
-  for (const key in Object(given)) options[key] = (given as Options)[key];
+  const options = copyOptions(given);
+  choice(options, 'localeMatcher', ['lookup', 'best fit']);
   let extensions = '';
   for (const [text, key = '', value = ''] of found.extensions
     ? found.extensions.matchAll(/-(\w\w)((?:-\w{3,})*)(?=-|$)/g)
@@ -58,6 +74,7 @@ export function request(locales: unknown, given: unknown, keys: string[]): Reque
     const option = EXTENSIONS[key];
     if (!option || !keys.includes(key)) continue;
     const wanted = key === 'kn' ? value !== '-false' : value.slice(1);
+    if (key === 'hc' && options.hour12 !== undefined) continue;
     options[option] ??= wanted;
     if (options[option] === wanted) extensions += text.replace('-true', '');
   }
@@ -71,6 +88,7 @@ export function supportedLocalesOf(locales: unknown): string[] {
 
 function tagsOf(locales: unknown): string[] {
   if (locales === undefined) return [];
+  if (locales === null) throw new TypeError('a locale must be a string');
   return (typeof locales === 'string' ? [locales] : Array.from(locales as ArrayLike<unknown>)).map((tag) => {
     if (typeof tag !== 'string') throw new TypeError('a locale must be a string');
     if (!known.has(tag.toLowerCase()) && !TAG.test(tag)) throw new RangeError(`invalid locale \`${tag}\``);
