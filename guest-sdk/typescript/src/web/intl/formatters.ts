@@ -7,18 +7,18 @@ import RelativeTimes from '@formatjs/intl-relativetimeformat';
 import { type LocaleData, unpacked } from './data.ts';
 import { type Options, type Request, request, supportedLocalesOf, unsupported } from './requests.ts';
 
-export interface Formatter {
+interface Formatter {
   get format(): (value: unknown) => string;
   resolvedOptions(): Options;
 }
 
-export type FormatterClass = new (locales?: unknown, options?: unknown) => Formatter;
+type FormatterClass = new (locales?: unknown, options?: unknown) => Formatter;
 
 /** FormatJS's own types need TypeScript's newest declarations of `Intl`, and omit its static members. */
 type Library = FormatterClass & { __addLocaleData(entry: { locale: string; data: unknown }): void };
 
-/** `prepare` may refuse the request, or change its options. */
-export function restricted(library: unknown, keys: string[], prepare?: (request: Request) => void): FormatterClass {
+/** `prepare` may change the request's options. */
+function restricted(library: unknown, keys: string[], prepare?: (request: Request) => void): FormatterClass {
   return class extends (library as FormatterClass) {
     readonly #name: string;
 
@@ -44,7 +44,11 @@ export function restricted(library: unknown, keys: string[], prepare?: (request:
   };
 }
 
-export const NumberFormat = restricted(Numbers, ['nu']);
+export const NumberFormat = restricted(Numbers, ['nu'], ({ options }) => {
+  // CLDR has only short patterns for compact amounts. FormatJS would make up `£10 thousand`.
+  const hasSymbol = options.style === 'currency' && options.currencyDisplay !== 'name';
+  if (hasSymbol && options.compactDisplay === 'long') options.compactDisplay = 'short';
+});
 export const PluralRules = restricted(Plurals, []);
 export const RelativeTimeFormat = restricted(RelativeTimes, ['nu']);
 export const ListFormat = restricted(Lists, []);
