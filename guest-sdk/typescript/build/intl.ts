@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import fs from 'node:fs';
 import path from 'node:path';
 import vm from 'node:vm';
-import type { Plugin } from 'esbuild';
+import { buildSync, type Plugin } from 'esbuild';
 import type { IntlData, LocaleData, Packed } from '../src/web/intl/data.ts';
 import { FORMATJS, type Locale, type Locales, type Package } from './locales.ts';
 import { deriveDates, deriveDigits } from './patterns.ts';
@@ -76,12 +76,23 @@ function openCache(inputs: string): Cache {
 }
 
 function zoneSource({ file }: Locales): ZoneSource {
-  // The package does not export its table of the zones' other names.
-  const links = /^var links_default = (\{[^}]+\});$/m.exec(fs.readFileSync(file('datetimeformat', 'index.js'), 'utf8'));
-  if (!links?.[1]) {
-    throw new Error(`cannot read the time zones: install @formatjs/intl-datetimeformat@${FORMATJS.datetimeformat}`);
+  return {
+    ...load<ZoneSource>(file('datetimeformat', 'add-all-tz.js')),
+    links: zoneLinks(file('datetimeformat', 'index.js')),
+  };
+}
+
+/** The package does not export its table of the zones' other names. */
+function zoneLinks(index: string): ZoneSource['links'] {
+  const contents = `${fs.readFileSync(index, 'utf8')}\nexport { links_default as zoneLinks };`;
+  const options = { bundle: true, globalName: 'library', write: false, logLevel: 'silent', tsconfigRaw: {} } as const;
+  try {
+    const { outputFiles } = buildSync({ ...options, stdin: { contents, resolveDir: path.dirname(index) } });
+    return vm.runInNewContext(`${outputFiles[0]?.text};library.zoneLinks`);
+  } catch (cause) {
+    const install = `@formatjs/intl-datetimeformat@${FORMATJS.datetimeformat}`;
+    throw new Error(`cannot read the time zones: install ${install}`, { cause });
   }
-  return { ...load<ZoneSource>(file('datetimeformat', 'add-all-tz.js')), links: JSON.parse(links[1]) };
 }
 
 /** The data that one of FormatJS's scripts registers. */

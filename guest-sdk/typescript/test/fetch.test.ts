@@ -110,7 +110,7 @@ test('a placeholder that the host would not replace is refused', async () => {
   for (const args of [
     `${URL} + "?key=x" + key`,
     `${URL} + "?" + key`,
-    '`https://${key}.a.test/`',
+    '"https://" + key + ".a.test/"',
     `${URL}, { method: "POST", body: new URLSearchParams({ key: key + " " }) }`,
     `${URL}, { method: "POST", body: JSON.stringify({ key }) }`,
   ]) {

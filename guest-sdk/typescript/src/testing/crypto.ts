@@ -4,7 +4,11 @@ import * as crypto from 'node:crypto';
 import type { Failure } from './world.ts';
 
 const PBKDF2_LIMIT = 2_000_000;
-const CURVES: Record<string, string | Uint8Array> = { 'P-256': 'prime256v1', 'P-384': 'secp384r1', 'P-521': 'secp521r1' };
+const CURVES: Record<string, string | Uint8Array> = {
+  'P-256': 'prime256v1',
+  'P-384': 'secp384r1',
+  'P-521': 'secp521r1',
+};
 
 interface Request {
   name: string;
@@ -33,7 +37,11 @@ class Refusal extends Error {
 }
 
 /** `secrets` are those of the grain's type. */
-export function operate(method: string, args: string, secrets: Record<string, string | Uint8Array> = {}): string | Failure {
+export function operate(
+  method: string,
+  args: string,
+  secrets: Record<string, string | Uint8Array> = {},
+): string | Failure {
   try {
     const result = run(method, JSON.parse(args), secrets);
     return JSON.stringify(Buffer.isBuffer(result) ? result.toString('base64') : result);
@@ -83,7 +91,8 @@ function symmetric(method: string, request: Request, key: Buffer): unknown {
   if (name === 'AES-GCM') {
     const [cipherName, iv] = [`aes-${8 * key.length}-gcm` as crypto.CipherGCMTypes, decode(request.iv)];
     if (![16, 24, 32].includes(key.length)) throw new Refusal('DataError', 'an AES key must have 16, 24 or 32 bytes');
-    if (![12, 16, 32].includes(iv.length)) throw new Refusal('NotSupportedError', 'the `iv` must have 12, 16 or 32 bytes');
+    if (![12, 16, 32].includes(iv.length))
+      throw new Refusal('NotSupportedError', 'the `iv` must have 12, 16 or 32 bytes');
     if (method === 'encrypt') {
       const cipher = crypto.createCipheriv(cipherName, key, iv).setAAD(context);
       return Buffer.concat([cipher.update(data), cipher.final(), cipher.getAuthTag()]);

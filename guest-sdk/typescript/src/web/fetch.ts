@@ -6,7 +6,14 @@ import { EffectError } from '../errors.ts';
 import { fromBase64, toBase64 } from '../json.ts';
 import { host } from '../runtime/host.ts';
 import { isShielded, requireTask } from '../runtime/tasks.ts';
-import { encodeHeader, hasPlaceholder, placeholdersIn, placeholdersInFields, refuseInBody, refusePlaceholder } from '../secret.ts';
+import {
+  encodeHeader,
+  hasPlaceholder,
+  placeholdersIn,
+  placeholdersInFields,
+  refuseInBody,
+  refusePlaceholder,
+} from '../secret.ts';
 import { Content, contentIn, isForm } from './body.ts';
 import { Exchange, type Part } from './exchange.ts';
 import { frozenHeaders } from './headers.ts';
