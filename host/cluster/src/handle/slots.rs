@@ -1,7 +1,5 @@
 //! Which slots can be served, and the removal of hosts that are down.
 
-use std::collections::BTreeSet;
-
 use granary_core::id::{GrainId, HostId};
 use granary_protocol::availability::{Availability, slots_without_replica};
 use granary_protocol::cluster::Input;
@@ -33,14 +31,6 @@ impl Handle {
             let source = config.slot(slot).sources.first();
             !served.contains(slot) && source.is_some_and(|source| source.replicas.hosts() == [host])
         })
-    }
-
-    /// The hosts that may have a replica of the grain, including those that are handing its slot over.
-    pub fn possible_replicas(&self, grain: GrainId) -> Option<BTreeSet<HostId>> {
-        let config = self.config()?;
-        let slot = config.slot(Slot::of(grain));
-        let sources = slot.sources.iter().flat_map(|source| source.replicas.hosts());
-        Some(slot.replicas.hosts().iter().chain(sources).copied().collect())
     }
 
     /// Removes a host that is down. With `is_lost`, slots that need its disk continue without it.

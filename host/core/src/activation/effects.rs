@@ -431,7 +431,7 @@ impl Activation {
             return self.record(now, running, reply, out);
         }
         if is_misfit && !is_up_to_date {
-            self.report_held(&delivery, &request, out);
+            self.report_held(now, &delivery, &request, out);
         }
         // Tasks that wait for room in each other's tables would wait forever.
         let is_full = failure.code == Code::TooManyTasks && delivery.awaited_by().is_some();

@@ -37,11 +37,12 @@ impl Activation {
     }
 
     /// Reports a message that does not fit the grain's old code.
-    pub(super) fn report_held(&self, delivery: &Delivery, request: &Request, out: &mut Vec<Output>) {
+    pub(super) fn report_held(&mut self, now: Now, delivery: &Delivery, request: &Request, out: &mut Vec<Output>) {
         if let (Origin::Message(_, number), Work::System(work)) = (&delivery.origin, &request.work)
             && let SystemWork::Deliver(batch) = &**work
             && self.tasks().is_some_and(Tasks::pins_await_calls)
         {
+            self.ledger(now).hold_message(&batch.sender, *number);
             let (sender, messages) = (batch.sender.clone(), vec![(*number, delivery.message.clone())]);
             out.push(Output::Held(Err(Batch {
                 sender,

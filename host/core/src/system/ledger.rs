@@ -14,7 +14,7 @@ mod repairs;
 mod stream_tests;
 mod tasks;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 pub use self::releases::Release;
@@ -92,6 +92,8 @@ pub(crate) struct Ledger {
     /// The tasks whose last step is not durable yet, each with that step's position once it is appended.
     unsynced_steps: Vec<(TaskId, Option<Lsn>)>,
     lanes: Lanes,
+    /// The last message of each sender that was refused because it needs the new code.
+    held: BTreeMap<Sender, u64>,
     releases: Releases,
     /// HTTP requests up to this number have been listed in the reply to a wake-up.
     listed: u64,
@@ -113,6 +115,7 @@ impl Ledger {
         Ledger {
             gate: state.iter().map(|state| (lsn, state.counters.last_number)).collect(),
             lanes: Lanes::new(state.as_ref().map_or(0, |state| state.counters.last_number)),
+            held: BTreeMap::new(),
             releases: Releases::default(),
             state,
             edits: Vec::new(),

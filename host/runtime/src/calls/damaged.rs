@@ -10,6 +10,7 @@ use granary_core::id::{GrainName, RequestId};
 use granary_core::message::{Envelope, MemoryWork, Reply, Work};
 
 use super::Calls;
+use super::replica_health::Loss;
 use crate::activation::Parts;
 
 /// How long a rewrite may wait for the grain's turns, and the pause after the host had no room for it.
@@ -146,8 +147,15 @@ impl Calls {
     async fn discard_here(&self, cluster: &Handle, envelope: &Envelope) -> Result<(), CallFailure> {
         let (parts, grain) = (self.parts(), &envelope.grain);
         let damage = parts.storage.damage();
-        if !self.is_lost(grain).await? {
-            return Ok(());
+        let refusal = |why| Err(CallFailure::before(Code::Internal, format!("all replicas of {grain} are damaged: {why}")));
+        match (self.loss_of(grain).await, &envelope.work) {
+            (Loss::Total, _) => {}
+            (Loss::NewestOn(host), _) => return refusal(format!("send the command to host {host}, which has the newest")),
+            // Its commit would lie over the damaged state. A deletion clears that.
+            (Loss::InMemory(host), Work::Memory(_)) => {
+                return refusal(format!("host {host} still has it in memory, so export it, and delete it first"));
+            }
+            (Loss::None | Loss::InMemory(_), _) => return Ok(()),
         }
         let envelope = self.with_image(envelope).await?;
         for _ in 0..REPEATS {

@@ -12,6 +12,7 @@ use granary_core::id::{GrainName, GrainType, RequestId};
 use granary_core::message::{Principal, Reply, Work};
 use granary_core::system::{Encoding, Receipt, SystemWork};
 
+use super::replica_health::Loss;
 use super::{Calls, Invocation};
 use crate::activation::{Delivery, message_to};
 
@@ -109,7 +110,7 @@ impl Calls {
     pub async fn peek<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
         let was_here = self.catalog.find(grain.id()).is_some();
         // Another host would wait for this one's replica until the timeout.
-        if !was_here && self.is_lost(grain).await? {
+        if !was_here && matches!(self.loss_of(grain).await, Loss::Total | Loss::NewestOn(_)) {
             return Err(self.parts().damaged(grain));
         }
         let reply = self.system(grain, work).await;

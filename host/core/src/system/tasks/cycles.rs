@@ -17,8 +17,10 @@ use crate::system::encoding::fields;
 pub struct WaitGraph {
     /// Oldest first.
     pub tasks: Vec<WaitingTask>,
+    /// The grains whose next message needs this one's new code.
+    pub held_senders: Vec<GrainName>,
 }
-fields!(WaitGraph: tasks);
+fields!(WaitGraph: tasks, held_senders);
 
 /// A task in a [`WaitGraph`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +47,7 @@ pub struct PendingCall {
     pub callee: GrainName,
     /// When it was made.
     pub since_ms: u64,
-    /// Whether the callee has refused it, or a message before it.
+    /// Whether its delivery, or that of a message before it, has failed for any reason.
     pub is_stuck: bool,
 }
 fields!(PendingCall: number, callee, since_ms, is_stuck);
@@ -82,7 +84,7 @@ pub fn search(grain: &GrainName, held: Result<TaskId, &GrainName>, graphs: &BTre
             };
             match walk.started.get(&(here, wait)).copied() {
                 Some(child) => walk.enter(child, Some(at)),
-                None if walk.graph(&call.callee).is_some() && call.is_stuck => {
+                None if walk.graph(&call.callee).is_some_and(|it| call.is_stuck && it.held_senders.contains(here)) => {
                     _ = held.insert((&call.callee, Err(here)))
                 }
                 None => {}

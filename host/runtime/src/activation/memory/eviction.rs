@@ -164,10 +164,9 @@ impl Catalog {
         used
     }
 
-    /// Whether the grain's stored state is damaged and has no replica. It is rewritten from memory once the disk has room.
+    /// Whether the grain's stored state is damaged. Its memory may be the only good copy until that is repaired.
     fn is_only_copy(&self, driver: &Driver) -> bool {
         self.parts.storage.damage().has(driver.name())
-            && self.parts.cluster().is_none()
             && (driver.has_instance() || driver.parked_bytes() > 0)
     }
 

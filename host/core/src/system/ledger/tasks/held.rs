@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use crate::api::{CallFailure, Code};
 use crate::system::ledger::Ledger;
 use crate::system::tasks::{PendingCall, Progress, Task, TaskId, WAIT_LIMIT, WaitGraph, WaitingTask};
-use crate::system::{Held, Verdict};
+use crate::system::{Held, Sender, Verdict};
 
 /// The shortest and the longest pause before a queued task's cycle is looked for again. In between, it is the task's age.
-const RECHECK_MS: (u64, u64) = (1000, 600_000);
+const RECHECK_MS: (u64, u64) = (1000, 60_000);
+/// Senders whose messages are known to be held. One that is forgotten is noted again at its next attempt.
+const HELD_SENDER_LIMIT: usize = 4096;
 
 impl Ledger {
     /// `is_held` is whether tasks keep the grain from its type's current revision.
@@ -36,7 +38,21 @@ impl Ledger {
             }
         };
         let tasks = tasks.unfinished().map(describe).collect();
-        WaitGraph { tasks }
+        let held_senders = self.held_messages().map(|(sender, _)| sender.grain.clone()).collect();
+        WaitGraph { tasks, held_senders }
+    }
+
+    /// Notes that a sender's next message needs the new code.
+    pub(crate) fn hold_message(&mut self, sender: &Sender, number: u64) {
+        if self.held.len() >= HELD_SENDER_LIMIT {
+            self.held.pop_first();
+        }
+        self.held.insert(sender.clone(), number);
+    }
+
+    fn held_messages(&self) -> impl Iterator<Item = (&Sender, &u64)> {
+        let is_next = |(sender, number): &(&Sender, &u64)| self.mark(sender).is_none_or(|mark| mark.number < **number);
+        self.held.iter().filter(is_next)
     }
 
     /// Postpones the queued tasks that are due only so that their cycles are looked for, and returns them.

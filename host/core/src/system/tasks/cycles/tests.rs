@@ -52,7 +52,11 @@ fn world(rng: &mut Rng) -> Graphs {
         }
         tasks.push((grain, task));
     }
-    let mut graphs: Graphs = (0..GRAINS).map(|at| (name(at), WaitGraph::default())).collect();
+    let mut graph = || WaitGraph {
+        tasks: Vec::new(),
+        held_senders: (0..GRAINS).filter(|_| rng.below(4) > 0).map(name).collect(),
+    };
+    let mut graphs: Graphs = (0..GRAINS).map(|at| (name(at), graph())).collect();
     tasks
         .into_iter()
         .for_each(|(grain, task)| graphs.get_mut(&grain).unwrap().tasks.push(task));
@@ -77,7 +81,7 @@ fn never_ending(graphs: &Graphs) -> BTreeSet<TaskId> {
         let can_end = |(grain, task): &Node<'_>| {
             let is_child = |it: &WaitingTask| it.callers.iter().any(|(_, wait)| wait.task == task.id);
             let waits = (task.held_since_ms.is_some() && is_pinned(grain))
-                || task.calls.iter().any(|call| call.is_stuck && is_pinned(&call.callee))
+                || task.calls.iter().any(|call| call.is_stuck && graphs[&call.callee].held_senders.contains(grain) && is_pinned(&call.callee))
                 || all().any(|(_, other)| is_child(other) && left.contains(&other.id));
             left.contains(&task.id) && !waits
         };
@@ -137,7 +141,7 @@ fn only_the_newest_call_of_a_cycle_fails() {
         }],
     };
     let graphs = (0..3)
-        .map(|at| (name(at), WaitGraph { tasks: vec![pin(at)] }))
+        .map(|at| (name(at), WaitGraph { tasks: vec![pin(at)], held_senders: (0..3).map(name).collect() }))
         .collect();
     let fails = [0, 1, 2].map(|at| cycle(&graphs, &name((at + 1) % 3), Err(&name(at))).is_some());
     assert_eq!(fails, [false, true, false]);
