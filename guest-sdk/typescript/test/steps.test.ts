@@ -395,6 +395,35 @@ test('nor can it when its own wait ends first', () => {
   }
 });
 
+test('nor can it where the function or the helper uses fetch or a timer', () => {
+  const [fetch, helper] = ['fetch("https://a.test/")', 'ctx.sleep(99).catch(() => {})'];
+  const timer = 'new Promise((resolve) => setTimeout(resolve, 5))';
+  const rest = `try { await ${CALL} } catch (error) { note(error.code); await ctx.until(() => false) }`;
+  for (const [background, own] of [
+    [helper, fetch],
+    [helper, timer],
+    [helper, `ctx.shield(() => ${timer})`],
+    [`(async () => { for (;;) await ${fetch} })().catch(() => {})`, CALL],
+    [`setInterval(() => ${CALL}.catch(() => {}), 5)`, CALL],
+  ]) {
+    const guest = new Guest();
+    const first = guest.start('a', `${background}; await ${own}; ${rest}`).waits;
+    guest.step('a', [], 1);
+    const replies = first.map(({ wait, kind }) =>
+      guest.step('a', [value(wait, kind === 'fetch' ? RESPONSE : null)], 1),
+    );
+    assert.deepEqual([replies[1]?.waits.map(({ kind }) => kind), guest.notes], [['condition'], ['cancelled']], own);
+  }
+});
+
+test('a helper whose call has failed with the cancellation compensates undisturbed', () => {
+  const guest = new Guest();
+  const helper = `(async () => { try { await ${CALL} } catch { await ctx.sleep(5); await ${CALL} } })()`;
+  guest.start('a', `const h = ${helper}; await ${CALL}; await h`);
+  const replies = [failure(1, 'trap'), value(2), value(3)].map((result) => kinds(guest.step('a', [result], 1)));
+  assert.deepEqual(replies, [['3 sleep'], [], ['4 call']]);
+});
+
 test('a function that a helper wakes by hand sends no further call', () => {
   const guest = new Guest();
   const woken = 'new Promise((resolve) => ctx.sleep(9).then(() => resolve()))';

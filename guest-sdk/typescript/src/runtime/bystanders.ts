@@ -13,8 +13,10 @@ export function isInterruptible(task: Task, number: number, wait: Wait): boolean
 
 /** Whether it is known what the function waits for. It is not if that is a promise which other code settles by hand. */
 export function hasOwnWait(task: Task): boolean {
-  for (const wait of task.waits.values()) if (isOwn(task, wait)) return true;
-  return false;
+  const waits = [...task.waits.values()];
+  // Streams settle their promises by hand, so beside a body, a timer may be only the timeout of the real wait.
+  const isReading = waits.some(({ request }) => request.kind === 'body');
+  return waits.some((wait) => !(isReading && wait.isTimer) && isOwn(task, wait));
 }
 
 /** Whether the function is known to wait only for what a cancellation leaves alone. */
@@ -25,13 +27,15 @@ export function isBlocked(task: Task): boolean {
 
 /** What depends on a wait, unless the function may be among it. */
 export function bystandersOf(task: Task, { promise }: Wait): Set<Pending> | undefined {
-  const found = promise && downstream(promise);
+  const found = promise ? downstream(promise) : new Set<Pending>();
   return found?.has(task.promise) ? undefined : found;
 }
 
 /** The cancellation has become the error of their call. It counts as delivered once any code awaits one of them. */
-export function watchBystanders(task: Task, promises: Set<Pending>): void {
+export function watchBystanders(task: Task, promises: Set<Pending>, lastWait: number): void {
+  task.informed ??= new Map();
   for (const promise of promises) {
+    if (!task.informed.has(promise)) task.informed.set(promise, lastWait);
     // `await`, `then` and the combinators all read this property, and a settled promise shows them in no other way.
     const value = promise.constructor;
     const get = () => {
@@ -40,6 +44,12 @@ export function watchBystanders(task: Task, promises: Set<Pending>): void {
     };
     if (!Reflect.defineProperty(promise, 'constructor', { get, configurable: true })) task.isCancelPending = false;
   }
+}
+
+/** Whether a wait is that of code which has got the cancellation already. */
+export function isCompensating({ informed }: Task, number: number, { promise }: Wait): boolean {
+  const dependents = informed && promise && downstream(promise);
+  return [...(dependents ?? [])].some((each) => number > (informed?.get(each) ?? number));
 }
 
 function isOwn(task: Task, { promise }: Wait): boolean {

@@ -6,7 +6,7 @@ import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import type { Signatures } from '../schema.ts';
 import { abort } from './abort.ts';
-import { bystandersOf, hasOwnWait, isBlocked, isInterruptible, watchBystanders } from './bystanders.ts';
+import { bystandersOf, hasOwnWait, isBlocked, isCompensating, isInterruptible, watchBystanders } from './bystanders.ts';
 import { drain } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
@@ -172,9 +172,10 @@ function advanceCancelled(task: Task, results: Result[]): void {
     const wait = task.waits.get(result.wait);
     if (!wait || task.outcome) continue;
     const bystanders = task.isCancelPending && isKnown ? bystandersOf(task, wait) : undefined;
+    const { lastWait } = task;
     run(bystanders !== undefined, () => handOver(task, result));
     if (bystanders && result.error && wait.request.kind === 'call' && !wait.isShielded)
-      watchBystanders(task, bystanders);
+      watchBystanders(task, bystanders, lastWait);
   }
   if (task.isCancelDeferred && !task.outcome && !(task.isCancelPending && isBlocked(task))) cancel(task, lastEarlier);
 }
@@ -183,7 +184,7 @@ function cancel(task: Task, lastEarlier: number): void {
   task.isCancelDeferred = false;
   task.failSuspended(() => new CancelledError());
   for (const [number, wait] of [...task.waits]) {
-    if (number > lastEarlier || !isInterruptible(task, number, wait)) continue;
+    if (number > lastEarlier || !isInterruptible(task, number, wait) || isCompensating(task, number, wait)) continue;
     task.withdraw(number);
     task.interrupt(wait, new CancelledError());
   }

@@ -82,6 +82,8 @@ export class Task {
   declare isCancelDeferred?: boolean;
   /** Whether the running code is not the function's own, and must leave a pending cancellation to that. */
   declare isInBackground?: boolean;
+  /** The promises of such code whose call has failed with the cancellation, each with the last wait before that. */
+  declare informed?: Map<Promise<unknown>, number>;
   /** Whether it needs a step even if it has no jobs. */
   declare isReady?: boolean;
   declare hasEnded?: boolean;

@@ -104,23 +104,23 @@ export class Exchange {
   }
 
   #next(request: WaitRequest, isKept: boolean): Promise<Part> {
-    return new Promise((resolve, reject) => {
-      const fail = (cause: unknown) => {
-        // A pending cancellation refuses a wait before the host knows of it.
-        if (!this.#pending) this.close();
-        this.#end();
-        reject(this.failure(cause));
-      };
-      const succeed = (json: string) => {
-        const { Ok: part, Err: error }: { Ok: Part; Err?: { code: string; message: string } } = JSON.parse(json);
-        if (error) return fail(new EffectError(error.code, error.message));
-        this.task.hasHeardServer = true;
-        [this.#pending, this.#number] = [undefined, part.more];
-        if (part.more === undefined) this.#end();
-        resolve(part);
-      };
-      const wait = this.task.begin({ request, isShielded: isKept, succeed, fail });
-      if (wait !== undefined) this.#pending = { wait, reject };
-    });
+    const { promise, resolve, reject } = Promise.withResolvers<Part>();
+    const fail = (cause: unknown) => {
+      // A pending cancellation refuses a wait before the host knows of it.
+      if (!this.#pending) this.close();
+      this.#end();
+      reject(this.failure(cause));
+    };
+    const succeed = (json: string) => {
+      const { Ok: part, Err: error }: { Ok: Part; Err?: { code: string; message: string } } = JSON.parse(json);
+      if (error) return fail(new EffectError(error.code, error.message));
+      this.task.hasHeardServer = true;
+      [this.#pending, this.#number] = [undefined, part.more];
+      if (part.more === undefined) this.#end();
+      resolve(part);
+    };
+    const wait = this.task.begin({ request, isShielded: isKept, succeed, fail, promise });
+    if (wait !== undefined) this.#pending = { wait, reject };
+    return promise;
   }
 }

@@ -1,6 +1,6 @@
 // `setTimeout` and `setInterval`, as sleeps of the running task. One that is cleared within its step never reaches the host.
 
-import { isShielded, requireTask, runAs, type Task } from '../runtime/tasks.ts';
+import { isShielded, requireTask, runAs, type Task, type Wait } from '../runtime/tasks.ts';
 import { reportError } from './events.ts';
 
 /** Node.js's. Otherwise a loop of intervals could take no time at all. */
@@ -10,13 +10,38 @@ const SHORTEST_INTERVAL_MS = 1;
 const timers = new Map<number, { task: Task; wait: number }>();
 let lastId = 0;
 
-export function startTimer(what: string, callback: () => unknown, delayMs: number, repeats: boolean): number {
+class Timer implements Wait {
+  readonly isShielded = true;
+  readonly isTimer = true;
+
+  constructor(
+    readonly request: Wait['request'],
+    readonly callback: () => unknown,
+    readonly succeed: () => void,
+    readonly fail: () => void,
+  ) {}
+
+  /** Only a cancellation asks. If the callback resolves a promise, as in `setTimeout(resolve)`, this leads to that. */
+  get promise(): Promise<unknown> {
+    const never = new Promise<void>(() => {});
+    never.then(this.callback);
+    return never;
+  }
+}
+
+export function startTimer(
+  what: string,
+  callback: () => unknown,
+  delayMs: number,
+  repeats: boolean,
+  given: () => unknown = callback,
+): number {
   const task = requireTask(what, '`ctx.schedule`');
   const [id, owner] = [++lastId, task.owner + Number(isShielded())];
   const arm = () => {
     const request = { kind: 'sleep', until_ms: Math.min(Date.now() + delayMs, Number.MAX_SAFE_INTEGER) } as const;
     // A timer cannot fail, so a cancellation has to wait for something that can.
-    const wait = task.begin({ request, isShielded: true, isTimer: true, succeed, fail: () => timers.delete(id) });
+    const wait = task.begin(new Timer(request, given, succeed, () => timers.delete(id)));
     if (wait !== undefined) timers.set(id, { task, wait });
   };
   const succeed = () => {
@@ -36,7 +61,7 @@ function start(what: string, callback: unknown, delay: unknown, args: unknown[],
   if (typeof callback !== 'function') throw new TypeError(`${what} needs a function`);
   // Unlike elsewhere, a delay beyond 24 days does not overflow: a task may well wait that long.
   const delayMs = Math.max(Math.floor(Number(delay)) || 0, repeats ? SHORTEST_INTERVAL_MS : 0);
-  return startTimer(what, () => callback.apply(globalThis, args), delayMs, repeats);
+  return startTimer(what, () => callback.apply(globalThis, args), delayMs, repeats, callback as () => unknown);
 }
 
 export function setTimeout(callback: unknown, delay?: unknown, ...args: unknown[]): number {
