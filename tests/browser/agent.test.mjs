@@ -126,7 +126,7 @@ test('a refund is approved after a reload, and another tab follows', async () =>
   await button(page, 'Approve').click();
   for (const each of [page, tab]) {
     await expectEnd(each, [question, `${PROPOSING}\n\n${OUTCOMES.refunded}`]);
-    assert.deepEqual([await proposals(each), await button(each, 'Approve').count()], [[summary, 'Approved'], 0]);
+    assert.deepEqual([await proposals(each), await button(each, 'Approve').count()], [[summary, 'Refunded'], 0]);
     await each.close();
   }
   assert.deepEqual((await conversation('Bob')).refunds, [{ order: MARKUP, cents: 1250 }]);

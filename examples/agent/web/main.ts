@@ -1,7 +1,13 @@
 import { element, find, onSubmit, showError, showOnline, signIn } from '../../shared/page.js';
 import type { Grains, Proposal, Turn } from './grains.js';
 
-const STATUS = { waiting: 'Needs your approval', approved: 'Approved', declined: 'Declined', withdrawn: 'Withdrawn' };
+const STATUS = {
+  waiting: 'Needs your approval',
+  approved: 'Approved',
+  refunded: 'Refunded',
+  declined: 'Declined',
+  withdrawn: 'Withdrawn',
+};
 
 const [client, user] = await signIn<Grains>();
 const agent = client.grain('agent', user);

@@ -1,10 +1,11 @@
 import { createOpenAI } from '@ai-sdk/openai';
 import { type ModelMessage, stepCountIs, streamText, type TextStreamPart, type ToolSet, tool } from 'ai';
-import { ctx, GrainError, grain, read, secret, signal, task, topic, users } from 'granary-sdk';
+import { CancelledError, ctx, GrainError, grain, read, secret, signal, task, topic, users } from 'granary-sdk';
 import { z } from 'zod';
 
 const KEPT_TURNS = 50;
 const MAX_CHARACTERS = 8000;
+const MAX_ANSWER = 64_000;
 const APPROVAL_MS = 3 * 86_400_000;
 const REPLACED = 'a newer question has replaced this one';
 // Only a placeholder: the host inserts the key, which `granary secret set` has stored.
@@ -27,7 +28,7 @@ export interface Refund {
 export interface Proposal extends Refund {
   id: string;
   /** It is withdrawn if its answer ends or its time runs out before a decision. */
-  status: 'waiting' | 'approved' | 'declined' | 'withdrawn';
+  status: 'waiting' | 'approved' | 'refunded' | 'declined' | 'withdrawn';
 }
 
 /** The next piece of the last answer, or a notice to read the conversation again. One topic keeps them in order. */
@@ -59,8 +60,12 @@ export class Agent {
     Agent.updates.publish({ kind: 'changed' });
     try {
       for await (const part of this.generate(turn)) {
+        if (part.type === 'tool-error' && part.error instanceof CancelledError) throw part.error;
         if (!this.isOpen(turn)) break;
         if (part.type === 'error') throw part.error;
+        if (part.type === 'finish' && part.finishReason !== 'stop') {
+          throw new GrainError(`the model has not finished its answer (${part.finishReason})`);
+        }
         if (part.type === 'text-start' && turn.answer && !turn.answer.endsWith('\n')) this.write(turn, '\n\n');
         if (part.type === 'text-delta') this.write(turn, part.text);
       }
@@ -97,10 +102,12 @@ export class Agent {
   }
 
   private generate(turn: Turn): AsyncIterable<TextStreamPart<ToolSet>> {
-    const messages = this.turns.flatMap(({ question, answer }): ModelMessage[] => [
-      { role: 'user', content: question },
-      ...(answer ? [{ role: 'assistant' as const, content: answer }] : []),
-    ]);
+    const messages = this.turns.flatMap(({ question, answer, proposals }): ModelMessage[] => {
+      // An answer may have ended before it mentioned a refund, which the model must not propose again.
+      const notes = proposals.map(({ order, cents, status }) => `\n[Refund of ${cents} cents for ${order}: ${status}]`);
+      const content = answer + notes.join('');
+      return [{ role: 'user', content: question }, ...(content ? [{ role: 'assistant' as const, content }] : [])];
+    });
     const refund = tool({
       description: 'Refunds an order. A person has to approve it.',
       inputSchema: z.object({ order: z.string(), cents: z.number().int().positive() }),
@@ -126,11 +133,16 @@ export class Agent {
       // A task that went on waiting for a withdrawn proposal would hold back deploys for days.
       const withdrawn = ctx.until(() => proposal.status === 'withdrawn');
       await Promise.race([ctx.signal('decide', { timeoutMs: APPROVAL_MS }), withdrawn]);
+    } catch (error) {
+      // `ai` would tell the model about a tool's error and go on.
+      if (error instanceof CancelledError && this.isOpen(turn)) this.endAnswer(error.message);
+      throw error;
     } finally {
       if (proposal.status === 'waiting') this.settle(proposal, 'withdrawn');
     }
     if (proposal.status !== 'approved') return proposal.status;
     this.refunds.push(refund);
+    this.settle(proposal, 'refunded');
     return 'refunded';
   }
 
@@ -143,6 +155,8 @@ export class Agent {
   }
 
   private write(turn: Turn, text: string): void {
+    if (turn.answer.length + text.length > MAX_ANSWER)
+      throw new GrainError(`the answer exceeds ${MAX_ANSWER} characters`);
     turn.answer += text;
     Agent.updates.publish({ kind: 'text', text });
   }

@@ -92,3 +92,33 @@ test('a lost connection keeps the beginning of the answer', async () => {
   const { turns, answering } = await agent.conversation();
   assert.deepEqual([turns[0]?.answer, Boolean(turns[0]?.failure), answering], ['Hel', true, undefined]);
 });
+
+test('the model learns of a refund whose answer was lost', async () => {
+  const { host, agent, task, request, reply, propose } = await ask('Refund order 17');
+  await agent.decide((await propose()).id, true, task.id);
+  reply().fail();
+  await assert.rejects(task.result());
+  await host.start<Agent>('agent', 'ann', { user: 'ann' }).ask('Did it work?');
+  assert.match(request().body, /500 cents for 17: refunded/);
+});
+
+test('a cancellation during an approval ends the answer', async () => {
+  const { host, agent, task, propose } = await ask('Refund order 17');
+  await propose();
+  task.cancel();
+  await assert.rejects(task.result(), { code: 'cancelled' });
+  assert.deepEqual([(await agent.conversation()).turns[0]?.proposals[0]?.status, host.requests()], ['withdrawn', []]);
+});
+
+test('an answer that is cut short or too long fails', async () => {
+  for (const [text, reason, says] of [
+    ['Half a sen', 'length', /not finished/],
+    ['a'.repeat(65_000), 'stop', /exceeds/],
+  ] as const) {
+    const { task, reply } = await ask('Hello?');
+    const body = reply();
+    body.write(event({ content: text }, reason));
+    body.end();
+    await assert.rejects(task.result(), says);
+  }
+});
