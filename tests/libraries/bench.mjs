@@ -60,19 +60,27 @@ function memoryKib(pid) {
   return kib('Pss:') + kib('VmPTE:') + Math.max(0, statSync(memories).blocks / 2 - kib('Pss_Shmem:'));
 }
 
+async function start(host, method, argument) {
+  const request = { method: 'POST', headers: { prefer: 'respond-async' }, body: JSON.stringify([argument]) };
+  assert.equal((await fetch(`${host.url}/v1/grains/${method}`, request)).status, 202);
+}
+
 async function delays(host, origin) {
   const all = [];
   const relay = async (key, at) => {
     const [events] = await once(get(`${host.url}/v1/events/relay/${key}/tokens`), 'response');
     let count = 0;
-    createInterface({ input: events }).on('line', (line) => {
+    const lines = createInterface({ input: events }).on('line', (line) => {
       if (!line.startsWith('data: "')) return;
       all.push(performance.now() - Number(JSON.parse(line.slice('data: '.length))));
       count++;
     });
+    // The missing tokens fail the run, and another cause may be on its way.
+    lines.on('error', (error) => console.error(`${key}: ${error.message}`));
     await sleep(10 * at);
-    assert.equal(await host.call(`relay/${key}`, 'run', [origin]), null);
+    await start(host, `relay/${key}/run`, origin);
     await until(() => count === RELAYED_TOKENS);
+    lines.close();
     events.destroy();
   };
   const before = cpuMicros(host.child.pid);
@@ -114,8 +122,7 @@ async function cpuTime(host, origin) {
 
 async function memory(host) {
   const wait = async (key) => {
-    const request = { method: 'POST', headers: { prefer: 'respond-async' }, body: '["Refund order 17"]' };
-    assert.equal((await fetch(`${host.url}/v1/grains/agent/${key}/ask`, request)).status, 202);
+    await start(host, `agent/${key}/ask`, 'Refund order 17');
     await until(async () => (await host.call(`agent/${key}`, 'conversation')).turns[0]?.proposals.length > 0);
   };
   const after = async (name, count) => {

@@ -62,10 +62,19 @@ export class Libraries {
       fetch(`${origin}/echo/bot${secret('path')}/send`),
       fetch(`${origin}/echo?q=a+b&key=${secret('query')}`),
       fetch(`${origin}/echo`, { method: 'POST', body: new URLSearchParams({ client_secret: secret('form') }) }),
+      fetch(`${origin}/echo`, {
+        headers: { authorization: `Basic ${btoa(`ü:${secret('basic').replaceAll('.', '%2E')}`)}` },
+      }),
       fetch(`${origin}/echo?q=${secret('query')}`),
       fetch(`${origin}/echo`, { headers: { 'x-user': apiKey } }),
     ];
     return await Promise.all(requests.map((sent) => sent.then((response) => response.text()).catch(String)));
+  }
+
+  @task
+  async bytesInHeader(origin: string): Promise<string | null> {
+    const response = await fetch(`${origin}/echo`, { headers: { 'x-token': 'é' } });
+    return new Headers(response.headers).get('x-name');
   }
 
   /** With a binary key. */

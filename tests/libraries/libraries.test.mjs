@@ -162,14 +162,21 @@ test('a secret goes to the place that it was set for, and is masked as it was se
     ['/echo/bot', 'top:secret/%2B%26', '/send'],
     ['/echo?q=a+b&key=', encodeURIComponent('top:secret/+&'), ''],
     ['/echo client_secret=', encodeURIComponent('top:secret/+&'), ''],
+    ['/echo Basic ', btoa(`ü:${encodeURIComponent('top:secret/+&')}`), ''],
   ];
   assert.deepEqual(servers.echoed.toSorted(), expected.map((parts) => parts.join('')).toSorted());
   assert.deepEqual(
-    results.slice(0, 5),
+    results.slice(0, 6),
     expected.map(([before, sent, after]) => before + '*'.repeat(sent.length) + after),
   );
-  assert.match(results[5], /may not be sent in `query:q`/);
-  assert.match(results[6], /--in header:x-user/);
+  assert.match(results[6], /may not be sent in `query:q`/);
+  assert.match(results[7], /--in header:x-user/);
+});
+
+test('headers are strings of bytes, as in Node.js', async () => {
+  const inNode = await fetch(`${servers.origin}/echo`, { headers: { 'x-token': 'é' } });
+  assert.equal(await host.call('libraries/bytes', 'bytesInHeader', [servers.origin]), inNode.headers.get('x-name'));
+  assert.deepEqual(servers.echoed.slice(-2), ['/echo é', '/echo é']);
 });
 
 test('a binary key is a secret', async () => {

@@ -61,7 +61,7 @@ export class Servers {
     this.keys.push(key);
     if (url.startsWith('/echo')) {
       this.echoed.push([url, headers['x-token'], headers.authorization, body].filter(Boolean).join(' '));
-      return response.end(this.echoed.at(-1));
+      return response.setHeader('x-name', Buffer.from('€').toString('latin1')).end(Buffer.from(this.echoed.at(-1)));
     }
     if (headers.authorization !== `Bearer ${KEY}` && headers['x-api-key'] !== KEY) return json(401, {});
     if (typeof treatment === 'number') return json(treatment, { error: { message: `refused ${KEY}` } });

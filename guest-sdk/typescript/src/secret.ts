@@ -39,27 +39,32 @@ export interface Placeholder {
   place: string;
 }
 
+/** Users cannot type the salt, so text that has it comes from a placeholder, however that was cut or escaped. */
+function hasSalt(text: string): boolean {
+  return SALT !== '' && text.includes(SALT);
+}
+
 /** A placeholder that the host would not replace must not leave in place of the secret. */
 export function refusePlaceholder(text: string, place: string): void {
-  if (!hasPlaceholder(text)) return;
+  if (!hasSalt(text)) return;
   throw new TypeError(
-    text.includes(`${MARK}${SALT}.`)
-      ? `a secret cannot be sent in ${place}, only in a header, Basic credentials, a path, or as a whole query or form value`
-      : `${place} has a secret's placeholder that was not made with this project's \`salt\``,
+    `a secret cannot be sent in ${place}, only unchanged in a header, Basic credentials, a path, or as a whole query or form value`,
   );
 }
 
 /** The placeholders anywhere in a text. The host refuses them unless their secrets were set for this place. */
 export function placeholdersIn(value: string, place: string): Placeholder[] {
-  if (!value.includes(MARK)) return [];
-  const all = new RegExp(`${MARK.replace('.', '\\.')}${SALT || '(?!)'}\\.([\\w.-]+?)\\.placeholder`, 'g');
-  refusePlaceholder(value.replace(all, ''), `\`${place}\``);
-  return Array.from(value.matchAll(all), ([text, secret = '']) => ({ secret, text, place }));
+  if (!hasSalt(value)) return [];
+  // OAuth clients escape even these characters in Basic credentials.
+  const dot = '(?:\\.|%2E)';
+  const all = new RegExp(`granary(?:-|%2D)secret${dot}${SALT}${dot}((?:[\\w.-]|%2D|%2E|%5F)+?)${dot}placeholder`, 'g');
+  refusePlaceholder(value.replace(all, ''), `this part of \`${place}\``);
+  return Array.from(value.matchAll(all), ([text, name = '']) => ({ secret: decodeURIComponent(name), text, place }));
 }
 
 /** Those of a query or a form, where each must be a field's whole value. */
 export function placeholdersInFields(fields: string, kind: 'query' | 'form'): Placeholder[] {
-  if (!fields.includes(MARK)) return [];
+  if (!hasSalt(fields)) return [];
   return [...new URLSearchParams(fields)].flatMap(([name, text]) => {
     const [, before, secret] = PLACEHOLDER.exec(text) ?? [];
     if (secret && before === '') return { secret, text, place: `${kind}:${name}` };
@@ -74,16 +79,25 @@ export function encodeHeader(
   found: Placeholder[],
 ): { name: string; value: string; secret?: string } {
   const [, before = value, secret] = (HEADERS.includes(name) && PLACEHOLDER.exec(value)) || [];
+  if (HEADERS.includes(name) && !hasSalt(before) && hasPlaceholder(before)) {
+    throw new TypeError(
+      `the header \`${name}\` has a secret's placeholder that was not made with this project's \`salt\``,
+    );
+  }
   found.push(...placeholdersIn(before, `header:${name}`));
   const [, credentials] = (name === 'authorization' && /^basic ([a-z\d+/]+)=*$/i.exec(before)) || [];
   if (credentials && credentials.length % 4 !== 1) found.push(...placeholdersIn(atob(credentials), 'basic'));
   return { name, value: before, secret };
 }
 
-/** Without the salt, it is a user's text. */
-export function refuseInBody(bytes: Uint8Array): void {
-  const text = textOf(bytes);
-  if (SALT && text.includes(`${MARK}${SALT}.`)) refusePlaceholder(text, 'this kind of body');
+/** The host has masked the secrets that a server repeats in a redirect to itself. This puts their placeholders back. */
+export function restorePlaceholders(from: URL, to: URL): void {
+  const mask = /\*{8,}/;
+  for (const { text } of placeholdersIn(from.pathname, 'path')) to.pathname = to.pathname.replace(mask, text);
+  for (const { text, place } of placeholdersInFields(from.search, 'query')) {
+    const name = place.slice('query:'.length);
+    if (mask.test(to.searchParams.get(name) ?? '')) to.searchParams.set(name, text);
+  }
 }
 
 /** The name of the secret whose placeholder these bytes are. */

@@ -119,6 +119,28 @@ test('a placeholder that the host would not replace is refused', async () => {
   }
 });
 
+test('text that only resembles a placeholder is sent as it is', async () => {
+  const text = 'granary-secret.x.y.placeholder';
+  const { next } = await start(
+    `await fetch(${URL} + "?q=${text}", { method: "POST", body: new URLSearchParams({ a: "${text}" }) })`,
+  );
+  assert.equal(next().body, `a=${text}`);
+});
+
+test('a redirect within the origin keeps the secrets of a path and a query', async () => {
+  for (const [origin, isKept] of [
+    ['', true],
+    ['https://b.test', false],
+  ] as const) {
+    const { next } = await start('await fetch("https://a.test/" + secret("a") + "?key=" + secret("b"))');
+    next().respond({ status: 308, headers: { location: `${origin}/********/\xc3\xa9?key=**********` } });
+    assert.match(
+      next().url,
+      isKept ? /\.a\.placeholder\/%C3%A9\?key=granary-secret.*\.b\.placeholder$/ : /\/\*+\/%C3%A9\?key=\*+$/,
+    );
+  }
+});
+
 test("a library's error about a response ends the task, and a bug still traps", async () => {
   const { task, next } = await start(`await fetch(${URL}); throw new (class ApiError extends Error {})("401")`);
   next().respond({ status: 401 });

@@ -28,7 +28,7 @@ use crate::address;
 use crate::failure::{Failure, FailureCode};
 use crate::limits::{DEFAULT_REQUESTS, Limits, Owner, ResponseMemory, Slot};
 use crate::pending::PendingRequests;
-use crate::placeholders::Message;
+use crate::placeholders::{Message, echoes};
 use crate::request::Request;
 use crate::retry::{self, Ending};
 
@@ -238,6 +238,7 @@ impl Grant {
             let absent =
                 || FailureCode::BadRequest.because(format!("`{place}` has no placeholder of the secret `{name}`"));
             grant.encoded.push(encoded.ok_or_else(absent)?);
+            grant.encoded.extend(echoes(&self.secrets[name]));
         }
         Ok((all, grant))
     }

@@ -10,6 +10,7 @@ mod address;
 mod chunks;
 mod client;
 mod failure;
+mod latin1;
 mod limits;
 mod origin;
 mod pending;

@@ -7,13 +7,15 @@ use std::fmt;
 use std::str::FromStr;
 
 use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use url::form_urlencoded;
+
+use crate::latin1;
 
 /// Placeholders in one request.
 pub(crate) const PLACEHOLDER_LIMIT: usize = 8;
@@ -102,9 +104,11 @@ impl Placeholder {
             Place::Basic => {
                 let sent = change_header(request.headers, &AUTHORIZATION, |value| {
                     let (scheme, credentials) = value.split_once(' ')?;
-                    let credentials = String::from_utf8(BASE64_STANDARD.decode(credentials).ok()?).ok()?;
+                    let credentials = latin1::decode(&BASE64_STANDARD_NO_PAD.decode(credentials.trim_end_matches('=')).ok()?);
+                    // An OAuth client would have escaped the secret as it has the placeholder.
+                    let secret = if self.text.contains('%') { &encoded } else { secret };
                     let credentials = swap(&credentials, secret).filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
-                    Some(format!("{scheme} {}", BASE64_STANDARD.encode(credentials)))
+                    Some(format!("{scheme} {}", BASE64_STANDARD.encode(latin1::encode(&credentials)?)))
                 })?;
                 Some(sent.split_once(' ')?.1.to_owned())
             }
@@ -140,6 +144,20 @@ impl Placeholder {
     }
 }
 
+/// The forms in which servers repeat a secret from a URL or a form, besides the one that was sent.
+pub(crate) fn echoes(secret: &str) -> Vec<String> {
+    let mut forms = vec![secret.replace('/', "\\/")];
+    for set in [IN_FIELD, IN_PATH] {
+        let parts = || utf8_percent_encode(secret, set);
+        let lower = parts().map(|part| if part.starts_with('%') { part.to_lowercase() } else { part.to_owned() });
+        forms.extend([parts().collect(), lower.collect()]);
+    }
+    forms.sort();
+    forms.dedup();
+    forms.retain(|form| form != secret);
+    forms
+}
+
 fn change_header(
     headers: &mut HeaderMap,
     name: &HeaderName,
@@ -147,8 +165,8 @@ fn change_header(
 ) -> Option<String> {
     let mut named = headers.iter_mut().filter(|(each, _)| *each == name);
     named.find_map(|(_, value)| {
-        let changed = change(str::from_utf8(value.as_bytes()).ok()?)?;
-        *value = HeaderValue::try_from(&changed).ok()?;
+        let changed = change(&latin1::decode(value.as_bytes()))?;
+        *value = HeaderValue::try_from(latin1::encode(&changed)?).ok()?;
         value.set_sensitive(true);
         Some(changed)
     })
@@ -206,5 +224,11 @@ mod tests {
         for invalid in ["", "header", "header:a b", "query:", "basic:x", "body"] {
             assert!(invalid.parse::<Place>().is_err(), "{invalid}");
         }
+    }
+
+    #[test]
+    fn a_secret_is_masked_as_servers_escape_it() {
+        assert_eq!(echoes("A:/="), ["A%3A%2F%3D", "A%3a%2f%3d", "A:/%3D", "A:/%3d", "A:\\/="]);
+        assert!(echoes("sk-plain_1").is_empty());
     }
 }

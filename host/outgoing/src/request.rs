@@ -9,6 +9,7 @@ use hyper::{Method, Uri};
 use serde::Deserialize;
 
 use crate::failure::{Failure, FailureCode};
+use crate::latin1;
 use crate::origin::{Origin, literal_address, parse_url};
 use crate::placeholders::{Message, PLACEHOLDER_LIMIT, Place, Placeholder};
 
@@ -127,7 +128,7 @@ impl Request {
             uri: url.as_str().parse().map_err(|error| format!("invalid URL: {error}"))?,
             origin: Origin::of(&url),
             literal_address: literal_address(&url),
-            headers: head.headers.into_iter().map(header).collect::<Result<_, _>>()?,
+            headers: (head.headers.into_iter().map(|text| header(text, head.stream))).collect::<Result<_, _>>()?,
             body,
             timeout: Duration::from_millis(timeout_ms),
             at_most_once: head.at_most_once.unwrap_or(false),
@@ -170,7 +171,8 @@ impl Request {
     }
 }
 
-fn header(HeaderText { name, value, secret }: HeaderText) -> Result<Header, String> {
+fn header(HeaderText { name, value, secret }: HeaderText, is_latin1: bool) -> Result<Header, String> {
+    let value = latin1::encode(&value).filter(|_| is_latin1).unwrap_or(value.into_bytes());
     let name = HeaderName::try_from(&name).map_err(|_| format!("invalid header name {name:?}"))?;
     if RESERVED_HEADERS.contains(&name.as_str()) {
         return Err(format!("the header `{name}` is set by the host"));

@@ -11,8 +11,8 @@ import {
   hasPlaceholder,
   placeholdersIn,
   placeholdersInFields,
-  refuseInBody,
   refusePlaceholder,
+  restorePlaceholders,
 } from '../secret.ts';
 import { Content, contentIn, isForm } from './body.ts';
 import { Exchange, type Part } from './exchange.ts';
@@ -68,7 +68,9 @@ export async function fetch(input: unknown, init?: Init): Promise<Response> {
     exchange.close();
     if (request.redirect === 'error') throw exchange.failure(badRedirect("the option `redirect` is 'error'"));
     if (redirects === REDIRECT_LIMIT) throw exchange.failure(badRedirect(`it follows ${REDIRECT_LIMIT} others`));
-    const url = URL.parse(location, next.url);
+    // A header is a string of bytes, and servers send those of UTF-8 here.
+    const escaped = location.replace(/[\x80-\xff]/g, (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase()}`);
+    const url = URL.parse(escaped, next.url);
     if (!url) throw exchange.failure(badRedirect('its location is not a URL'));
     next = redirected(next, part.status, url);
   }
@@ -87,7 +89,8 @@ function encodeHead({ url, method, headers: given, body }: Outgoing, isForm: boo
   const found = [...placeholdersIn(url.pathname, 'path'), ...placeholdersInFields(url.search, 'query')];
   const headers = given.map((header) => encodeHeader(header, found));
   if (body && isForm) found.push(...placeholdersInFields(host.decodeUtf8(body, false) ?? '', 'form'));
-  else if (body && body.length <= SEARCHED_BYTES) refuseInBody(body);
+  else if (body && body.length <= SEARCHED_BYTES)
+    refusePlaceholder(host.decodeUtf8(body, false) ?? '', 'this kind of body');
   const placeholders = found.length > 0 ? found : undefined;
   return JSON.stringify({ method, url: url.href, headers, placeholders, timeout_ms: IDLE_TIMEOUT_MS, stream: true });
 }
@@ -99,6 +102,7 @@ function bodyOf(exchange: Exchange, part: Part): Content {
 
 /** The host checks the new origin like any other. */
 function redirected({ url: from, method, headers, body }: Outgoing, status: number, url: URL): Outgoing {
+  if (url.origin === from.origin) restorePlaceholders(from, url);
   const becomesGet = status === 303 ? method !== 'GET' && method !== 'HEAD' : status < 303 && method === 'POST';
   const isKept = ([name, value]: [string, string]) =>
     !(becomesGet && OF_BODY.test(name)) &&

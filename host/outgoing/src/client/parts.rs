@@ -9,10 +9,11 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use tokio::time::{Instant, timeout_at};
 
-use super::response::{EVENT_STREAM, Response, has_type, headers_as_text, is_close_delimited, is_unexpected_eof};
+use super::response::{EVENT_STREAM, Response, has_type, is_close_delimited, is_unexpected_eof};
 use super::{Attempt, interrupted, timed_out};
 use crate::chunks::{incomplete_secret, mask};
 use crate::failure::{Failure, FailureCode};
+use crate::latin1;
 use crate::limits::encoded_len;
 use crate::retry::Ending;
 
@@ -71,7 +72,8 @@ impl Attempt<'_> {
         let largest = length.min(reader.limit as u64) as usize;
         self.slot.cover(&mut self.memory, encoded_len(3 * largest)).await;
         let status = head.status.as_u16();
-        let mut first = Some(headers_as_text(&head.headers));
+        let headers = head.headers.iter().map(|(name, value)| (name.to_string(), latin1::decode(value.as_bytes())));
+        let mut first = Some(headers.collect::<Vec<_>>());
         let mut earliest = Instant::now() + if is_document { DOCUMENT_WAIT } else { Duration::ZERO };
         loop {
             let latest = first.is_some().then(|| earliest.max(Instant::now() + FIRST_BYTE_WAIT));

@@ -107,7 +107,7 @@ impl Response {
     }
 }
 
-pub(super) fn headers_as_text(headers: &HeaderMap) -> Vec<(String, String)> {
+fn headers_as_text(headers: &HeaderMap) -> Vec<(String, String)> {
     let text = |(name, value): (&HeaderName, &HeaderValue)| {
         (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())
     };

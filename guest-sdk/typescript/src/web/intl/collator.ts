@@ -132,6 +132,9 @@ function unitElements({ ascii, own, shifts }: Collation, unit: string): number[]
   return [(FIRST_UNASSIGNED + code + (code === 0xfffd || code === 0xffff ? 0x110000 : 0)) * PRIMARY + PLAIN];
 }
 
+/** The most marks in a row that stream-safe text has. Without a bound, a long run would take quadratic time. */
+const MARKS = 30;
+
 /** The longest unit that starts at `start`. Its other characters are emptied. */
 function takeContraction({ own, longest }: Collation, characters: string[], start: number): string {
   const isKnown = (text: string) => Object.hasOwn(own.contractions, text) || Object.hasOwn(root.contractions, text);
@@ -143,7 +146,7 @@ function takeContraction({ own, longest }: Collation, characters: string[], star
   }
   characters.fill('', start + 1, end);
   // A mark also joins across marks of other classes: Vietnamese `ậ` has its dot before the circumflex of `â`.
-  for (let at = end, skipped = ''; at < characters.length; at++) {
+  for (let at = end, skipped = ''; at < characters.length && at < end + MARKS; at++) {
     const mark = characters[at] as string;
     if (!mark) continue;
     if (mark < '\u0300' || !reorders(LAST_MARK, mark)) break;

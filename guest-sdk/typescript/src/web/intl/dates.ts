@@ -129,7 +129,7 @@ function readOptions(options: Options, data: DateData): Wanted {
   if (gap) throw new RangeError(`these fields of a time have a gap: add the option \`${gap}\``);
   choice(options, 'formatMatcher', ['basic', 'best fit']);
   const hourCycle = choice(options, 'hourCycle', HOUR_CYCLES) ?? data.hourCycle;
-  wanted.hourCycle = options.hour12 === undefined ? hourCycle : options.hour12 ? 'h12' : 'h23';
+  wanted.hourCycle = options.hour12 === undefined ? hourCycle : options.hour12 ? data.hourCycle12 : 'h23';
   return wanted;
 }
 

@@ -23,6 +23,8 @@ export interface DateData {
   /** The locale's defaults. */
   calendar: string;
   hourCycle: string;
+  /** For `hour12: true`. */
+  hourCycle12: string;
   numberingSystem: string;
   /** The decimal separators of the numbering systems, and under `latn` that of all others. */
   decimals: Record<string, string>;

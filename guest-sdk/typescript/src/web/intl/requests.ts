@@ -97,7 +97,8 @@ function tagsOf(locales: unknown): string[] {
 }
 
 function find(tag: string): { locale: LocaleData; spelling: string; extensions: string } | undefined {
-  const [name = '', extensions] = tag.toLowerCase().split('-u-');
+  // Not a locale, but a common way to ask for the default one.
+  const [name = '', extensions] = (tag === 'default' ? defaultTag : tag).toLowerCase().split('-u-');
   const found = known.get(name);
   return found && { ...found, extensions: extensions ? `-${extensions}` : '' };
 }
