@@ -127,7 +127,7 @@ async function memory(host) {
   };
   const after = async (name, count) => {
     for (let at = 0; at < count; at += 10) await times(10, (next) => wait(`${name}-${at + next}`));
-    await sleep(3000);
+    await sleep(6000);
     return memoryKib(host.child.pid);
   };
   // The first ones pay for the pool's instances.

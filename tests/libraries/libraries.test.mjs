@@ -118,6 +118,15 @@ for (const [name, model] of Object.entries(MODELS)) {
   });
 }
 
+test('an agent that waits for approval gives up its instance, and continues', async () => {
+  const [grain, { start, approve }] = ['agent/parked', MODELS.ai];
+  const task = start(grain);
+  await task.waitsFor('signal');
+  await until(async () => (await host.get(`/v1/grains/${grain}`)).parked_bytes);
+  await approve(grain, task);
+  assert.equal(await task.result(), WORDS.join(''));
+});
+
 test('stripe creates one charge across a kill', async () => {
   servers.plan = ['hold'];
   const task = start('libraries/charge', 'stripe', `origin=${servers.origin}`);

@@ -114,6 +114,16 @@ impl ResidentInstance {
         Ok(state.map(|state| self.parked(parts, state)))
     }
 
+    /// Like [`ResidentInstance::rest`], but leaves an instance that stays ready for its next turn.
+    pub(super) fn park_idle(&mut self, parts: &Parts) -> std::io::Result<Option<ParkedInstance>> {
+        let state = self.occupant.park_idle(&mut self.instance)?;
+        Ok(state.map(|state| self.parked(parts, state)))
+    }
+
+    pub(super) fn has_large_base(&self) -> bool {
+        Occupant::has_large_base(&self.instance)
+    }
+
     fn parked(&self, parts: &Parts, state: Parked) -> ParkedInstance {
         ParkedInstance {
             counted: parts.budget.parked().add(state.heap_bytes() as u64),

@@ -17,7 +17,8 @@ const SMALL_PAGES: usize = 32;
 const BASE_PAGES_PER_PAGE: usize = 4;
 /// The most changed pages of a grain that is parked between turns, whatever its base image.
 const SMALL_PAGES_LIMIT: usize = 160;
-/// The most changed pages of a grain that is parked when it rests. Bounds the delay of its next call.
+/// The most changed pages of a grain that is parked when it rests. Bounds the delay of its next call. A larger base image
+/// raises it to its own size, since a new instance has to copy that anyway.
 const RESTING_PAGES: usize = 512;
 /// A turn that writes more pages beside its base image's would spend longer on undoing them than parking is worth.
 const WRITTEN_PAGES: usize = 1024;
@@ -104,22 +105,32 @@ impl Occupant {
         self.park_within(instance, limits)
     }
 
+    /// Whether the instance's copy of the base image is so large that a short pause is worth [`Occupant::park_idle`].
+    pub fn has_large_base(instance: &Instance) -> bool {
+        instance.module().base().len() > RESTING_PAGES
+    }
+
     /// For a grain that has been idle for a while: parks it if that saves memory, and otherwise frees what only turns
     /// need. After an error the instance must be dropped.
     pub fn rest(&mut self, instance: &mut Instance) -> io::Result<Option<Parked>> {
-        // The instance may hold any amount of garbage, and resting discards pages that the base image may cover.
-        self.lease = None;
-        let limits = ParkingLimits {
-            dense_pages: small_pages(instance.module()),
-            sparse_pages: RESTING_PAGES,
-            written_pages: usize::MAX,
-        };
-        let parked = self.park_within(instance, limits)?;
+        let parked = self.park_idle(instance)?;
         if parked.is_none() {
             self.tracker.rest(&instance.span())?;
             instance.rest();
         }
         Ok(parked)
+    }
+
+    /// Parks an idle grain if that saves memory. Its instance must then be dropped, as it must after an error.
+    pub fn park_idle(&mut self, instance: &mut Instance) -> io::Result<Option<Parked>> {
+        // The instance may hold any amount of garbage, and resting discards pages that the base image may cover.
+        self.lease = None;
+        let limits = ParkingLimits {
+            dense_pages: small_pages(instance.module()),
+            sparse_pages: RESTING_PAGES.max(instance.module().base().len()),
+            written_pages: usize::MAX,
+        };
+        self.park_within(instance, limits)
     }
 
     fn park_within(&mut self, instance: &mut Instance, limits: ParkingLimits) -> io::Result<Option<Parked>> {

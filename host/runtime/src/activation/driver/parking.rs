@@ -3,23 +3,59 @@
 //!
 //! **Not here:** which grains are small, and the instances that they share (`granary_wasm::Pool`).
 
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use granary_core::activation::{Input, TurnEnd, UpgradeEnd};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::Lsn;
 
 use super::{Driver, DriverState, Job};
+use crate::activation::Parts;
 use crate::activation::resident_instance::{ParkedInstance, ResidentInstance};
+
+/// How long a grain that is too large to be parked after each turn keeps its copy of a large base image.
+const PAUSE_BEFORE_PARKING: Duration = Duration::from_secs(2);
 
 impl Driver {
     /// Parks the grain, or gives back the stack and the copies of pages that only turns need, if the grain is idle.
     pub(crate) fn rest(self: &Arc<Self>) {
+        self.park_with(ResidentInstance::rest);
+    }
+
+    /// An agent that waits for a person differs from its base image in a few bytes of hundreds of pages.
+    fn plan_parking(self: &Arc<Self>, state: &mut DriverState) {
+        if state.is_parking_planned || !state.resident.as_ref().is_some_and(|it| it.has_large_base()) {
+            return;
+        }
+        state.is_parking_planned = true;
+        let (driver, mut generation) = (Arc::downgrade(self), state.generation);
+        self.grain.parts.runtime.spawn(async move {
+            loop {
+                tokio::time::sleep(PAUSE_BEFORE_PARKING).await;
+                let Some(driver) = driver.upgrade() else { return };
+                let mut state = driver.lock();
+                let has_paused = std::mem::replace(&mut generation, state.generation) == state.generation;
+                if has_paused && (state.is_at_rest() || state.resident.is_none()) {
+                    state.is_parking_planned = false;
+                    drop(state);
+                    return driver.park_with(ResidentInstance::park_idle);
+                }
+            }
+        });
+    }
+
+    fn park_with(self: &Arc<Self>, park: fn(&mut ResidentInstance, &Parts) -> io::Result<Option<ParkedInstance>>) {
         let mut state = self.lock();
         if !state.machine.is_idle() || state.is_handed_over {
             return;
         }
-        match state.resident.as_mut().map(|resident| resident.rest(&self.grain.parts)) {
+        match state
+            .resident
+            .as_mut()
+            .map(|resident| park(resident, &self.grain.parts))
+        {
             Some(Ok(Some(parked))) => {
                 let instance = state.park(parked);
                 drop(state);
@@ -76,7 +112,7 @@ impl Driver {
     }
 
     /// Takes the next job and the parked state, or parks the grain if there is no job.
-    fn take_job(&self) -> Option<(Job, Option<ParkedInstance>)> {
+    fn take_job(self: &Arc<Self>) -> Option<(Job, Option<ParkedInstance>)> {
         let mut state = self.lock();
         if let Some(job) = state.job.take() {
             state.generation += 1;
@@ -88,7 +124,11 @@ impl Driver {
             tracing::error!(grain = %self.grain.name, %error, "cannot park a grain; it keeps its instance");
             None
         });
-        let instance = state.park(parked?);
+        let Some(parked) = parked else {
+            self.plan_parking(&mut state);
+            return None;
+        };
+        let instance = state.park(parked);
         drop(state);
         instance?.release(parts);
         None

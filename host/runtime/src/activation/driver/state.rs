@@ -37,6 +37,8 @@ pub(super) struct DriverState {
     /// The next job of the task. `is_running` tells whether there is a task.
     pub(super) job: Option<Job>,
     pub(super) is_running: bool,
+    /// Whether a timer will try to park the grain.
+    pub(super) is_parking_planned: bool,
     /// What the grain's turns take.
     pub(super) work: WorkWindow,
     pub(super) history: TurnHistory,
@@ -70,6 +72,7 @@ impl DriverState {
             seat: None,
             job: None,
             is_running: false,
+            is_parking_planned: false,
             changes: None,
             rewrite: None,
             unsaved_changes: None,

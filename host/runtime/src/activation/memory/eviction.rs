@@ -166,8 +166,7 @@ impl Catalog {
 
     /// Whether the grain's stored state is damaged. Its memory may be the only good copy until that is repaired.
     fn is_only_copy(&self, driver: &Driver) -> bool {
-        self.parts.storage.damage().has(driver.name())
-            && (driver.has_instance() || driver.parked_bytes() > 0)
+        self.parts.storage.damage().has(driver.name()) && (driver.has_instance() || driver.parked_bytes() > 0)
     }
 
     /// Idle activations that pass `test`, the longest unused first.
