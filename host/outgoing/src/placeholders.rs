@@ -104,11 +104,15 @@ impl Placeholder {
             Place::Basic => {
                 let sent = change_header(request.headers, &AUTHORIZATION, |value| {
                     let (scheme, credentials) = value.split_once(' ')?;
-                    let credentials = latin1::decode(&BASE64_STANDARD_NO_PAD.decode(credentials.trim_end_matches('=')).ok()?);
+                    let credentials =
+                        latin1::decode(&BASE64_STANDARD_NO_PAD.decode(credentials.trim_end_matches('=')).ok()?);
                     // An OAuth client would have escaped the secret as it has the placeholder.
                     let secret = if self.text.contains('%') { &encoded } else { secret };
                     let credentials = swap(&credentials, secret).filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
-                    Some(format!("{scheme} {}", BASE64_STANDARD.encode(latin1::encode(&credentials)?)))
+                    Some(format!(
+                        "{scheme} {}",
+                        BASE64_STANDARD.encode(latin1::encode(&credentials)?)
+                    ))
                 })?;
                 Some(sent.split_once(' ')?.1.to_owned())
             }
@@ -149,7 +153,13 @@ pub(crate) fn echoes(secret: &str) -> Vec<String> {
     let mut forms = vec![secret.replace('/', "\\/")];
     for set in [IN_FIELD, IN_PATH] {
         let parts = || utf8_percent_encode(secret, set);
-        let lower = parts().map(|part| if part.starts_with('%') { part.to_lowercase() } else { part.to_owned() });
+        let lower = parts().map(|part| {
+            if part.starts_with('%') {
+                part.to_lowercase()
+            } else {
+                part.to_owned()
+            }
+        });
         forms.extend([parts().collect(), lower.collect()]);
     }
     forms.sort();
@@ -228,7 +238,10 @@ mod tests {
 
     #[test]
     fn a_secret_is_masked_as_servers_escape_it() {
-        assert_eq!(echoes("A:/="), ["A%3A%2F%3D", "A%3a%2f%3d", "A:/%3D", "A:/%3d", "A:\\/="]);
+        assert_eq!(
+            echoes("A:/="),
+            ["A%3A%2F%3D", "A%3a%2f%3d", "A:/%3D", "A:/%3d", "A:\\/="]
+        );
         assert!(echoes("sk-plain_1").is_empty());
     }
 }

@@ -172,7 +172,9 @@ impl Request {
 }
 
 fn header(HeaderText { name, value, secret }: HeaderText, is_latin1: bool) -> Result<Header, String> {
-    let value = latin1::encode(&value).filter(|_| is_latin1).unwrap_or(value.into_bytes());
+    let value = latin1::encode(&value)
+        .filter(|_| is_latin1)
+        .unwrap_or(value.into_bytes());
     let name = HeaderName::try_from(&name).map_err(|_| format!("invalid header name {name:?}"))?;
     if RESERVED_HEADERS.contains(&name.as_str()) {
         return Err(format!("the header `{name}` is set by the host"));

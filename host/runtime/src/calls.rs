@@ -69,7 +69,7 @@ pub use self::migrating::{Migration, Migrations};
 pub use self::queued::Queued;
 use self::read_cache::{Lookup, Reads};
 use self::releases::Releases;
-pub use self::replica_health::GetReplicaHealth;
+pub use self::replica_health::{GetReplicaHealth, ReplicaHealth};
 pub use self::request::{Deletion, Freshness, IdempotencyKey, Invocation};
 use self::upgrade_cycles::Searches;
 pub use self::waits::Wait;

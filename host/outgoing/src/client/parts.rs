@@ -72,7 +72,10 @@ impl Attempt<'_> {
         let largest = length.min(reader.limit as u64) as usize;
         self.slot.cover(&mut self.memory, encoded_len(3 * largest)).await;
         let status = head.status.as_u16();
-        let headers = head.headers.iter().map(|(name, value)| (name.to_string(), latin1::decode(value.as_bytes())));
+        let headers = head
+            .headers
+            .iter()
+            .map(|(name, value)| (name.to_string(), latin1::decode(value.as_bytes())));
         let mut first = Some(headers.collect::<Vec<_>>());
         let mut earliest = Instant::now() + if is_document { DOCUMENT_WAIT } else { Duration::ZERO };
         loop {

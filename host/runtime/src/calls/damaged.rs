@@ -147,13 +147,22 @@ impl Calls {
     async fn discard_here(&self, cluster: &Handle, envelope: &Envelope) -> Result<(), CallFailure> {
         let (parts, grain) = (self.parts(), &envelope.grain);
         let damage = parts.storage.damage();
-        let refusal = |why| Err(CallFailure::before(Code::Internal, format!("all replicas of {grain} are damaged: {why}")));
+        let refusal = |why| {
+            Err(CallFailure::before(
+                Code::Internal,
+                format!("all replicas of {grain} are damaged: {why}"),
+            ))
+        };
         match (self.loss_of(grain).await, &envelope.work) {
             (Loss::Total, _) => {}
-            (Loss::NewestOn(host), _) => return refusal(format!("send the command to host {host}, which has the newest")),
+            (Loss::NewestOn(host), _) => {
+                return refusal(format!("send the command to host {host}, which has the newest"));
+            }
             // Its commit would lie over the damaged state. A deletion clears that.
             (Loss::InMemory(host), Work::Memory(_)) => {
-                return refusal(format!("host {host} still has it in memory, so export it, and delete it first"));
+                return refusal(format!(
+                    "host {host} still has it in memory, so export it, and delete it first"
+                ));
             }
             (Loss::None | Loss::InMemory(_), _) => return Ok(()),
         }

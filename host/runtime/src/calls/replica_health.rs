@@ -52,7 +52,10 @@ impl Calls {
             return Loss::None;
         };
         // Not only the replicas, because a drain or the balancer can put the activation anywhere.
-        let peers = config.holders().into_iter().filter(|host| *host != parts.storage.host());
+        let peers = config
+            .holders()
+            .into_iter()
+            .filter(|host| *host != parts.storage.host());
         let responses = cluster.request_all(peers, GetReplicaHealth(grain.clone()), TIMEOUT);
         let mut theirs = Vec::new();
         for (host, response) in responses.join_all().await {
@@ -73,7 +76,9 @@ impl Calls {
         let name = grain.clone();
         let stored = self.parts().read(move |storage| storage.head(&name)).await;
         Ok(ReplicaHealth {
-            last: stored.map_err(RpcError::refused)?.map(|it| (it.head.ballot, it.head.seq)),
+            last: stored
+                .map_err(RpcError::refused)?
+                .map(|it| (it.head.ballot, it.head.seq)),
             is_damaged: self.parts().storage.damage().has(grain),
             is_in_memory: self.catalog.find(grain.id()).is_some_and(|driver| driver.has_state()),
         })
@@ -89,7 +94,10 @@ fn judge(own: (Ballot, Seq), theirs: &[(HostId, ReplicaHealth)]) -> Loss {
         return Loss::None;
     }
     let newest = find(&|it| it.last.is_some_and(|last| last > own && last.1 != own.1)).map(Loss::NewestOn);
-    find(&|it| it.is_in_memory).map(Loss::InMemory).or(newest).unwrap_or(Loss::Total)
+    find(&|it| it.is_in_memory)
+        .map(Loss::InMemory)
+        .or(newest)
+        .unwrap_or(Loss::Total)
 }
 
 impl Handler<GetReplicaHealth> for Calls {
@@ -105,7 +113,16 @@ mod tests {
     #[test]
     fn a_grain_is_lost_only_if_no_host_has_its_last_state() {
         let host = HostId([1; 16]);
-        let commit = |(counter, seq)| (Ballot { counter, host }, Seq(seq));
+        let commit = |(counter, seq)| {
+            (
+                Ballot {
+                    counter,
+                    host,
+                    incarnation: Default::default(),
+                },
+                Seq(seq),
+            )
+        };
         for (last, is_damaged, is_in_memory, expected) in [
             (Some((2, 10)), true, false, Loss::Total),
             (Some((3, 10)), true, false, Loss::Total),
@@ -117,7 +134,11 @@ mod tests {
             (Some((2, 11)), true, false, Loss::NewestOn(host)),
             (None, false, true, Loss::InMemory(host)),
         ] {
-            let health = ReplicaHealth { last: last.map(commit), is_damaged, is_in_memory };
+            let health = ReplicaHealth {
+                last: last.map(commit),
+                is_damaged,
+                is_in_memory,
+            };
             assert_eq!(judge(commit((2, 10)), &[(host, health)]), expected, "{last:?}");
         }
     }

@@ -84,7 +84,10 @@ pub fn search(grain: &GrainName, held: Result<TaskId, &GrainName>, graphs: &BTre
             };
             match walk.started.get(&(here, wait)).copied() {
                 Some(child) => walk.enter(child, Some(at)),
-                None if walk.graph(&call.callee).is_some_and(|it| call.is_stuck && it.held_senders.contains(here)) => {
+                None if walk
+                    .graph(&call.callee)
+                    .is_some_and(|it| call.is_stuck && it.held_senders.contains(here)) =>
+                {
                     _ = held.insert((&call.callee, Err(here)))
                 }
                 None => {}

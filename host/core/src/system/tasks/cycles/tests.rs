@@ -81,7 +81,9 @@ fn never_ending(graphs: &Graphs) -> BTreeSet<TaskId> {
         let can_end = |(grain, task): &Node<'_>| {
             let is_child = |it: &WaitingTask| it.callers.iter().any(|(_, wait)| wait.task == task.id);
             let waits = (task.held_since_ms.is_some() && is_pinned(grain))
-                || task.calls.iter().any(|call| call.is_stuck && graphs[&call.callee].held_senders.contains(grain) && is_pinned(&call.callee))
+                || task.calls.iter().any(|call| {
+                    call.is_stuck && graphs[&call.callee].held_senders.contains(grain) && is_pinned(&call.callee)
+                })
                 || all().any(|(_, other)| is_child(other) && left.contains(&other.id));
             left.contains(&task.id) && !waits
         };
@@ -141,7 +143,15 @@ fn only_the_newest_call_of_a_cycle_fails() {
         }],
     };
     let graphs = (0..3)
-        .map(|at| (name(at), WaitGraph { tasks: vec![pin(at)], held_senders: (0..3).map(name).collect() }))
+        .map(|at| {
+            (
+                name(at),
+                WaitGraph {
+                    tasks: vec![pin(at)],
+                    held_senders: (0..3).map(name).collect(),
+                },
+            )
+        })
         .collect();
     let fails = [0, 1, 2].map(|at| cycle(&graphs, &name((at + 1) % 3), Err(&name(at))).is_some());
     assert_eq!(fails, [false, true, false]);
