@@ -13,8 +13,10 @@ responses! {
     pub struct Secret {
         pub origin: String,
         /// The only part of a request that it is sent in.
+        #[serde(skip_serializing_if = "Option::is_none")]
         pub place: Option<String>,
         /// How the text of a key is decoded.
+        #[serde(skip_serializing_if = "Option::is_none")]
         pub encoding: Option<String>,
         /// Why the secret cannot be decrypted.
         pub problem: Option<String>,
