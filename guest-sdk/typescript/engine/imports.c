@@ -292,7 +292,7 @@ NATIVE(plan) { return JS_NewUint32(ctx, (uintptr_t)granary_plan(ctx, argv[0], ar
 
 NATIVE(decode) { return granary_decode(ctx, (Plan *)(uintptr_t)integer(ctx, argv[0]), argv[1], argv[2]); }
 
-NATIVE(run_jobs) { return granary_run_jobs(ctx) ? JS_UNDEFINED : JS_EXCEPTION; }
+NATIVE(run_jobs) { return granary_run_jobs(ctx, argv[0]) ? JS_UNDEFINED : JS_EXCEPTION; }
 
 NATIVE(owner) { return JS_NewInt64(ctx, granary_owner); }
 
@@ -365,7 +365,7 @@ static const struct {
     {"stringifyInstances", 2, stringify_instances},
     {"plan", 4, plan},
     {"decode", 3, decode},
-    {"runJobs", 0, run_jobs},
+    {"runJobs", 1, run_jobs},
     {"owner", 0, owner},
     {"setOwner", 1, set_owner},
     {"jobOwners", 0, job_owners},

@@ -14,7 +14,36 @@ static void defer(struct list_head *link) {
     list_add_tail(link, &deferred);
 }
 
-bool granary_run_jobs(JSContext *ctx) {
+static JSValue promise_of(JSValueConst function) {
+    JSClassID kind = JS_GetClassID(function);
+    if (kind == JS_CLASS_ASYNC_FUNCTION_RESOLVE || kind == JS_CLASS_ASYNC_FUNCTION_REJECT) {
+        return promise_of(JS_VALUE_GET_OBJ(function)->u.async_function_data->resolving_funcs[0]);
+    }
+    if (kind == JS_CLASS_C_FUNCTION_DATA) {
+        JSCFunctionDataRecord *record = JS_VALUE_GET_OBJ(function)->u.c_function_data_record;
+        return record->func == js_promise_all_resolve_element ? promise_of(record->data[3]) : JS_NULL;
+    }
+    if (kind != JS_CLASS_PROMISE_RESOLVE_FUNCTION) return JS_NULL;
+    return JS_VALUE_GET_OBJ(function)->u.promise_function_data->promise;
+}
+
+// The promise that a reaction will settle, or null.
+static JSValue settled_by(JSValueConst handler, JSValueConst resolve) {
+    JSValue promise = promise_of(handler);
+    return JS_IsNull(promise) ? promise_of(resolve) : promise;
+}
+
+// False after an exception.
+static bool announce(JSContext *ctx, JSJobEntry *job, JSValueConst watcher) {
+    if (JS_IsUndefined(watcher) || job->job_func != promise_reaction_job) return true;
+    bool is_rejection = JS_ToBool(ctx, job->argv[3]);
+    JSValueConst args[] = {settled_by(job->argv[2], job->argv[0]), is_rejection ? job->argv[4] : JS_UNDEFINED};
+    JSValue returned = JS_Call(ctx, watcher, JS_UNDEFINED, 2, args);
+    JS_FreeValue(ctx, returned);
+    return !JS_IsException(returned);
+}
+
+bool granary_run_jobs(JSContext *ctx, JSValueConst watcher) {
     struct list_head *queue = &ctx->rt->job_list, *link, *previous;
     int64_t owner = granary_owner, task = owner & ~1;
     if (task) {
@@ -29,6 +58,7 @@ bool granary_run_jobs(JSContext *ctx) {
             defer(link);
             continue;
         }
+        if (!announce(ctx, job_at(link), watcher)) return false;
         JSContext *of_job;
         granary_owner = job_at(link)->owner;
         int ran = JS_ExecutePendingJob(ctx->rt, &of_job);
@@ -81,19 +111,6 @@ void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason) {
     granary_owner = owner;
 }
 
-static JSValue promise_of(JSValueConst function) {
-    JSClassID kind = JS_GetClassID(function);
-    if (kind == JS_CLASS_ASYNC_FUNCTION_RESOLVE) {
-        return promise_of(JS_VALUE_GET_OBJ(function)->u.async_function_data->resolving_funcs[0]);
-    }
-    if (kind == JS_CLASS_C_FUNCTION_DATA) {
-        JSCFunctionDataRecord *record = JS_VALUE_GET_OBJ(function)->u.c_function_data_record;
-        return record->func == js_promise_all_resolve_element ? promise_of(record->data[3]) : JS_NULL;
-    }
-    if (kind != JS_CLASS_PROMISE_RESOLVE_FUNCTION) return JS_NULL;
-    return JS_VALUE_GET_OBJ(function)->u.promise_function_data->promise;
-}
-
 JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches) {
     JSValue dependents = JS_NewArray(ctx);
     JSPromiseData *data = JS_GetOpaque(promise, JS_CLASS_PROMISE);
@@ -102,8 +119,7 @@ JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catch
     uint32_t count = 0;
     list_for_each(link, &data->promise_reactions[0]) {
         JSPromiseReactionData *reaction = list_entry(link, JSPromiseReactionData, link);
-        JSValue next = promise_of(reaction->handler);
-        if (JS_IsNull(next)) next = promise_of(reaction->resolving_funcs[0]);
+        JSValue next = settled_by(reaction->handler, reaction->resolving_funcs[0]);
         JSPromiseData *derived = JS_GetOpaque(next, JS_CLASS_PROMISE);
         bool is_last = derived && list_empty(&derived->promise_reactions[0]);
         if (!with_catches && is_last && JS_IsUndefined(reaction->handler)) continue;

@@ -7,7 +7,8 @@
 extern int64_t granary_owner;
 
 // Runs the jobs of the current owner and those without one, and sets the others aside. False after an exception.
-bool granary_run_jobs(JSContext *ctx);
+// Before each reaction, `watcher` gets the promise that it will settle and the error that it handles, unless it is undefined.
+bool granary_run_jobs(JSContext *ctx, JSValueConst watcher);
 
 // An array with the task of each queued job that has one.
 JSValue granary_job_owners(JSContext *ctx);

@@ -416,6 +416,82 @@ test('nor can it where the function or the helper uses fetch or a timer', () => 
   }
 });
 
+const BY_HAND = [
+  'new Promise((resolve) => setTimeout(() => resolve(), 5))',
+  'new Promise((resolve, reject) => fetch("https://a.test/").then((it) => resolve(it), (it) => reject(it)))',
+  'new Promise(async (resolve) => resolve(await fetch("https://a.test/")))',
+  'new Promise((_, reject) => setTimeout(() => reject(new Error("unrelated")), 5)).catch(() => {})',
+  `new Promise((resolve) => ${CALL}.then(() => resolve()))`,
+];
+const UNDO = 'ctx.grain("other", "b").undo()';
+
+/** Cancels the task, and ends its waits one step at a time, oldest first. Returns the methods that it then calls. */
+function callsAfterCancelling(guest: Guest, code: string): string[] {
+  let { waits } = guest.start('a', code);
+  const [calls, results] = [[] as string[], [] as object[]];
+  while (guest.live.has('a')) {
+    const reply = guest.step('a', results.splice(0), 1);
+    calls.push(...reply.waits.flatMap(({ method }) => method ?? []));
+    waits = [...waits, ...reply.waits].filter(({ wait }) => !reply.withdrawn.includes(wait));
+    const next = waits.shift();
+    assert.ok(next || reply.outcome, `stuck: ${code}`);
+    if (next) results.push(value(next.wait, next.kind === 'fetch' ? RESPONSE : null));
+  }
+  return calls;
+}
+
+test('nor can it where the function awaits a promise that a callback settles', () => {
+  const helpers = [
+    'ctx.sleep(99).catch(() => {})',
+    '(async () => { try { await ctx.signal("word") } catch {} })()',
+    '(async () => { for (;;) await ctx.sleep(99).catch(() => {}) })()',
+  ];
+  const rests = [CALL, 'fetch("https://a.test/")', `${BY_HAND[0]}.then(() => ${CALL})`, 'ctx.until(() => false)'];
+  for (const helper of helpers) {
+    for (const own of BY_HAND) {
+      for (const rest of rests) {
+        const guest = new Guest();
+        const code = `${helper}; await ${own}; try { await ${rest} } catch (error) { note(error.code); await ${UNDO} }`;
+        assert.deepEqual([callsAfterCancelling(guest, code), guest.notes], [['undo'], ['cancelled']], code);
+      }
+    }
+  }
+});
+
+test('nor can a helper that the function starts while the cancellation is pending', () => {
+  for (const next of [CALL, 'ctx.signal("word")']) {
+    const guest = new Guest();
+    const rest = `try { await ${next} } catch (error) { note(error.code); await ${UNDO} }`;
+    const code = `await ${CALL}; ctx.sleep(99).catch(() => {}); ${rest}`;
+    assert.deepEqual([callsAfterCancelling(guest, code), guest.notes], [['undo'], ['cancelled']], next);
+  }
+});
+
+test('a cancellation that a callback passes on is not repeated', () => {
+  const later = (settle: string) => `ctx.sleep(99).catch((cause) => setTimeout(() => ${settle}, 5))`;
+  for (const body of [
+    'ctx.sleep(99).catch((error) => reject(error))',
+    'ctx.sleep(99).catch(() => reject(new Error("its own")))',
+    'ctx.sleep(99).catch(() => resolve("an event"))',
+    later('reject(cause)'),
+    later('reject(new Error("wrapped", { cause }))'),
+  ]) {
+    const code = `try { await new Promise((resolve, reject) => { ${body} }) } catch {} await ${UNDO}; await ${UNDO}`;
+    assert.deepEqual(callsAfterCancelling(new Guest(), code), ['undo', 'undo'], body);
+  }
+});
+
+test('a helper compensates undisturbed while the cancellation is repeated for the function', () => {
+  const helper = `(async () => { try { await ctx.sleep(99) } catch { await ctx.sleep(1); await ctx.sleep(1); await ${UNDO} } })()`;
+  for (const rest of [
+    `await h; await ${UNDO}`,
+    `await ${BY_HAND[0]}; await ${CALL}.catch(() => Promise.all([h, ${UNDO}]))`,
+  ]) {
+    const code = `const h = ${helper}; await ${BY_HAND[0]}; ${rest}`;
+    assert.deepEqual(callsAfterCancelling(new Guest(), code), ['undo', 'undo'], rest);
+  }
+});
+
 test('a helper whose call has failed with the cancellation compensates undisturbed', () => {
   const guest = new Guest();
   const helper = `(async () => { try { await ${CALL} } catch { await ctx.sleep(5); await ${CALL} } })()`;

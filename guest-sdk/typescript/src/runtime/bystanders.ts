@@ -35,14 +35,15 @@ export function bystandersOf(task: Task, { promise }: Wait): Set<Pending> | unde
 export function watchBystanders(task: Task, promises: Set<Pending>, lastWait: number): void {
   task.informed ??= new Map();
   for (const promise of promises) {
-    if (!task.informed.has(promise)) task.informed.set(promise, lastWait);
+    if (task.informed.has(promise)) continue;
+    task.informed.set(promise, lastWait);
     // `await`, `then` and the combinators all read this property, and a settled promise shows them in no other way.
     const value = promise.constructor;
     const get = () => {
-      if (!task.isInBackground) task.isCancelPending = false;
+      if (!task.isInBackground) task.receiveCancellation();
       return value;
     };
-    if (!Reflect.defineProperty(promise, 'constructor', { get, configurable: true })) task.isCancelPending = false;
+    if (!Reflect.defineProperty(promise, 'constructor', { get, configurable: true })) task.receiveCancellation();
   }
 }
 
@@ -52,6 +53,6 @@ export function isCompensating({ informed }: Task, number: number, { promise }: 
   return [...(dependents ?? [])].some((each) => number > (informed?.get(each) ?? number));
 }
 
-function isOwn(task: Task, { promise }: Wait): boolean {
+export function isOwn(task: Task, { promise }: Wait): boolean {
   return promise !== undefined && downstream(promise)?.has(task.promise) === true;
 }

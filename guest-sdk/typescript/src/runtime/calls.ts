@@ -2,7 +2,7 @@
 
 import { CallError } from '../errors.ts';
 import type { Decoder } from '../schema.ts';
-import { host } from './host.ts';
+import { host, type JobWatcher } from './host.ts';
 
 /** The host's limit on concurrent calls. */
 const AT_ONCE = 256;
@@ -32,8 +32,8 @@ export function call(...call: Pending['call']): Promise<unknown> {
 }
 
 /** Runs promise reactions and makes calls until neither is left. */
-export function drain(): void {
-  for (host.runJobs(); pending; host.runJobs()) {
+export function drain(watcher?: JobWatcher): void {
+  for (host.runJobs(watcher); pending; host.runJobs(watcher)) {
     const batch = pending.splice(0, AT_ONCE);
     if (pending.length === 0) pending = undefined;
     const replies = host.invoke(batch.flatMap(({ call }) => call));

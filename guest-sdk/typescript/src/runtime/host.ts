@@ -19,6 +19,9 @@ export const LOG_ERROR = 4;
 
 export type Failure = [code: string, message: string, error?: string];
 
+/** Gets the promise that the next reaction will settle, if that is known, and the error that it handles. */
+export type JobWatcher = (promise: Promise<unknown> | null, error: unknown) => void;
+
 /** The address of a plan in engine/decoder.c. */
 export type Plan = number & { readonly isPlan: true };
 
@@ -91,7 +94,7 @@ interface Host {
   plan(kind: PlanKind, fallback: Decoder, parts: Plan[], values: unknown[]): Plan;
   decode(plan: Plan, json: unknown, within: (error: unknown, key: string | number) => unknown): unknown;
   /** Runs the promise jobs of the current owner, and those without one, until there are none. */
-  runJobs(): void;
+  runJobs(watcher?: JobWatcher): void;
   /** The owner of the running code, which the reactions that it registers inherit: see engine/jobs.h. */
   owner(): number;
   /** Returns the previous owner. */

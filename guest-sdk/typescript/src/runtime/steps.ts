@@ -11,10 +11,11 @@ import { drain } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
 import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
-import { host, LOG_WARN } from './host.ts';
+import { host, type JobWatcher, LOG_WARN } from './host.ts';
 import { asOutcome } from './library-errors.ts';
 import { warnIfAbandoned, yieldSignals } from './losers.ts';
 import { replaceRaces } from './races.ts';
+import { repeatCancellation, watchReceipt } from './receipt.ts';
 import { abortIfRejected, logRejections, warnOfRejections } from './rejections.ts';
 import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
 import { signalDecoders } from './waits.ts';
@@ -67,9 +68,13 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   if (!task) return host.abort(`Uncaught Error: the task ${request.task} is not in this grain's memory`);
   step.task = task;
   host.setOwner(task.owner);
-  if (request.cancels && !task.isCancelled) task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
+  if (request.cancels && !task.isCancelled) {
+    task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
+    task.receipt = 'awaited';
+  }
+  const wasPending = task.isCancelPending === true;
   if (args) start(task, grain, args as unknown[]);
-  if (task.isCancelPending || task.isCancelDeferred) advanceCancelled(task, request.results ?? []);
+  if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results ?? [], wasPending);
   else advance(task, request.results ?? []);
   // Already here, so that a step which traps logs nothing about the task's end.
   abortIfRejected();
@@ -156,17 +161,17 @@ function advance(task: Task, results: Result[]): void {
 }
 
 /** Like `advance`, and delivers the cancellation unless the function has to go on waiting. */
-function advanceCancelled(task: Task, results: Result[]): void {
+function advanceCancelled(task: Task, results: Result[], wasPending: boolean): void {
   // Later waits are those of the compensation, since the cancellation has been delivered if there is any.
   let lastEarlier = task.lastReported;
-  const run = (isInBackground: boolean, wake: () => void) => {
+  const run = (isInBackground: boolean, wake: () => void, isPending = task.isCancelPending === true) => {
     task.isInBackground = isInBackground;
     wake();
-    runUntilIdle(task);
+    runUntilIdle(task, watchReceipt(task, isPending));
     task.isInBackground = false;
     if (isInBackground) lastEarlier = task.lastWait;
   };
-  run(task.isCancelPending === true && isBlocked(task), () => {});
+  run(task.isCancelPending === true && isBlocked(task), () => {}, wasPending);
   const isKnown = hasOwnWait(task);
   for (const result of results) {
     const wait = task.waits.get(result.wait);
@@ -178,9 +183,11 @@ function advanceCancelled(task: Task, results: Result[]): void {
       watchBystanders(task, bystanders, lastWait);
   }
   if (task.isCancelDeferred && !task.outcome && !(task.isCancelPending && isBlocked(task))) cancel(task, lastEarlier);
+  if (!task.outcome && repeatCancellation(task)) runUntilIdle(task);
 }
 
 function cancel(task: Task, lastEarlier: number): void {
+  const watcher = watchReceipt(task, task.isCancelPending === true);
   task.isCancelDeferred = false;
   task.failSuspended(() => new CancelledError());
   for (const [number, wait] of [...task.waits]) {
@@ -188,7 +195,8 @@ function cancel(task: Task, lastEarlier: number): void {
     task.withdraw(number);
     task.interrupt(wait, new CancelledError());
   }
-  runUntilIdle(task);
+  runUntilIdle(task, watcher);
+  task.isInBackground = false;
   if (task.outcome || task.waits.size > 0) return;
   const why = 'it awaits a promise that only other code can settle. `granary tasks kill` ends it';
   host.log(LOG_WARN, `Task ${task.id} cannot be cancelled yet, because ${why}.`);
@@ -219,8 +227,8 @@ function failCall(task: Task, wait: Wait, cause: CallError): void {
   } else wait.fail(cause);
 }
 
-function runUntilIdle(task: Task): void {
-  do drain();
+function runUntilIdle(task: Task, watcher?: JobWatcher): void {
+  do drain(watcher);
   while (!task.outcome && (dropOrphanedJobs() || endCondition(task) || yieldSignals(task)));
 }
 

@@ -80,6 +80,8 @@ export class Task {
   declare isCancelPending?: boolean;
   /** Whether the waits from before the cancellation have yet to fail. */
   declare isCancelDeferred?: boolean;
+  /** Set until the function itself has got the cancellation. */
+  declare receipt?: 'awaited' | 'repeated' | undefined;
   /** Whether the running code is not the function's own, and must leave a pending cancellation to that. */
   declare isInBackground?: boolean;
   /** The promises of such code whose call has failed with the cancellation, each with the last wait before that. */
@@ -132,6 +134,10 @@ export class Task {
     // This calls `trackCancellation` if the promise has no handler.
     wait.fail(error);
     if (interruption.isAwaited) this.isCancelPending = false;
+  }
+
+  receiveCancellation(): void {
+    [this.isCancelPending, this.receipt] = [false, undefined];
   }
 
   failSuspended(error: () => CancelledError): void {
