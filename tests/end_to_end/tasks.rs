@@ -99,10 +99,13 @@ fn signals(host: &Host) {
 }
 
 fn callers_attach(host: &Host) {
-    let keyed = Request::new("POST", "/v1/grains/worker/keyed/approval").header("idempotency-key", "k");
-    let keyed = keyed.header("granary-timeout", "50ms").body(HOUR);
-    let task = host.client().send(&keyed).expect(202).json()["task"].take();
-    assert_eq!(host.client().send(&keyed).expect(202).json()["task"], task);
+    let keyed = |name, value| {
+        let request = Request::new("POST", "/v1/grains/worker/keyed/approval").header("idempotency-key", "k");
+        host.client().send(&request.header(name, value).body(HOUR))
+    };
+    let task = keyed("prefer", "respond-async").expect(202).json()["task"].take();
+    // The timeout also covers the lookup of the task, which gets a 504 if it is late.
+    assert_eq!(keyed("granary-timeout", "1s").expect(202).json()["task"], task);
 
     let mut socket = Socket::open(host);
     socket.request(

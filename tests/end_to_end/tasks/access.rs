@@ -7,15 +7,14 @@ fn end_users_reach_only_their_own_tasks() {
     let keys = Keys::generate();
     let host = Host::start_with(&user_flags("--users-public-key", &keys.path("public.pem")));
     host.deploy("worker");
-    let send = |user: &str, verb: &str, path: &str, args: &str| {
+    let request = |user: &str, verb: &str, path: &str| {
         let bearer = format!("Bearer {}", keys.token(json!({"sub": user})));
-        let request = Request::new(verb, format!("/v1/{path}")).header("authorization", &bearer);
-        Client::new(host.address()).send(&request.header("granary-timeout", "50ms").body(args))
+        Request::new(verb, format!("/v1/{path}")).header("authorization", &bearer)
     };
-    let id = send("ann", "POST", "grains/worker/ann/approval", HOUR)
-        .expect(202)
-        .json()["task"]
-        .take();
+    let send =
+        |user, verb, path: &str, args: &str| Client::new(host.address()).send(&request(user, verb, path).body(args));
+    let started = request("ann", "POST", "grains/worker/ann/approval").header("prefer", "respond-async");
+    let id = Client::new(host.address()).send(&started.body(HOUR)).expect(202).json()["task"].take();
     let own = format!("tasks/worker/ann/{}", id.as_str().unwrap());
     let own_result = format!("{own}/result");
     let closed = format!("tasks/{}", start(&host, "worker/ann/gate", "[]"));
@@ -35,7 +34,9 @@ fn end_users_reach_only_their_own_tasks() {
         assert!([403, 404].contains(&reply.status), "{user} {path}: {}", reply.text());
     }
     assert_eq!(send("ann", "GET", &own, "").value().get("timeline"), None);
-    send("ann", "GET", &own_result, "").expect(202);
+    // Only this request cannot miss its deadline: a wait that times out is answered with 202.
+    let poll = request("ann", "GET", &own_result).header("granary-timeout", "50ms");
+    Client::new(host.address()).send(&poll).expect(202);
     send("ann", "POST", "grains/worker/ann/approve", r#"["mine"]"#).expect(200);
     assert_eq!(result(&host, &own["tasks/".len()..]).value(), "mine");
     assert_eq!(send("ann", "GET", &own_result, "").value(), "mine");
