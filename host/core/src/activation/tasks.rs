@@ -1,4 +1,4 @@
-//! How tasks bear on their activation: they hold its upgrade back, and a workflow's expiry deletes it.
+//! How tasks bear on their activation: they hold its upgrade back, they read responses, and a workflow's expiry deletes it.
 //!
 //! **Not here:** their steps, which run like other deliveries ([`effects`](super::effects)).
 
@@ -7,7 +7,11 @@ use super::{Activation, Now, Output, Phase, Running};
 use crate::api::{CallFailure, Code};
 use crate::message::{Request, Work};
 use crate::system::rules::Rule;
-use crate::system::{Awake, Batch, Delivery, Encoding, Origin, SystemWork, Tasks};
+use crate::system::{Awake, Batch, Delivery, Encoding, Origin, Part, SystemWork, Tasks};
+use crate::time::Time;
+
+/// A grain that has got two parts of responses within this time will probably get another soon.
+pub const STREAMING_NANOS: u64 = 250_000_000;
 
 impl Activation {
     /// The grain's committed tasks.
@@ -18,6 +22,29 @@ impl Activation {
     /// Whether a task keeps the grain on its revision.
     pub fn is_pinned(&self) -> bool {
         self.tasks().is_some_and(Tasks::is_pinned) && Rule::Pin.holds()
+    }
+
+    /// Whether parts of responses arrive in quick succession.
+    pub fn is_streaming(&self, now: Time) -> bool {
+        let older = self.effects.as_ref().and_then(|active| active.parts[0]);
+        older.is_some_and(|at| now.nanos_since(at) < STREAMING_NANOS)
+    }
+
+    /// Commits a part, and runs its step when the request returns from the mailbox. So both commits share a sync, and the
+    /// reply finds the task waiting for the next part.
+    ///
+    /// One commit for both would be unsafe: while the step runs, a copy of the part would be acknowledged although no
+    /// commit has it, and a crash would then leave a gap in the response.
+    pub(super) fn start_part(&mut self, now: Now, part: &Part, request: Request, out: &mut Vec<Output>) -> bool {
+        let (running, ledger) = (Running::of(Some(&request)), self.ledger(now));
+        if let Some(step) = ledger.step_for_part(part, now.durable) {
+            return self.run_delivery(now, step, request, out);
+        }
+        ledger.accept_part(part);
+        let active = self.active();
+        (active.unfinished, active.parts) = (Some(request), [active.parts[1], Some(now.time)]);
+        self.record(now, running, Vec::new(), out);
+        true
     }
 
     /// Whether an upgrade to the current revision has found the grain pinned, and it still is.

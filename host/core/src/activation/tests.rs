@@ -7,6 +7,7 @@ mod fairness;
 mod memory;
 mod messages;
 mod ousting;
+mod parts;
 mod repeats;
 mod resting;
 mod retries;
@@ -93,7 +94,7 @@ impl World {
             Output::Answer { token, reply, .. } => {
                 self.rests_on.push(reply.rests_on);
                 let word = match reply.result {
-                    Ok(value) => String::from_utf8(value).unwrap(),
+                    Ok(value) => String::from_utf8_lossy(&value).into_owned(),
                     Err(failure) => format!("{} {}", failure.code, failure.committed.as_str()),
                 };
                 self.log.push(format!("answer {} {word}", token.0));

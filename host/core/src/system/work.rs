@@ -256,7 +256,10 @@ impl SystemWork {
     pub fn runs_turns(&self) -> bool {
         match self {
             SystemWork::Deliver(batch) => !batch.has_only_replies(),
-            work => matches!(work, SystemWork::Wake | SystemWork::CompleteFetch(_)),
+            work => matches!(
+                work,
+                SystemWork::Wake | SystemWork::CompleteFetch(_) | SystemWork::Part(_)
+            ),
         }
     }
 

@@ -20,8 +20,12 @@ use crate::retry::Ending;
 /// The largest part of a document, and of an event stream, whose parts take much more CPU time per byte.
 const DOCUMENT_PART: usize = 256 << 10;
 const EVENTS_PART: usize = 32 << 10;
-/// The least time between two parts that are not full.
+/// The least time between two parts that are not full, on an idle host and on a busy one.
 const INTERVAL: Duration = Duration::from_millis(25);
+const BUSY_INTERVAL: Duration = Duration::from_millis(60);
+/// Between those, the interval is this multiple of the time that the previous part took. Most of a part's cost does not
+/// depend on its size, so a host whose queues grow relieves itself with fewer and larger parts.
+const INTERVAL_FACTOR: u32 = 6;
 /// How long to wait for the frames behind one that has arrived, which hyper passes on one at a time.
 const LINGER: Duration = Duration::from_millis(1);
 /// How long the first part waits: for the first byte of a stream, and for the last one of a document.
@@ -87,13 +91,14 @@ impl Attempt<'_> {
             if is_first && is_last {
                 return Ok(response);
             }
-            earliest = Instant::now() + INTERVAL;
+            let sent = Instant::now();
             let part = Part { response, is_last };
             let unread = |_| {
                 let message = format!("the task has not read the response from {} in time", request.origin());
                 (Ending::Permanent, FailureCode::Timeout.because(message))
             };
-            let is_wanted = timeout_at(Instant::now() + request.timeout, receiver.part(part)).await;
+            let is_wanted = timeout_at(sent + request.timeout, receiver.part(part)).await;
+            earliest = sent + (sent.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL, BUSY_INTERVAL);
             if !is_wanted.map_err(unread)? {
                 // Another host may have taken the request over, so this must not pass for its response.
                 let message = format!("the response from {} was abandoned", request.origin());

@@ -6,7 +6,7 @@
 //!
 //! The graphs are read at different times. A cycle stays as it is, so only one that is just dissolving can be misjudged.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{TaskId, WaitId};
 use crate::id::GrainName;
@@ -73,8 +73,10 @@ pub fn search(grain: &GrainName, held: Result<TaskId, &GrainName>, graphs: &BTre
         return Search::Needs(walk.missing);
     };
     walk.enter_pins(grain, None);
-    while let Some(at) = walk.queue.pop_front() {
-        let (here, task) = walk.reached[at].0;
+    for at in 0.. {
+        let Some(&((here, task), _)) = walk.reached.get(at) else {
+            break;
+        };
         let mut held = BTreeSet::new();
         held.extend(task.held_since_ms.map(|_| (here, Ok(task.id))));
         for call in &task.calls {
@@ -114,7 +116,6 @@ struct Walk<'a> {
     /// Each task with the index of the one that waits for it.
     reached: Vec<(Node<'a>, Option<usize>)>,
     seen: BTreeSet<(&'a GrainName, Option<TaskId>)>,
-    queue: VecDeque<usize>,
     missing: BTreeSet<GrainName>,
 }
 
@@ -140,7 +141,6 @@ impl<'a> Walk<'a> {
             stuck,
             reached: Vec::new(),
             seen: BTreeSet::new(),
-            queue: VecDeque::new(),
             missing: BTreeSet::new(),
         }
     }
@@ -174,7 +174,6 @@ impl<'a> Walk<'a> {
 
     fn enter(&mut self, node: Node<'a>, from: Option<usize>) {
         if self.seen.insert((node.0, Some(node.1.id))) {
-            self.queue.push_back(self.reached.len());
             self.reached.push((node, from));
         }
     }

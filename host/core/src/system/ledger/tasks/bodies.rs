@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::id::Lsn;
 use crate::system::edit::Edit;
 use crate::system::fetches::{FetchProgress, Part, PartReceipt};
-use crate::system::ledger::Ledger;
+use crate::system::ledger::{Delivery, Ledger, Origin};
 use crate::system::rules::Rule;
 use crate::system::tasks::{TaskError, TaskId, TaskResult, Wait, WaitId, WaitKind};
 
@@ -27,6 +28,16 @@ impl Ledger {
         ));
         self.end_wait(wait, Ok(part.value.clone()));
         PartReceipt::Taken
+    }
+
+    /// The step that reads a committed part, if it can run now and nothing else has been due for longer.
+    pub(crate) fn step_for_part(&mut self, part: &Part, durable: Lsn) -> Option<Delivery> {
+        if self.answer_part(part) != Some(PartReceipt::Taken) || self.has_edits() {
+            return None;
+        }
+        let (reader, step) = (self.request_of(part.id.number)?.task, self.next_due()?);
+        let is_reader = matches!(step.origin, Origin::Step(task) if task == reader);
+        (is_reader && !self.is_early(&step, durable)).then_some(step)
     }
 
     fn recipient(&self, part: &Part) -> Result<WaitId, PartReceipt> {

@@ -44,7 +44,7 @@ impl Ledger {
 
     /// Notes that a sender's next message needs the new code.
     pub(crate) fn hold_message(&mut self, sender: &Sender, number: u64) {
-        if self.held.len() >= HELD_SENDER_LIMIT {
+        if self.held.len() >= HELD_SENDER_LIMIT && !self.held.contains_key(sender) {
             self.held.pop_first();
         }
         self.held.insert(sender.clone(), number);

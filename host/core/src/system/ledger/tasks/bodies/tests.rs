@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::id::{GrainKey, GrainName, GrainType, HostId, Lsn, RequestId, Revision};
+use crate::id::{GrainKey, GrainName, GrainType, HostId, RequestId, Revision};
 use crate::rng::Rng;
 use crate::system::fetches::{Claim, ClaimFetch, Claimed, Fetch, FetchId};
 use crate::system::rules::BROKEN;
