@@ -3,6 +3,7 @@
 //! Redirects are returned to the guest and proxies are never used, because either would bypass the origin check.
 
 mod connection;
+mod decoding;
 mod parts;
 mod pools;
 mod response;
@@ -281,6 +282,8 @@ fn headers(request: &Request, grant: &Grant, labels: &Labels) -> Result<HeaderMa
         ("idempotency-key", Some(labels.idempotency_key.as_str())),
         ("traceparent", labels.traceparent.as_deref()),
         ("user-agent", Some(USER_AGENT)),
+        // Without it, a server may choose any encoding.
+        ("accept-encoding", request.is_in_parts().then_some("identity")),
         ("content-length", (is_write && request.body.is_empty()).then_some("0")),
     ];
     for (name, value) in defaults {

@@ -29,6 +29,8 @@ pub enum FailureCode {
     Timeout,
     /// The server responded, but with too much.
     ResponseTooLarge,
+    /// A response in parts cannot be decompressed.
+    BadReply,
     /// An at-most-once request may have been sent.
     Unknown,
 }
@@ -45,6 +47,7 @@ impl FailureCode {
             FailureCode::ConnectFailed => "connect_failed",
             FailureCode::Timeout => "timeout",
             FailureCode::ResponseTooLarge => "response_too_large",
+            FailureCode::BadReply => "bad_reply",
             FailureCode::Unknown => "unknown",
         }
     }

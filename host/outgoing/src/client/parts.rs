@@ -5,16 +5,20 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
+use hyper::ext::ReasonPhrase;
 use tokio::time::{Instant, timeout_at};
 
+use super::decoding::Decoder;
 use super::response::{EVENT_STREAM, Response, has_type, is_close_delimited, is_unexpected_eof};
 use super::{Attempt, interrupted, timed_out};
 use crate::chunks::{incomplete_secret, mask};
 use crate::failure::{Failure, FailureCode};
 use crate::latin1;
 use crate::limits::encoded_len;
+use crate::request::Request;
 use crate::retry::Ending;
 
 /// The largest part of a document, and of an event stream, whose parts take much more CPU time per byte.
@@ -66,16 +70,19 @@ impl Attempt<'_> {
         let mut reader = Reader {
             is_close_delimited: is_close_delimited(&head.headers, &body),
             body,
+            decoder: Decoder::of(&head.headers),
+            encoded: Bytes::new(),
             limit: if is_events { EVENTS_PART } else { DOCUMENT_PART },
             pending: Vec::new(),
             ready: 0,
             has_ended: false,
         };
         // What is pending, which may exceed a part by a frame, and the part in its encoded form.
-        let length = reader.body.size_hint().exact().unwrap_or(u64::MAX);
-        let largest = length.min(reader.limit as u64) as usize;
+        let length = reader.body.size_hint().exact().filter(|_| reader.decoder.is_none());
+        let largest = length.unwrap_or(u64::MAX).min(reader.limit as u64) as usize;
         self.slot.cover(&mut self.memory, encoded_len(3 * largest)).await;
-        let status = head.status.as_u16();
+        let (status, reason) = (head.status.as_u16(), head.extensions.get::<ReasonPhrase>());
+        let mut reason = reason.map(|reason| latin1::decode(reason.as_bytes()));
         let headers = head
             .headers
             .iter()
@@ -86,8 +93,14 @@ impl Attempt<'_> {
             let latest = first.is_some().then(|| earliest.max(Instant::now() + FIRST_BYTE_WAIT));
             let body = reader.next(self, earliest, latest).await?;
             let (is_first, is_last) = (first.is_some(), reader.has_ended && reader.pending.is_empty());
-            let headers = first.take().unwrap_or_default();
-            let response = Response { status, headers, body }.masked(self.grant.masked());
+            let (headers, own_reason) = (first.take().unwrap_or_default(), reason.take());
+            let response = Response {
+                status,
+                own_reason,
+                headers,
+                body,
+            }
+            .masked(self.grant.masked());
             if is_first && is_last {
                 return Ok(response);
             }
@@ -116,6 +129,9 @@ impl Attempt<'_> {
 
 struct Reader {
     body: Incoming,
+    decoder: Option<Decoder>,
+    /// What the decoder has yet to get of the last frame.
+    encoded: Bytes,
     is_close_delimited: bool,
     limit: usize,
     pending: Vec<u8>,
@@ -134,16 +150,28 @@ impl Reader {
     ) -> Result<Vec<u8>, (Ending, Failure)> {
         let (request, mut due) = (attempt.request, None);
         while !self.has_ended && self.ready < self.limit {
+            if let Some(decoder) = self.decoder.as_mut().filter(|_| !self.encoded.is_empty()) {
+                let bytes = decoder
+                    .decode(&mut self.encoded)
+                    .map_err(|error| undecodable(request, &error))?;
+                self.push(attempt, &bytes);
+                continue;
+            }
             if self.ready > 0 {
                 due.get_or_insert_with(|| earliest.max(Instant::now() + LINGER));
             }
             let until = due.or(latest);
             match timeout_at(until.unwrap_or(Instant::now() + request.timeout), self.body.frame()).await {
+                Ok(Some(Ok(frame))) if self.decoder.is_some() => self.encoded = frame.into_data().unwrap_or_default(),
                 Ok(Some(Ok(frame))) => self.push(attempt, &frame.into_data().unwrap_or_default()),
                 Ok(Some(Err(error))) if !(self.is_close_delimited && is_unexpected_eof(&error)) => {
                     return Err(interrupted(request, &error));
                 }
-                Ok(_) => (self.has_ended, self.ready) = (true, self.pending.len()),
+                Ok(_) => {
+                    let checked = self.decoder.as_mut().map_or(Ok(()), Decoder::finish);
+                    checked.map_err(|error| undecodable(request, &error))?;
+                    (self.has_ended, self.ready) = (true, self.pending.len());
+                }
                 Err(_) if until.is_some() => break,
                 Err(_) => return Err(timed_out(request)),
             }
@@ -159,4 +187,9 @@ impl Reader {
         attempt.grant.masked().for_each(|secret| mask(unchecked, secret));
         self.ready += unchecked.len() - incomplete_secret(unchecked, attempt.grant.masked());
     }
+}
+
+fn undecodable(request: &Request, error: &std::io::Error) -> (Ending, Failure) {
+    let message = format!("cannot decompress the response from {}: {error}", request.origin());
+    (Ending::Permanent, FailureCode::BadReply.because(message))
 }

@@ -22,6 +22,8 @@ pub(super) const EVENT_STREAM: &str = "text/event-stream";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Response {
     pub status: u16,
+    /// The server's text for the status, if that is not the usual one. Only a response in parts has it.
+    pub own_reason: Option<String>,
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
@@ -81,6 +83,7 @@ impl Attempt<'_> {
         split(None);
         Ok(Response {
             status: head.status.as_u16(),
+            own_reason: None,
             headers: headers_as_text(&head.headers),
             body,
         })
@@ -88,17 +91,22 @@ impl Attempt<'_> {
 }
 
 impl Response {
-    /// The usual text for the status. HTTP gives the server's own no meaning.
-    pub fn reason(&self) -> &'static str {
-        let status = hyper::StatusCode::from_u16(self.status).ok();
-        status.and_then(|status| status.canonical_reason()).unwrap_or_default()
+    /// The text for the status.
+    pub fn reason(&self) -> &str {
+        let usual = || hyper::StatusCode::from_u16(self.status).ok()?.canonical_reason();
+        self.own_reason.as_deref().or_else(usual).unwrap_or_default()
     }
 
     /// Overwrites secrets that the server has echoed, as error messages often do. An encoded copy is not found.
     pub(super) fn masked<'a>(mut self, secrets: impl Iterator<Item = &'a String>) -> Response {
         for secret in secrets {
             let stars = "*".repeat(secret.len());
-            for (_, value) in &mut self.headers {
+            for value in self
+                .headers
+                .iter_mut()
+                .map(|(_, value)| value)
+                .chain(&mut self.own_reason)
+            {
                 *value = value.replace(secret, &stars);
             }
             mask(&mut self.body, secret);

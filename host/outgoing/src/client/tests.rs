@@ -151,6 +151,35 @@ async fn a_request_has_its_secret_and_labels_and_an_echoed_secret_is_masked() {
 }
 
 #[tokio::test]
+async fn a_response_in_parts_is_decompressed_before_it_is_masked() {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+    write!(encoder, "bad {SECRET}").unwrap();
+    let (body, listener) = (encoder.finish().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        ["gzip", "br"].map(|coding| {
+            let (stream, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let request: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            let (status, len) = (format!("HTTP/1.1 401 Not {SECRET}\r\n"), body.len());
+            let head = format!("{status}{CLOSE}content-encoding: {coding}\r\ncontent-length: {len}\r\n\r\n");
+            (&stream).write_all(&[head.as_bytes(), &body].concat()).unwrap();
+            request
+        })
+    });
+    let (head, mask) = (json!({"stream": true, "body": ""}), "*".repeat(SECRET.len()));
+    let response = send(&url, head.clone()).await.unwrap();
+    assert_eq!(response.reason(), format!("Not {mask}"));
+    assert_eq!(response.body, format!("bad {mask}").as_bytes());
+    let failure = send(&url, head).await.unwrap_err();
+    assert!(
+        failure.code == FailureCode::BadReply && failure.message.contains("`br`"),
+        "{failure:?}"
+    );
+    assert!(server.join().unwrap()[0].contains(&"accept-encoding: identity".to_owned()));
+}
+
+#[tokio::test]
 async fn a_private_address_is_refused_also_by_name_and_with_a_pooled_connection() {
     let (server, client) = (Server::start(&[OK]), client());
     for host in ["127.0.0.1", "localhost"] {

@@ -51,7 +51,7 @@ enum FetchResult<'a> {
         body: &'a [u8],
         /// Only for a task.
         #[serde(skip_serializing_if = "Option::is_none")]
-        reason: Option<&'static str>,
+        reason: Option<&'a str>,
         /// The request's number, if another part follows.
         #[serde(skip_serializing_if = "Option::is_none")]
         more: Option<u64>,

@@ -30,7 +30,9 @@ impl TurnEffects {
         let base = self.base.as_ref();
         let (committed, last_number) = base.map_or((0, 0), |base| (base.fetches.len(), base.counters.last_number));
         if committed + self.fetches.added.len() - self.fetches.removed.len() >= FETCH_LIMIT {
-            let detail = format!("the grain already has {FETCH_LIMIT} pending HTTP requests: retry later");
+            let detail = format!(
+                "the grain already has {FETCH_LIMIT} pending HTTP requests: retry later, or cancel the bodies that are unread"
+            );
             return Err(CallFailure::before(Code::OutboxFull, detail));
         }
         self.check_size(&fetch.callback, 0)?;
