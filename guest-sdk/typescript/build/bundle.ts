@@ -3,7 +3,7 @@
 import fs from 'node:fs';
 import { createRequire, isBuiltin } from 'node:module';
 import path from 'node:path';
-import esbuild, { type Plugin } from 'esbuild';
+import esbuild, { type BuildFailure, type Plugin } from 'esbuild';
 import { type API, ModuleKind, ScriptTarget } from 'typescript/sync';
 import { topLevelClasses } from './classes.ts';
 import { INTL_MODULE, intlPlugin } from './intl.ts';
@@ -13,6 +13,9 @@ import { TSCONFIG } from './tsconfig.ts';
 
 const URL_PACKAGE = 'core-js-pure';
 const STREAMS_PACKAGE = 'web-streams-polyfill';
+const CONDITIONS = ['granary', 'worker', 'module'];
+/** Only a second choice: such builds may expect their platform's globals, and projects that build must not change. */
+const EDGE_CONDITIONS = ['edge-light', 'workerd', 'edge'];
 const ALTERNATIVES: Record<string, string> = {
   buffer: 'use `Uint8Array`, or install the npm package `buffer`',
   crypto: 'use the global `crypto` for random values, and a pure JavaScript package for hashes',
@@ -90,8 +93,8 @@ async function run(
     import { start } from ${quoted('runtime/handler.ts')};
     import * as exported from ${quoted(path.resolve(script))};
     start({ ${selected} });`;
-  const { outputFiles = [] } = await esbuild
-    .build({
+  const build = (conditions: string[], logLevel: 'error' | 'silent') =>
+    esbuild.build({
       stdin: { contents, resolveDir: process.cwd() },
       outfile: 'bundle.js',
       write: false,
@@ -99,15 +102,22 @@ async function run(
       format: 'iife',
       banner: { js: '"use strict";' },
       platform: 'browser',
-      conditions: ['granary', 'worker', 'module'],
+      conditions,
       target: 'es2024',
       sourcemap: 'external',
       define: { 'process.env.NODE_ENV': '"production"', __granarySalt: JSON.stringify(process.env.GRANARY_SALT ?? '') },
       alias: { 'granary-sdk': path.join(runtime, 'index.ts') },
       plugins: [...(intl ? [intl] : []), builtins, ownFiles(typescript, runtime, replaced)],
       tsconfig: TSCONFIG,
-      logLevel: 'error',
+      logLevel,
+    });
+  const { outputFiles = [] } = await build(CONDITIONS, 'silent')
+    .catch((failure: BuildFailure) => {
+      const needsNode = failure.errors?.some(({ pluginName }) => pluginName === builtins.name);
+      return needsNode ? build([...CONDITIONS, ...EDGE_CONDITIONS], 'silent') : Promise.reject(failure);
     })
+    // Again, to print the errors.
+    .catch(() => build(CONDITIONS, 'error'))
     .catch(() => Promise.reject(new Error(`cannot bundle ${script}`)));
   const output = (name: string) => outputFiles.find((file) => file.path.endsWith(name))?.text ?? '';
   return { text: output('.js'), map: JSON.parse(output('.js.map')) };

@@ -302,6 +302,10 @@ NATIVE(set_owner) {
     return JS_NewInt64(ctx, previous);
 }
 
+NATIVE(mark) { return JS_NewBool(ctx, granary_mark); }
+
+NATIVE(set_mark) { return granary_mark = JS_ToBool(ctx, argv[0]), JS_UNDEFINED; }
+
 NATIVE(job_owners) { return granary_job_owners(ctx); }
 
 NATIVE(dependents) { return granary_dependents(ctx, argv[0], JS_ToBool(ctx, argv[1])); }
@@ -368,6 +372,8 @@ static const struct {
     {"runJobs", 1, run_jobs},
     {"owner", 0, owner},
     {"setOwner", 1, set_owner},
+    {"mark", 0, mark},
+    {"setMark", 1, set_mark},
     {"jobOwners", 0, job_owners},
     {"dropJobs", 2, drop_jobs},
     {"dependents", 2, dependents},

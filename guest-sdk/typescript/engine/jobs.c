@@ -1,6 +1,7 @@
 // The functions of jobs.h. Part of internals.c, because they need QuickJS's job queue.
 
 int64_t granary_owner;
+bool granary_mark;
 
 // The jobs that wait for a step of their task, oldest first.
 static struct list_head deferred = LIST_HEAD_INIT(deferred);
@@ -35,9 +36,11 @@ static JSValue settled_by(JSValueConst handler, JSValueConst resolve) {
 
 // False after an exception.
 static bool announce(JSContext *ctx, JSJobEntry *job, JSValueConst watcher) {
-    if (JS_IsUndefined(watcher) || job->job_func != promise_reaction_job) return true;
-    bool is_rejection = JS_ToBool(ctx, job->argv[3]);
-    JSValueConst args[] = {settled_by(job->argv[2], job->argv[0]), is_rejection ? job->argv[4] : JS_UNDEFINED};
+    JSValueConst args[] = {JS_NULL, JS_UNDEFINED};
+    if (job->job_func == promise_reaction_job) {
+        args[0] = settled_by(job->argv[2], job->argv[0]);
+        if (JS_ToBool(ctx, job->argv[3])) args[1] = job->argv[4];
+    }
     JSValue returned = JS_Call(ctx, watcher, JS_UNDEFINED, 2, args);
     JS_FreeValue(ctx, returned);
     return !JS_IsException(returned);
@@ -58,12 +61,14 @@ bool granary_run_jobs(JSContext *ctx, JSValueConst watcher) {
             defer(link);
             continue;
         }
-        if (!announce(ctx, job_at(link), watcher)) return false;
         JSContext *of_job;
         granary_owner = job_at(link)->owner;
-        int ran = JS_ExecutePendingJob(ctx->rt, &of_job);
+        granary_mark = job_at(link)->is_marked;
+        bool is_announced = JS_IsUndefined(watcher) || announce(ctx, job_at(link), watcher);
+        bool has_run = is_announced && JS_ExecutePendingJob(ctx->rt, &of_job) >= 0;
         granary_owner = owner;
-        if (ran < 0) return false;
+        granary_mark = false;
+        if (!has_run) return false;
     }
     return true;
 }

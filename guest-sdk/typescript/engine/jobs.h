@@ -6,8 +6,11 @@
 // The owner of the code that is running: zero, or a task's even number. The lowest bit is a flag that jobs inherit.
 extern int64_t granary_owner;
 
+// A flag of the running code that every job inherits from whoever queued it, so it follows causes rather than owners.
+extern bool granary_mark;
+
 // Runs the jobs of the current owner and those without one, and sets the others aside. False after an exception.
-// Before each reaction, `watcher` gets the promise that it will settle and the error that it handles, unless it is undefined.
+// Before each job, `watcher` gets the promise that it will settle and the error that it handles, unless it is undefined.
 bool granary_run_jobs(JSContext *ctx, JSValueConst watcher);
 
 // An array with the task of each queued job that has one.

@@ -63,10 +63,13 @@ const ATOMS = [
   ],
 ];
 
-/** Promise reactions and jobs remember their owner. */
+/** Promise reactions and jobs remember their owner, and jobs their mark. */
 const OWNERS = [
-  ['JSJobFunc *job_func;\n    int argc;', 'JSJobFunc *job_func;\n    int argc;\n    int64_t owner;'],
-  ['e->job_func = job_func;', 'e->job_func = job_func; e->owner = granary_owner;'],
+  [
+    'JSJobFunc *job_func;\n    int argc;',
+    'JSJobFunc *job_func;\n    int argc;\n    bool is_marked;\n    int64_t owner;',
+  ],
+  ['e->job_func = job_func;', 'e->job_func = job_func; e->owner = granary_owner; e->is_marked = granary_mark;'],
   ['} JSPromiseReactionData;', 'int64_t owner; } JSPromiseReactionData;'],
   ['rd->handler = js_dup(handler);', 'rd->handler = js_dup(handler); rd->owner = granary_owner;'],
   [

@@ -24,6 +24,23 @@ test('plain JavaScript is checked by its JSDoc, and builds reproducibly from any
   assert.ok(one?.equals(other as Buffer));
 });
 
+test("a package's edge build is used only if the bundle needs Node.js otherwise", async () => {
+  const exports = { workerd: './edge.js', default: './plain.js' };
+  for (const [imports, expected] of [
+    ['', 'plain'],
+    ['import "node:fs";', 'edge'],
+  ]) {
+    const modules = build({
+      'src/a.js': "import { kind } from 'both';\nexport default class A { kind() { return kind; } }",
+      'src/node_modules/both/package.json': JSON.stringify({ name: 'both', type: 'module', exports }),
+      'src/node_modules/both/edge.js': 'export const kind = "edge";',
+      'src/node_modules/both/plain.js': `${imports} export const kind = "plain";`,
+      'src/node_modules/both/plain.d.ts': 'export const kind: string;',
+    });
+    assert.equal(await new TestHost(modules).grain<{ kind(): string }>('a', 'a').kind(), expected);
+  }
+});
+
 test('a script that cannot work is refused with the cause', () => {
   for (const [code, message] of [
     [
@@ -47,6 +64,7 @@ test('a script that cannot work is refused with the cause', () => {
       "import { ctx as c } from 'granary-sdk';\nexport default class A { async a() { await c.send(A, 'q'); } }",
       /a.ts:2: `ctx.send\(...\)` does nothing by itself/,
     ],
+    ["void fetch('https://a.test/');\nexport default class A { a() {} }", /top-level code cannot use `fetch`/],
     ['export class A { a() {} }', /exports no grain type/],
     ['crypto.randomUUID();\nexport default class A { a() {} }', /top-level code .* `crypto`[\s\S]*\(a.ts:1:\d+\)/],
   ] as const) {

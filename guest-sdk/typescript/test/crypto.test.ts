@@ -30,6 +30,21 @@ test('Node.js and a grain accept what the other has signed or encrypted', async 
   }
 });
 
+test('a JWK may be in standard Base64, as in Node.js', async () => {
+  const x = generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' }).x as string;
+  for (const [jwk, algorithm] of [
+    [
+      { kty: 'oct', k: '+/+/+w==' },
+      { name: 'HMAC', hash: 'SHA-256' },
+    ],
+    [{ kty: 'OKP', crv: 'Ed25519', x: Buffer.from(x, 'base64url').toString('base64') }, { name: 'Ed25519' }],
+  ]) {
+    const key = `await subtle.importKey('jwk', ${JSON.stringify(jwk)}, ${JSON.stringify(algorithm)}, true, ['verify'])`;
+    const code = `return [...new Uint8Array(await subtle.exportKey('raw', ${key}))]`;
+    assert.deepEqual(await inGrain(code), await inNode(code));
+  }
+});
+
 test('data is read after the algorithm', async () => {
   const [isValid] =
     await inGrain(`const key = await subtle.generateKey({ name: 'HMAC', hash: 'SHA-256' }, false, ['sign', 'verify']);

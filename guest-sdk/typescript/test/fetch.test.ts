@@ -52,6 +52,59 @@ test('a body is read while it arrives, and a lost connection is an error in its 
   }
 });
 
+test('an abort ends the reading of a request body, and of a response that has arrived whole', async () => {
+  const begin = 'const stop = new AbortController(), named = ({ name }) => note(name)';
+  const body = 'body: new ReadableStream({ cancel: () => note("cancel") }), duplex: "half"';
+  const upload = `setTimeout(() => stop.abort(), 5); await fetch(${URL}, { method: "POST", ${body}, signal: stop.signal })`;
+  const stalled = await start(`${begin}; ${upload}.catch(named)`);
+  stalled.host.advance(5);
+  assert.deepEqual([await stalled.notes(), stalled.host.requests()], [['cancel', 'AbortError'], []]);
+  const reads = 'await it.clone().text().catch(named); await it.body.getReader().read().catch(named)';
+  const whole = await start(
+    `${begin}; const it = await fetch(${URL}, { signal: stop.signal }); stop.abort(); ${reads}`,
+  );
+  whole.next().respond({ json: 1 });
+  assert.deepEqual(await whole.notes(), ['AbortError', 'AbortError']);
+});
+
+test('a later request closes a response that was dropped unread, and no other', async () => {
+  const { task, next } = await start(
+    `const kept = await fetch(${URL}); for (let n = 0; n < 4; n++) note((await fetch(${URL})).ok); return kept.text()`,
+  );
+  const bodies = [0, 1, 2, 3].map(() => {
+    const body = next().stream();
+    body.write('a');
+    return body;
+  });
+  assert.deepEqual(bodies.map(({ isClosed }) => isClosed).slice(0, 3), [false, true, true]);
+  next().respond({ json: 1 });
+  bodies[0]?.end();
+  assert.equal(await task.result(), 'a');
+});
+
+test('a body that arrives in parts can be read into the buffers of its reader', async () => {
+  const { task, next } = await start(`const reader = (await fetch(${URL})).body.getReader({ mode: "byob" }), all = [];
+    for (let it; !(it = await reader.read(new Uint8Array(2))).done; ) all.push(...it.value); return all`);
+  const body = next().stream();
+  for (const bytes of [Uint8Array.of(1, 2, 3), Uint8Array.of(4)]) body.write(bytes);
+  body.end();
+  assert.deepEqual(await task.result(), [1, 2, 3, 4]);
+});
+
+test('a `data:` URL gives the same as in Node.js', async () => {
+  const urls = [
+    ',a%20b%ff%u00e9%#c',
+    'image/png;base64,AP8=',
+    ';charset=utf-8,é',
+    'a/b; BASE64,YQ',
+    ';base64,*',
+    'a/b',
+  ];
+  const read = `return Promise.all(${JSON.stringify(urls)}.map((url) => fetch("data:" + url).then(
+    async (it) => [it.status, it.url, it.headers.get("content-type"), ...new Uint8Array(await it.arrayBuffer())], ({ name }) => name)))`;
+  assert.deepEqual(await (await start(read)).task.result(), await new Function(read)());
+});
+
 test('cancelling or aborting a body closes its connection', async () => {
   for (const stop of [
     'await response.body.cancel()',
@@ -200,6 +253,40 @@ test("a task that awaits another's timer is named when that one ends", async () 
   await host.start<Scripted>('scripted', 'a').run('await shared.timer');
   await task.result();
   assert.match(JSON.stringify(host.logs), /perhaps a timer that has ended/);
+});
+
+const LOCKED = `const locked = (run) => new Promise((resolve, reject) => {
+    const start = () => run().then(resolve, reject).finally(() => (shared.queue.shift(), shared.queue[0]?.()));
+    if ((shared.queue ??= []).push(start) === 1) start();
+  });`;
+
+test('a retry that outlives its task fails, and so leaves a shared queue', async () => {
+  const retried = `fetch(${URL}).catch(() => new Promise((resolve) => setTimeout(() => resolve(), 300)))`;
+  const { host, task } = await start(`${LOCKED} locked(() => ${retried}); await ctx.sleep(1)`);
+  await task.result();
+  const next = await host.start<Scripted>('scripted', 'a').run(`${LOCKED} return locked(async () => 7)`);
+  assert.equal(await next.result(), 7);
+});
+
+test('a task that waits for the place of a killed one in a shared queue is named', async () => {
+  const { host, task } = await start(`${LOCKED} await locked(() => fetch(${URL}))`);
+  task.kill();
+  assert.deepEqual(host.logs, []);
+  await host.start<Scripted>('scripted', 'a').run(`${LOCKED} await locked(async () => 7)`);
+  assert.match(JSON.stringify(host.logs), /awaits other code, perhaps that of task \w+, which was killed/);
+});
+
+test('network errors have the messages of Node.js, by which packages decide to retry', async () => {
+  const read = `await fetch(${URL}).then((it) => it.text()).catch(({ message, cause }) => note([message, cause.code]))`;
+  const { next, notes } = await start(`${read}; ${read}`);
+  next().fail('connect_failed');
+  const body = next().stream();
+  body.write('a');
+  body.fail();
+  assert.deepEqual(await notes(), [
+    ['fetch failed', 'connect_failed'],
+    ['terminated', 'connect_failed'],
+  ]);
 });
 
 test("a project's class keeps a name that the SDK has too", async () => {

@@ -431,7 +431,7 @@ function callsAfterCancelling(guest: Guest, code: string): string[] {
   const [calls, results] = [[] as string[], [] as object[]];
   while (guest.live.has('a')) {
     const reply = guest.step('a', results.splice(0), 1);
-    calls.push(...reply.waits.flatMap(({ method }) => method ?? []));
+    calls.push(...reply.waits.flatMap(({ method, kind }) => method ?? (kind === 'fetch' ? kind : [])));
     waits = [...waits, ...reply.waits].filter(({ wait }) => !reply.withdrawn.includes(wait));
     const next = waits.shift();
     assert.ok(next || reply.outcome, `stuck: ${code}`);
@@ -459,7 +459,8 @@ test('nor can it where the function awaits a promise that a callback settles', (
 });
 
 test('nor can a helper that the function starts while the cancellation is pending', () => {
-  for (const next of [CALL, 'ctx.signal("word")']) {
+  const fetches = ['fetch("https://a.test/")', 'fetch("https://a.test/", { method: "POST", body: "x" })'];
+  for (const next of [CALL, 'ctx.signal("word")', `null; await ${CALL}`, ...fetches]) {
     const guest = new Guest();
     const rest = `try { await ${next} } catch (error) { note(error.code); await ${UNDO} }`;
     const code = `await ${CALL}; ctx.sleep(99).catch(() => {}); ${rest}`;
@@ -475,10 +476,30 @@ test('a cancellation that a callback passes on is not repeated', () => {
     'ctx.sleep(99).catch(() => resolve("an event"))',
     later('reject(cause)'),
     later('reject(new Error("wrapped", { cause }))'),
+    later('resolve(false)'),
+    'ctx.sleep(99).catch(() => resolve(ctx.sleep(1)))',
+    'ctx.sleep(99).catch(() => ctx.until(() => true).then(resolve, reject))',
   ]) {
     const code = `try { await new Promise((resolve, reject) => { ${body} }) } catch {} await ${UNDO}; await ${UNDO}`;
     assert.deepEqual(callsAfterCancelling(new Guest(), code), ['undo', 'undo'], body);
   }
+});
+
+test('nor is one that a generator or a callback handles with waits of its own', () => {
+  const handled = `try { await ctx.sleep(99) } catch { await ${UNDO} }`;
+  for (const code of [
+    `for await (const _ of (async function* () { ${handled} })());`,
+    `await new ReadableStream({ async pull(it) { ${handled} it.enqueue(1) } }, { highWaterMark: 0 }).getReader().read();`,
+    `await new Promise((resolve, reject) => ctx.sleep(99).catch(() => ${UNDO}.then(resolve, reject)));`,
+  ]) {
+    assert.deepEqual(callsAfterCancelling(new Guest(), `${code} await ${UNDO}`), ['undo', 'undo'], code);
+  }
+});
+
+test('chaining on the promise of a helper that has taken the cancellation does not receive it', () => {
+  const report = 'tail = tail.then(() => ctx.sleep(99)).catch(() => {})';
+  const code = `let tail = Promise.resolve(); ${report}; await ${BY_HAND[0]}; ${report}; await ${CALL}.catch(() => ${UNDO})`;
+  assert.deepEqual(callsAfterCancelling(new Guest(), code), ['undo']);
 });
 
 test('a helper compensates undisturbed while the cancellation is repeated for the function', () => {

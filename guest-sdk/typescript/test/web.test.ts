@@ -138,6 +138,13 @@ test('`latin1` means windows-1252', async () => {
   assert.equal(await grain.run(code), 'A€\x81“Ÿ\xa0ÿ');
 });
 
+test('a part that has only `filename*` is a file', async () => {
+  const body = `--b\r\nContent-Disposition: form-data; name="f"; filename*=UTF-8''%C3%A9+.bin\r\n\r\nx\r\n--b--`;
+  const headers = { 'content-type': 'multipart/form-data; boundary=b' };
+  const response = `new Response(${JSON.stringify(body)}, ${JSON.stringify({ headers })})`;
+  assert.equal(await grain.run(`return (await ${response}.formData()).get('f').name`), 'é+.bin');
+});
+
 test('forms pass between a grain and Node.js, and a damaged one is read or refused', async () => {
   const { below, pick } = seeded();
   const text = () =>

@@ -53,6 +53,6 @@ export function isCompensating({ informed }: Task, number: number, { promise }: 
   return [...(dependents ?? [])].some((each) => number > (informed?.get(each) ?? number));
 }
 
-export function isOwn(task: Task, { promise }: Wait): boolean {
+function isOwn(task: Task, { promise }: Wait): boolean {
   return promise !== undefined && downstream(promise)?.has(task.promise) === true;
 }

@@ -19,7 +19,7 @@ export const LOG_ERROR = 4;
 
 export type Failure = [code: string, message: string, error?: string];
 
-/** Gets the promise that the next reaction will settle, if that is known, and the error that it handles. */
+/** Gets the promise that the next job will settle, if that is known, and the error that it handles. */
 export type JobWatcher = (promise: Promise<unknown> | null, error: unknown) => void;
 
 /** The address of a plan in engine/decoder.c. */
@@ -99,6 +99,9 @@ interface Host {
   owner(): number;
   /** Returns the previous owner. */
   setOwner(owner: number): number;
+  /** Whether the running code has the mark that the jobs which it queues inherit. */
+  mark(): boolean;
+  setMark(isMarked: boolean): void;
   /** The task of each queued job that has one. */
   jobOwners(): number[];
   /** Removes the jobs that `jobOwners` has listed for a task, and rejects the promises that depend on them. */

@@ -1,54 +1,48 @@
 // Repeats a cancellation until the task's own function has got it.
 //
 // If the function awaits a promise that a callback settles, nothing tells in advance which wait is its own, so a helper in
-// the background may take the cancellation. But each promise job shows whose code it resumes. The function therefore never
-// runs on unless the cancellation has reached it or is pending again.
+// the background may take the cancellation. But each promise job shows whose code it resumes, and a mark shows whether the
+// cancellation has caused it: a job that handles the error is marked, and so are the jobs and waits that a marked one starts.
+// A marked job of the function counts as its receipt, even if a library has turned the error into a value on the way.
 
 import { CancelledError } from '../errors.ts';
-import { isInterruptible, isOwn, watchBystanders } from './bystanders.ts';
-import type { JobWatcher } from './host.ts';
+import { drain } from './calls.ts';
+import { host, type JobWatcher } from './host.ts';
 import { downstream } from './losers.ts';
 import type { Task } from './tasks.ts';
 
-/** Libraries wrap an error once or twice. */
-const DEEPEST_CAUSE = 8;
+/** Runs the task's jobs. */
+export function drainWatching(task: Task): void {
+  if (task.receipt) {
+    const isInBackground = task.isInBackground === true;
+    drain(watcherOf(task, isInBackground));
+    [task.isInBackground, task.isInFunction] = [isInBackground, false];
+  } else drain();
+}
 
-/** For one run of a task's jobs. `wasPending`: whether the cancellation was pending before whatever has queued them. */
-export function watchReceipt(task: Task, wasPending: boolean): JobWatcher {
-  const isInBackground = task.isInBackground === true;
-  let isFresh = wasPending;
+function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
   return (promise, error) => {
-    const dependents = task.receipt && promise && downstream(promise);
-    task.isInBackground = isInBackground;
-    if (!dependents) return;
-    if (!dependents.has(task.promise)) {
-      if (isCancellation(error)) watchBystanders(task, dependents, task.lastWait);
-      // It is compensating, and must not take a repeated cancellation.
-      task.isInBackground ||= [...dependents].some((each) => task.informed?.has(each));
-    } else if (task.isCancelPending) {
-      if (task.receipt === 'repeated' && isCancellation(error)) task.receiveCancellation();
-    } else if (isFresh || isCancellation(error)) {
-      // A library may have turned the error into a value, such as an event of its stream.
-      task.receiveCancellation();
-    } else {
-      [task.receipt, task.isCancelPending, isFresh] = ['repeated', true, true];
-    }
+    [task.isInBackground, task.isInFunction] = [isInBackground, false];
+    if (!task.receipt) return;
+    if (error instanceof CancelledError) host.setMark(true);
+    const isOwn = promise !== null && downstream(promise)?.has(task.promise) === true;
+    if (!host.mark()) {
+      task.isInFunction = isOwn;
+      if (isOwn && !task.isCancelPending) [task.receipt, task.isCancelPending] = ['repeated', true];
+    } else if (!isOwn) {
+      // It is compensating, and must not take the repeated cancellation.
+      task.isInBackground ||= task.receipt === 'repeated';
+    } else if (!task.isCancelPending || task.receipt === 'repeated') task.receiveCancellation();
   };
 }
 
-/** Fails the waits that the function began just as a helper took the cancellation. Returns whether there were any. */
-export function repeatCancellation(task: Task): boolean {
-  if (!task.receipt || task.isCancelPending) return false;
-  const own = [...task.waits].filter(([number, wait]) => isInterruptible(task, number, wait) && isOwn(task, wait));
-  for (const [number, wait] of own) {
-    task.withdraw(number);
-    task.interrupt(wait, new CancelledError());
+/** Marks the jobs that `end` queues if a marked job has begun the wait. */
+export function passMark<T>(task: Task, wait: number, end: () => T): T {
+  if (!task.markedWaits?.has(wait)) return end();
+  host.setMark(true);
+  try {
+    return end();
+  } finally {
+    host.setMark(false);
   }
-  if (own.length > 0) task.receiveCancellation();
-  return own.length > 0;
-}
-
-function isCancellation(error: unknown, depth = 0): boolean {
-  if (error instanceof CancelledError) return true;
-  return error instanceof Error && depth < DEEPEST_CAUSE && isCancellation(error.cause, depth + 1);
 }

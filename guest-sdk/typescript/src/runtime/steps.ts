@@ -11,12 +11,13 @@ import { drain } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
 import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
-import { host, type JobWatcher, LOG_WARN } from './host.ts';
+import { host, LOG_WARN } from './host.ts';
 import { asOutcome } from './library-errors.ts';
 import { warnIfAbandoned, yieldSignals } from './losers.ts';
 import { replaceRaces } from './races.ts';
-import { repeatCancellation, watchReceipt } from './receipt.ts';
+import { drainWatching, passMark } from './receipt.ts';
 import { abortIfRejected, logRejections, warnOfRejections } from './rejections.ts';
+import { noteLeftover, warnIfStuck } from './stuck.ts';
 import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
 import { signalDecoders } from './waits.ts';
 
@@ -70,11 +71,10 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   host.setOwner(task.owner);
   if (request.cancels && !task.isCancelled) {
     task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
-    task.receipt = 'awaited';
+    [task.receipt, task.isInFunction] = ['awaited', args !== undefined];
   }
-  const wasPending = task.isCancelPending === true;
   if (args) start(task, grain, args as unknown[]);
-  if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results ?? [], wasPending);
+  if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results ?? []);
   else advance(task, request.results ?? []);
   // Already here, so that a step which traps logs nothing about the task's end.
   abortIfRejected();
@@ -88,6 +88,7 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   task.withdrawn = undefined;
   if (task.isReady || task.hasHeardServer) task.isReady = task.hasHeardServer = false;
   const ready = findReady(task);
+  if (!outcome) warnIfStuck(task);
   const rest = outcome ? `,"outcome":${JSON.stringify(outcome)}` : '';
   return `{"ready":${ready.length > 0 ? JSON.stringify(ready) : '[]'},"waits":[${waits}],"withdrawn":[${withdrawn}]${rest}}`;
 }
@@ -98,9 +99,17 @@ function forgetOthers({ live = [], task: id }: Request): Task | undefined {
   // Every live task is in this memory, so there are others only if it has more.
   const kept = tasks.size > live.length ? new Set(live) : undefined;
   let found: Task | undefined;
+  let gone: Task | undefined;
   for (const task of tasks.values()) {
-    if (kept && !kept.has(task.id)) forget(task);
-    else if (task.id === id) found = task;
+    if (kept && !kept.has(task.id)) {
+      forget(task);
+      gone = task;
+    } else if (task.id === id) found = task;
+  }
+  if (gone) {
+    // This rejects the promises that other tasks share with it, so those are not stuck.
+    while (dropOrphanedJobs());
+    noteLeftover(`that of task ${gone.id}, which was killed`);
   }
   return found;
 }
@@ -161,33 +170,31 @@ function advance(task: Task, results: Result[]): void {
 }
 
 /** Like `advance`, and delivers the cancellation unless the function has to go on waiting. */
-function advanceCancelled(task: Task, results: Result[], wasPending: boolean): void {
+function advanceCancelled(task: Task, results: Result[]): void {
   // Later waits are those of the compensation, since the cancellation has been delivered if there is any.
   let lastEarlier = task.lastReported;
-  const run = (isInBackground: boolean, wake: () => void, isPending = task.isCancelPending === true) => {
+  const run = (isInBackground: boolean, wake: () => void) => {
     task.isInBackground = isInBackground;
     wake();
-    runUntilIdle(task, watchReceipt(task, isPending));
+    runUntilIdle(task);
     task.isInBackground = false;
     if (isInBackground) lastEarlier = task.lastWait;
   };
-  run(task.isCancelPending === true && isBlocked(task), () => {}, wasPending);
+  run(task.isCancelPending === true && isBlocked(task), () => {});
   const isKnown = hasOwnWait(task);
   for (const result of results) {
     const wait = task.waits.get(result.wait);
     if (!wait || task.outcome) continue;
     const bystanders = task.isCancelPending && isKnown ? bystandersOf(task, wait) : undefined;
     const { lastWait } = task;
-    run(bystanders !== undefined, () => handOver(task, result));
+    run(bystanders !== undefined, () => passMark(task, result.wait, () => handOver(task, result)));
     if (bystanders && result.error && wait.request.kind === 'call' && !wait.isShielded)
       watchBystanders(task, bystanders, lastWait);
   }
   if (task.isCancelDeferred && !task.outcome && !(task.isCancelPending && isBlocked(task))) cancel(task, lastEarlier);
-  if (!task.outcome && repeatCancellation(task)) runUntilIdle(task);
 }
 
 function cancel(task: Task, lastEarlier: number): void {
-  const watcher = watchReceipt(task, task.isCancelPending === true);
   task.isCancelDeferred = false;
   task.failSuspended(() => new CancelledError());
   for (const [number, wait] of [...task.waits]) {
@@ -195,8 +202,7 @@ function cancel(task: Task, lastEarlier: number): void {
     task.withdraw(number);
     task.interrupt(wait, new CancelledError());
   }
-  runUntilIdle(task, watcher);
-  task.isInBackground = false;
+  runUntilIdle(task);
   if (task.outcome || task.waits.size > 0) return;
   const why = 'it awaits a promise that only other code can settle. `granary tasks kill` ends it';
   host.log(LOG_WARN, `Task ${task.id} cannot be cancelled yet, because ${why}.`);
@@ -227,8 +233,8 @@ function failCall(task: Task, wait: Wait, cause: CallError): void {
   } else wait.fail(cause);
 }
 
-function runUntilIdle(task: Task, watcher?: JobWatcher): void {
-  do drain(watcher);
+function runUntilIdle(task: Task): void {
+  do drainWatching(task);
   while (!task.outcome && (dropOrphanedJobs() || endCondition(task) || yieldSignals(task)));
 }
 
@@ -249,9 +255,11 @@ function endCondition(task: Task): boolean {
     const wait = task.waits.get(number) as Wait;
     const verdict = evaluate(task, condition);
     if (!verdict) continue;
-    task.withdraw(number);
-    if (verdict === true) wait.succeed('null');
-    else wait.fail(verdict.error);
+    passMark(task, number, () => {
+      task.withdraw(number);
+      if (verdict === true) wait.succeed('null');
+      else wait.fail(verdict.error);
+    });
     return true;
   }
   return false;
@@ -307,15 +315,7 @@ function end(task: Task): void {
   failAll(task);
   drain();
   tasks.delete(task.owner);
-  if (hasTimers) warnOfDroppedTimers(task);
-}
-
-/** A shared batcher or rate limiter sets its timer in whichever task uses it first. */
-function warnOfDroppedTimers(ended: Task): void {
-  const woken = new Set(host.jobOwners());
-  const stuck = [...tasks.values()].find((task) => task.waits.size === 0 && !task.isReady && !woken.has(task.owner));
-  if (!stuck) return;
-  host.log(LOG_WARN, `Task ${stuck.id} awaits other code, perhaps a timer that has ended with task ${ended.id}.`);
+  if (hasTimers) noteLeftover(`a timer that has ended with task ${task.id}`);
 }
 
 function failAll(task: Task): void {

@@ -82,6 +82,10 @@ export class Task {
   declare isCancelDeferred?: boolean;
   /** Set until the function itself has got the cancellation. */
   declare receipt?: 'awaited' | 'repeated' | undefined;
+  /** Whether the running code is the function's, and has yet to get the cancellation. */
+  declare isInFunction?: boolean;
+  /** Until then, the waits that the cancellation has caused. */
+  declare markedWaits?: Set<number>;
   /** Whether the running code is not the function's own, and must leave a pending cancellation to that. */
   declare isInBackground?: boolean;
   /** The promises of such code whose call has failed with the cancellation, each with the last wait before that. */
@@ -96,6 +100,7 @@ export class Task {
   /** The requests that the cancellation has failed, by their fingerprints. */
   declare refusedRequests?: Set<string>;
   declare refusals?: number;
+  declare wasReportedStuck?: boolean;
 
   constructor(
     readonly id: string,
@@ -106,20 +111,26 @@ export class Task {
     tasks.set(this.owner, this);
   }
 
-  /** Whether a wait that begins now has to fail. */
+  /** Whether a wait that begins now has to fail. In the function that also holds after a helper's wait has failed. */
   get takesCancellation(): boolean {
-    return this.isCancelPending === true && !this.isInBackground;
+    return (this.isCancelPending === true || this.isInFunction === true) && !this.isInBackground;
+  }
+
+  /** Whether code that has outlived the task gets another error. */
+  refuses(): boolean {
+    this.refusals = (this.refusals ?? 0) + 1;
+    return this.refusals <= REFUSALS_AFTER_END;
   }
 
   /** Returns the wait's number, unless it has failed at once. */
   begin(wait: Wait): number | undefined {
     if (this.hasEnded) {
-      this.refusals = (this.refusals ?? 0) + 1;
-      if (this.refusals <= REFUSALS_AFTER_END) wait.fail(endedError());
+      if (this.refuses()) wait.fail(endedError());
     } else if (this.takesCancellation && !wait.isShielded) {
       this.interrupt(wait, new CancelledError());
     } else {
       this.waits.set(++this.lastWait, wait);
+      if (this.receipt && host.mark()) this.markedWaits = (this.markedWaits ?? new Set()).add(this.lastWait);
       if (wait.condition) this.conditions = (this.conditions ?? new Map()).set(this.lastWait, wait.condition);
       if (wait.signal) this.signals = (this.signals ?? new Map()).set(this.lastWait, wait.signal);
       return this.lastWait;
@@ -137,7 +148,7 @@ export class Task {
   }
 
   receiveCancellation(): void {
-    [this.isCancelPending, this.receipt] = [false, undefined];
+    [this.isCancelPending, this.isInFunction, this.receipt] = [false, false, undefined];
   }
 
   failSuspended(error: () => CancelledError): void {
@@ -150,6 +161,7 @@ export class Task {
   remove(number: number): boolean {
     this.conditions?.delete(number);
     this.signals?.delete(number);
+    this.markedWaits?.delete(number);
     return this.waits.delete(number);
   }
 

@@ -3,6 +3,7 @@
 import { EffectError } from '../errors.ts';
 import { host } from '../runtime/host.ts';
 import { causedByServer } from '../runtime/library-errors.ts';
+import { type AbortSignal, onAbort } from './abort.ts';
 import { Blob, contentOf, streamOf } from './blob.ts';
 import { TextDecoder } from './encoding.ts';
 import { FormData } from './form-data.ts';
@@ -16,15 +17,22 @@ const WHOLE_LIMIT = 16 << 20;
 
 export class TooLargeError extends RangeError {}
 
+type Source = Uint8Array | ReadableStream<Uint8Array>;
+
 /** A body stays bytes until somebody asks for its stream, which most never do. */
 export class Content {
-  #source: Uint8Array | ReadableStream<Uint8Array>;
+  /** A function makes the stream of a response, whose cycles would hide that the response has been dropped. */
+  #source: Source | (() => Source);
   #wasRead = false;
 
-  /** `isReplayable` is whether it has come from bytes, so that a redirect can send it again. */
+  /**
+   * `isReplayable` is whether it has come from bytes, so that a redirect can send it again. `signal` is that of a response
+   * which has arrived whole, and fails its reading as it would that of a longer one.
+   */
   constructor(
-    source: Uint8Array | ReadableStream<Uint8Array>,
+    source: Source | (() => Source),
     readonly isReplayable = source instanceof Uint8Array,
+    readonly signal?: AbortSignal,
   ) {
     this.#source = source;
   }
@@ -40,8 +48,11 @@ export class Content {
   }
 
   get stream(): ReadableStream<Uint8Array> {
-    if (!(this.#source instanceof Uint8Array)) return this.#source;
-    this.#source = streamOf(this.#source);
+    const source = this.#open();
+    if (!(source instanceof Uint8Array)) return source;
+    const { signal } = this;
+    const isAborted = signal?.aborted && !this.#wasRead;
+    this.#source = isAborted ? new ReadableStream({ start: (it) => it.error(signal.reason) }) : streamOf(source);
     if (this.#wasRead) void this.#source.getReader().cancel();
     return this.#source;
   }
@@ -57,8 +68,9 @@ export class Content {
 
   clone(): Content {
     this.requireUsable();
-    if (this.#source instanceof Uint8Array) return new Content(this.#source);
-    const [own, other] = this.#source.tee();
+    const source = this.#open();
+    if (source instanceof Uint8Array) return new Content(source, true, this.signal);
+    const [own, other] = source.tee();
     this.#source = own;
     return new Content(other, this.isReplayable);
   }
@@ -66,7 +78,7 @@ export class Content {
   /** Moves the body to another request. */
   take(): Content {
     this.requireUsable();
-    const source = this.#source;
+    const source = this.#open();
     this.#wasRead = true;
     return new Content(
       source instanceof Uint8Array ? source : source.pipeThrough(new TransformStream()),
@@ -75,29 +87,47 @@ export class Content {
   }
 
   /** The bytes may be shared with a clone or a blob. */
-  async read(): Promise<Uint8Array> {
+  async read(signal = this.signal): Promise<Uint8Array> {
     this.requireUsable();
     this.#wasRead = true;
-    const source = this.#source;
+    signal?.throwIfAborted();
+    const source = this.#open();
     if (source instanceof Uint8Array) {
       this.#source = new Uint8Array();
       return source;
     }
-    const [reader, chunks] = [source.getReader(), [] as Uint8Array[]];
-    for (let length = 0; length <= WHOLE_LIMIT; ) {
-      const { done, value } = await reader.read();
-      if (done) return concatenate(chunks);
-      if (!(value instanceof Uint8Array)) throw new TypeError("a body's stream must yield Uint8Arrays");
-      chunks.push(value);
-      length += value.length;
+    const reader = source.getReader();
+    const unwatch = signal && onAbort(signal, () => void reader.cancel(signal.reason).catch(() => {}));
+    try {
+      const bytes = await readWhole(reader);
+      signal?.throwIfAborted();
+      return bytes;
+    } finally {
+      unwatch?.();
     }
-    const error = new TooLargeError(`the body has more than ${WHOLE_LIMIT} bytes: read \`body\` as a stream`);
-    void reader.cancel(error).catch(() => {});
-    throw error;
+  }
+
+  #open(): Source {
+    if (typeof this.#source === 'function') this.#source = this.#source();
+    return this.#source;
   }
 }
 
-function extract(init: unknown): [source: Uint8Array | ReadableStream<Uint8Array>, type?: string] {
+async function readWhole(reader: ReadableStreamDefaultReader<Uint8Array>): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  for (let length = 0; length <= WHOLE_LIMIT; ) {
+    const { done, value } = await reader.read();
+    if (done) return concatenate(chunks);
+    if (!(value instanceof Uint8Array)) throw new TypeError("a body's stream must yield Uint8Arrays");
+    chunks.push(value);
+    length += value.length;
+  }
+  const error = new TooLargeError(`the body has more than ${WHOLE_LIMIT} bytes: read \`body\` as a stream`);
+  void reader.cancel(error).catch(() => {});
+  throw error;
+}
+
+function extract(init: unknown): [source: Source, type?: string] {
   if (typeof init === 'object') {
     const bytes = bytesOf(init);
     if (bytes) return [bytes.slice()];

@@ -9,6 +9,11 @@ import { type AbortSignal, onAbort } from './abort.ts';
 
 /** Requests whose retries a cancelled task refuses. */
 const REFUSED_LIMIT = 256;
+/** How many unopened bodies each request checks. More than one, so that the checks keep up with the responses. */
+const CHECKED_BODIES = 4;
+
+/** The responses whose bodies have not been asked for yet, in the order of their next check. */
+const unopened = new WeakMap<Task, Map<Exchange, WeakRef<object>>>();
 
 /** Only the first has a status and headers. */
 export interface Part {
@@ -24,7 +29,7 @@ export class Exchange {
   /** Set while the host has more of the body. */
   #number: number | undefined;
   #pending: { wait: number; reject(error: unknown): void } | undefined;
-  #controller: ReadableStreamDefaultController<Uint8Array> | undefined;
+  #controller: ReadableByteStreamController | undefined;
   #unwatch: (() => void) | undefined;
 
   /** `target` is the same for a request and its retries. */
@@ -39,6 +44,7 @@ export class Exchange {
   send(head: string, body: string): Promise<Part> {
     const { task, signal } = this;
     signal?.throwIfAborted();
+    closeDropped(task);
     if (!this.wasShielded && (task.takesCancellation || task.refusedRequests?.has(this.target))) {
       if (!task.isInBackground) task.isCancelPending = false;
       throw this.failure(new CancelledError());
@@ -47,9 +53,16 @@ export class Exchange {
     return this.#next({ kind: 'fetch', head, body }, true);
   }
 
+  /** Lets a later request close this one if `body` has been dropped without its stream being asked for. */
+  closeWith(body: object): void {
+    unopened.set(this.task, (unopened.get(this.task) ?? new Map()).set(this, new WeakRef(body)));
+  }
+
   /** The host reads from the server only as fast as the task reads from this. */
-  stream(first: Uint8Array): ReadableStream<Uint8Array> {
-    const source: UnderlyingDefaultSource<Uint8Array> = {
+  stream(first: Uint8Array<ArrayBuffer>): ReadableStream<Uint8Array> {
+    unopened.get(this.task)?.delete(this);
+    const source: UnderlyingByteSource = {
+      type: 'bytes',
       start: (controller) => {
         this.#controller = controller;
         if (this.signal?.aborted) controller.error(this.signal.reason);
@@ -62,7 +75,9 @@ export class Exchange {
         const isKept = this.wasShielded || isShielded();
         const { body, more } = await this.#next({ kind: 'body', request: this.#number as number }, isKept);
         if (body) controller.enqueue(fromBase64(body));
-        if (more === undefined) controller.close();
+        if (more !== undefined) return;
+        controller.close();
+        controller.byobRequest?.respond(0);
       },
       cancel: () => this.close(),
     };
@@ -80,10 +95,15 @@ export class Exchange {
   }
 
   /** The error that `fetch` or the body fails with. */
-  failure(cause: unknown): unknown {
+  failure(cause: unknown, isOfBody = false): unknown {
     const { task } = this;
     task.hasHeardServer = true;
-    if (cause instanceof EffectError) return causedByServer(new TypeError(`fetch failed: ${cause.message}`), cause);
+    if (cause instanceof EffectError) {
+      // Packages recognize an error that is worth a retry by these exact messages of Node.js.
+      const ofNetwork = isOfBody ? 'terminated' : 'fetch failed';
+      const isTransient = cause.code === 'connect_failed' || cause.code === 'timeout';
+      return causedByServer(new TypeError(isTransient ? ofNetwork : `fetch failed: ${cause.message}`), cause);
+    }
     // Libraries take a cancellation for a network error, and their retry would get past it.
     task.refusedRequests ??= new Set();
     if (task.refusedRequests.size < REFUSED_LIMIT) task.refusedRequests.add(this.target);
@@ -109,7 +129,7 @@ export class Exchange {
       // A pending cancellation refuses a wait before the host knows of it.
       if (!this.#pending) this.close();
       this.#end();
-      reject(this.failure(cause));
+      reject(this.failure(cause, request.kind === 'body'));
     };
     const succeed = (json: string) => {
       const { Ok: part, Err: error }: { Ok: Part; Err?: { code: string; message: string } } = JSON.parse(json);
@@ -122,5 +142,16 @@ export class Exchange {
     const wait = this.task.begin({ request, isShielded: isKept, succeed, fail, promise });
     if (wait !== undefined) this.#pending = { wait, reject };
     return promise;
+  }
+}
+
+/** Code often looks only at the status. The host would keep such a request until its timeout, and a grain has only 1,024. */
+function closeDropped(task: Task): void {
+  const bodies = unopened.get(task);
+  for (let checks = Math.min(bodies?.size ?? 0, CHECKED_BODIES); bodies && checks > 0; checks--) {
+    const [exchange, body] = bodies.entries().next().value as [Exchange, WeakRef<object>];
+    bodies.delete(exchange);
+    if (body.deref()) bodies.set(exchange, body);
+    else exchange.close();
   }
 }

@@ -15,6 +15,7 @@ import {
   restorePlaceholders,
 } from '../secret.ts';
 import { Content, contentIn, isForm } from './body.ts';
+import { dataResponse } from './data-urls.ts';
 import { Exchange, type Part } from './exchange.ts';
 import { frozenHeaders } from './headers.ts';
 import { type Init, Request, sourceSignal } from './request.ts';
@@ -27,7 +28,7 @@ const FINGERPRINT_BYTES = 512;
 const SEARCHED_BYTES = 64 << 10;
 /** As in Node.js. It applies to the response's head, to each part of its body, and to the task's reading them. */
 const IDLE_TIMEOUT_MS = 300_000;
-/** The host sets these itself, and cannot decompress a response. */
+/** The host sets these itself. */
 const OMITTED =
   /^(accept-encoding|connection|content-length|expect|host|keep-alive|te|trailer|transfer-encoding|upgrade)$/;
 const OF_BODY = /^content-(encoding|language|location|type)$/;
@@ -40,19 +41,26 @@ interface Outgoing {
   body: Uint8Array | undefined;
 }
 
-export async function fetch(input: unknown, init?: Init): Promise<Response> {
+export function fetch(input: unknown, init?: Init): Promise<Response> {
+  // The build would not notice a rejected promise.
+  if (!host.handler) throw new Error('top-level code cannot use `fetch`: do that in a method marked with `@task`');
+  return fetchInTask(input, init);
+}
+
+async function fetchInTask(input: unknown, init?: Init): Promise<Response> {
   const task = requireTask('`fetch`', '`ctx.fetch` with a `@callback` method');
   const request = new Request(input, init);
   const [signal, content, wasShielded] = [sourceSignal(request), contentIn(request), isShielded()];
   signal?.throwIfAborted();
   if (request.integrity) throw new TypeError('`fetch` does not support the option `integrity`');
+  if (request.url.startsWith('data:')) return dataResponse(new URL(request.url));
   const headers = [...request.headers].filter(([name]) => !OMITTED.test(name));
   if (!request.headers.has('accept')) headers.push(['accept', '*/*']);
   let next: Outgoing = {
     url: new URL(request.url),
     method: request.method,
     headers,
-    body: content ? await content.read() : undefined,
+    body: content ? await content.read(signal) : undefined,
   };
   for (let redirects = 0; ; redirects++) {
     next.url.hash = '';
@@ -97,7 +105,10 @@ function encodeHead({ url, method, headers: given, body }: Outgoing, isForm: boo
 
 function bodyOf(exchange: Exchange, part: Part): Content {
   const first = fromBase64(part.body);
-  return new Content(part.more === undefined ? first : exchange.stream(first));
+  if (part.more === undefined) return new Content(first, true, exchange.signal);
+  const content = new Content(() => exchange.stream(first));
+  exchange.closeWith(content);
+  return content;
 }
 
 /** The host checks the new origin like any other. */

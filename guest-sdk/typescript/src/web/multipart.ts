@@ -36,7 +36,7 @@ export function readMultipart(body: Uint8Array, contentType: string): FormData {
     const [rest = '', ...lines] = text(body.subarray(at, headEnd)).split('\r\n');
     const header = (name: string) => lines.find((line) => line.toLowerCase().startsWith(name))?.slice(name.length);
     const disposition = parametersOf(header('content-disposition:') ?? '');
-    const [name, filename] = [disposition.get('name'), disposition.get('filename')];
+    const [name, filename] = [disposition.get('name'), filenameOf(disposition)];
     if (name === undefined || rest.trim() !== '') throw invalid('a part has no name');
     at = find(body, delimiter, headEnd + BLANK_LINE.length);
     const content = body.subarray(headEnd + BLANK_LINE.length, at);
@@ -51,6 +51,15 @@ export function readMultipart(body: Uint8Array, contentType: string): FormData {
 
 function parametersOf(header: string): Map<string, string> {
   return new Map(Array.from(header.matchAll(PARAMETER), ([, name = '', a, b]) => [name.toLowerCase(), a ?? b ?? '']));
+}
+
+/** RFC 7578 forbids `filename*`, but some clients send only that, and their file must not be decoded as text. */
+function filenameOf(disposition: Map<string, string>): string | undefined {
+  const extended = disposition.get('filename*')?.split("'").at(-1);
+  return (
+    disposition.get('filename') ??
+    (extended && (new URLSearchParams(`n=${extended.replaceAll('+', '%2B')}`).get('n') ?? ''))
+  );
 }
 
 function unescaped(name: string): string {

@@ -1,6 +1,6 @@
 // `setTimeout` and `setInterval`, as sleeps of the running task. One that is cleared within its step never reaches the host.
 
-import { isShielded, requireTask, runAs, type Task, type Wait } from '../runtime/tasks.ts';
+import { endedError, isShielded, requireTask, runAs, type Task, type Wait } from '../runtime/tasks.ts';
 import { reportError } from './events.ts';
 
 /** Node.js's. Otherwise a loop of intervals could take no time at all. */
@@ -37,6 +37,8 @@ export function startTimer(
   given: () => unknown = callback,
 ): number {
   const task = requireTask(what, '`ctx.schedule`');
+  // It would never fire. An error lets a package's retry end, and so release its place in a shared queue.
+  if (task.hasEnded && task.refuses()) throw endedError();
   const [id, owner] = [++lastId, task.owner + Number(isShielded())];
   const arm = () => {
     const request = { kind: 'sleep', until_ms: Math.min(Date.now() + delayMs, Number.MAX_SAFE_INTEGER) } as const;

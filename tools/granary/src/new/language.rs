@@ -61,14 +61,15 @@ impl Language {
 fn script_files(template: &str, example: &str, name: &str) -> Option<Vec<File>> {
     embedded::below(template).next()?;
     // A template's further types have its name as a prefix.
-    let (old, new) = (format!("name: '{example}"), format!("name: '{name}"));
+    let rename = |text: &str| {
+        let replace = |text: &str, before| text.replace(&format!("{before}'{example}"), &format!("{before}'{name}"));
+        replace(&replace(text, "name: "), "const TYPE = ")
+    };
     // A template with packages of its own has its own manifest.
     let is_replaced = |path: &str| embedded::below(template).any(|(own, _)| own == path);
     let shared = embedded::below("guest-sdk/typescript/templates/project").filter(|(path, _)| !is_replaced(path));
     let own = embedded::below(template).chain(shared);
-    let mut files: Vec<File> = own
-        .map(|(path, text)| File::new(path, text.replace(&old, &new)))
-        .collect();
+    let mut files: Vec<File> = own.map(|(path, text)| File::new(path, rename(text))).collect();
     let settings = files.iter_mut().find(|file| file.path == grain_toml::NAME)?;
     settings.text += &grain_toml::new_salt();
     files.extend(script::sdk().map(|(path, text)| File::new(format!("{}/{path}", script::SDK), text)));
@@ -93,6 +94,20 @@ fn camel_case(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_script_and_its_tests_use_the_project_s_name_for_their_types() {
+        for template in Template::value_variants() {
+            let example = format!("'{}", template.to_possible_value().unwrap().get_name());
+            let files = Language::Typescript.files(*template, "shop").unwrap_or_default();
+            for file in files.iter().filter(|file| !file.path.starts_with(script::SDK)) {
+                let is_left = ["'", "-"]
+                    .iter()
+                    .any(|end| file.text.contains(&format!("{example}{end}")));
+                assert!(!is_left, "{example} in {}", file.path);
+            }
+        }
+    }
 
     #[test]
     fn each_language_has_its_templates_under_the_project_s_name() {

@@ -157,7 +157,9 @@ function checkLimits(jwk: Jwk, key: Omit<KeyState, 'material'>, length: number |
 }
 
 function numbersOf(jwk: Jwk): Uint8Array {
-  return host.encodeUtf8(JSON.stringify(jwk, NUMBERS));
+  // Some identity providers publish keys in standard Base64, which Node.js accepts.
+  const members = NUMBERS.map((name) => [name, typeof jwk[name] === 'string' ? toBase64Url(jwk[name]) : jwk[name]]);
+  return host.encodeUtf8(JSON.stringify(Object.fromEntries(members)));
 }
 
 function toBase64Url(base64: string): string {
@@ -165,7 +167,7 @@ function toBase64Url(base64: string): string {
 }
 
 function fromBase64Url(text: unknown): Uint8Array {
-  const isValid = typeof text === 'string' && /^[\w-]*=*$/.test(text) && text.replaceAll('=', '').length % 4 !== 1;
+  const isValid = typeof text === 'string' && /^[\w+/-]*=*$/.test(text) && text.replaceAll('=', '').length % 4 !== 1;
   if (!isValid) fail('DataError', 'the JWK has no valid member `k`');
   return fromBase64(text.replaceAll('-', '+').replaceAll('_', '/').replaceAll('=', ''));
 }

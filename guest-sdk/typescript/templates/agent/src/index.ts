@@ -59,16 +59,9 @@ export class Agent {
     this.answering = ctx.task?.id;
     Agent.updates.publish({ kind: 'changed' });
     try {
-      for await (const part of this.generate(turn)) {
-        if (part.type === 'tool-error' && part.error instanceof CancelledError) throw part.error;
-        if (!this.isOpen(turn)) break;
-        if (part.type === 'error') throw part.error;
-        if (part.type === 'finish' && part.finishReason !== 'stop') {
-          throw new GrainError(`the model has not finished its answer (${part.finishReason})`);
-        }
-        if (part.type === 'text-start' && turn.answer && !turn.answer.endsWith('\n')) this.write(turn, '\n\n');
-        if (part.type === 'text-delta') this.write(turn, part.text);
-      }
+      // A refund that has been approved is still made.
+      const isReplaced = () => !this.isOpen(turn) && !turn.proposals.some(({ status }) => status === 'approved');
+      await Promise.race([this.answer(turn), ctx.until(isReplaced)]);
     } catch (error) {
       if (this.isOpen(turn)) this.endAnswer(reasonOf(error));
       throw error;
@@ -101,6 +94,19 @@ export class Agent {
     return { turns, answering, refunds, cursor: Agent.updates.cursor() };
   }
 
+  private async answer(turn: Turn): Promise<void> {
+    for await (const part of this.generate(turn)) {
+      if (part.type === 'tool-error' && part.error instanceof CancelledError) throw part.error;
+      if (!this.isOpen(turn)) break;
+      if (part.type === 'error') throw part.error;
+      if (part.type === 'finish' && part.finishReason !== 'stop') {
+        throw new GrainError(`the model has not finished its answer (${part.finishReason})`);
+      }
+      if (part.type === 'text-start' && turn.answer && !turn.answer.endsWith('\n')) this.write(turn, '\n\n');
+      if (part.type === 'text-delta') this.write(turn, part.text);
+    }
+  }
+
   private generate(turn: Turn): AsyncIterable<TextStreamPart<ToolSet>> {
     const messages = this.turns.flatMap(({ question, answer, proposals }): ModelMessage[] => {
       // An answer may have ended before it mentioned a refund, which the model must not propose again.
@@ -130,9 +136,7 @@ export class Agent {
     turn.proposals.push(proposal);
     Agent.updates.publish({ kind: 'changed' });
     try {
-      // A task that went on waiting for a withdrawn proposal would hold back deploys for days.
-      const withdrawn = ctx.until(() => proposal.status === 'withdrawn');
-      await Promise.race([ctx.signal('decide', { timeoutMs: APPROVAL_MS }), withdrawn]);
+      await ctx.signal('decide', { timeoutMs: APPROVAL_MS });
     } catch (error) {
       // `ai` would tell the model about a tool's error and go on.
       if (error instanceof CancelledError && this.isOpen(turn)) this.endAnswer(error.message);

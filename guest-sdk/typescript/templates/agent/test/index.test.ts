@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { TestHost } from 'granary-sdk/testing';
 import type { Agent } from '../src/index.ts';
 
+const TYPE = 'agent';
 const REFUND = {
   index: 0,
   id: 'call-1',
@@ -17,10 +18,10 @@ function event(delta: object, finish_reason?: string): string {
 async function ask(question: string) {
   const host = new TestHost();
   host.crashAtEveryAwait();
-  const task = await host.start<Agent>('agent', 'ann', { user: 'ann' }).ask(question);
+  const task = await host.start<Agent>(TYPE, 'ann', { user: 'ann' }).ask(question);
   const request = () => host.requests()[0] ?? assert.fail('the agent has not asked the model');
   const reply = () => request().stream({ headers: { 'content-type': 'text/event-stream' } });
-  const agent = host.grain<Agent>('agent', 'ann', { user: 'ann' });
+  const agent = host.grain<Agent>(TYPE, 'ann', { user: 'ann' });
   async function propose() {
     const body = reply();
     body.write(event({ tool_calls: [REFUND] }, 'tool_calls'));
@@ -46,7 +47,7 @@ test('a refund waits for the approval of the user, and of no other', async () =>
   const { id, ...proposal } = await propose();
   assert.deepEqual(proposal, { order: '17', cents: 500, status: 'waiting' });
   host.advance(2 * 86_400_000);
-  const bob = host.grain<Agent>('agent', 'ann', { user: 'bob' });
+  const bob = host.grain<Agent>(TYPE, 'ann', { user: 'bob' });
   await assert.rejects(bob.decide(id, true, task.id), { code: 'forbidden' });
   await agent.decide(id, true, task.id);
   assert.match(request().body, /refunded/);
@@ -68,11 +69,20 @@ test('a repeated decision does not apply to the next proposal', async () => {
 test('a newer question withdraws the proposal and ends its task', async () => {
   const { host, agent, task, propose } = await ask('Refund order 17');
   await propose();
-  await host.start<Agent>('agent', 'ann', { user: 'ann' }).ask('Never mind');
+  await host.start<Agent>(TYPE, 'ann', { user: 'ann' }).ask('Never mind');
   await assert.rejects(task.result(), /a newer question/);
   const { turns, refunds } = await agent.conversation();
   assert.deepEqual([turns[0]?.proposals[0]?.status, refunds], ['withdrawn', []]);
   for (const { body } of host.requests()) assert.match(body, /Never mind/);
+});
+
+test('a newer question ends an answer that hangs', async () => {
+  const { host, task, reply } = await ask('Hello?');
+  const body = reply();
+  body.write(event({ content: 'Hel' }));
+  await host.start<Agent>(TYPE, 'ann', { user: 'ann' }).ask('Are you there?');
+  assert.ok(body.isClosed);
+  await assert.rejects(task.result(), /a newer question/);
 });
 
 test('a proposal without a decision expires', async () => {
@@ -98,7 +108,7 @@ test('the model learns of a refund whose answer was lost', async () => {
   await agent.decide((await propose()).id, true, task.id);
   reply().fail();
   await assert.rejects(task.result());
-  await host.start<Agent>('agent', 'ann', { user: 'ann' }).ask('Did it work?');
+  await host.start<Agent>(TYPE, 'ann', { user: 'ann' }).ask('Did it work?');
   assert.match(request().body, /500 cents for 17: refunded/);
 });
 
