@@ -24,26 +24,29 @@ const inProject = (path) => join(process.env.PROJECT, path);
 const times = (count, run) => Promise.all(Array.from({ length: count }, (_, at) => run(at)));
 const percentile = (values, share) => values.toSorted((a, b) => a - b)[Math.floor(share * values.length)];
 
-/** A model whose tokens are the times at which they were sent. */
+const [OPENING, CLOSING] = eventOf({ content: '@' }).split('@');
+
+function eventOf(delta, finish_reason = null) {
+  const chunk = { id: 'chatcmpl-0', object: 'chat.completion.chunk', created: 1790000000, model: 'mock' };
+  return `data: ${JSON.stringify({ ...chunk, choices: [{ index: 0, delta, finish_reason }] })}\n\n`;
+}
+
+/** A model whose tokens are the times at which they were sent. It shares the host's cores, so it does little per token. */
 async function model(request, response) {
-  const send = (delta, finish_reason = null) => {
-    const chunk = { id: 'chatcmpl-0', object: 'chat.completion.chunk', created: 1790000000, model: 'mock' };
-    response.write(`data: ${JSON.stringify({ ...chunk, choices: [{ index: 0, delta, finish_reason }] })}\n\n`);
-  };
   const [body, isRelayed] = [await text(request), request.method === 'GET'];
   response.writeHead(200, { 'content-type': 'text/event-stream' });
+  const end = (last) => response.end(isRelayed ? '' : `${last}data: [DONE]\n\n`);
   if (body.includes('Refund order 17')) {
     const call = { name: 'refund', arguments: '{"order":"17","cents":500}' };
-    send({ tool_calls: [{ index: 0, id: 'call-1', type: 'function', function: call }] }, 'tool_calls');
-  } else {
-    const start = performance.now();
-    for (let token = 0; token < (isRelayed ? RELAYED_TOKENS : ANSWER_TOKENS); token++) {
-      await sleep(start + token * PAUSE_MS - performance.now());
-      send({ content: ` ${performance.now().toFixed(1)}` });
-    }
-    if (!isRelayed) send({}, 'stop');
+    return end(eventOf({ tool_calls: [{ index: 0, id: 'call-1', type: 'function', function: call }] }, 'tool_calls'));
   }
-  response.end(isRelayed ? '' : 'data: [DONE]\n\n');
+  const [start, tokens] = [performance.now(), isRelayed ? RELAYED_TOKENS : ANSWER_TOKENS];
+  const send = (token) => {
+    response.write(`${OPENING} ${performance.now().toFixed(1)}${CLOSING}`);
+    if (token === tokens) end(eventOf({}, 'stop'));
+    else setTimeout(send, start + token * PAUSE_MS - performance.now(), token + 1);
+  };
+  send(1);
 }
 
 function cpuMicros(pid) {

@@ -15,6 +15,7 @@ const replaceInstance = (_: string, instance: object) => withoutPrivate(instance
  * the value in that error. A value that `isPlain` needs nothing but `JSON.stringify`, which is much faster.
  */
 export function writeOutput(value: unknown, isPlain: boolean, what: string, name: string): string {
+  if (typeof value === 'string') return JSON.stringify(value);
   if (project.edition < 2 || value === undefined) return (isPlain ? JSON.stringify(value) : stringify(value)) ?? 'null';
   const json = (isPlain ? host.stringifyInstances(value, replaceInstance) : stringifyPublic(value)) ?? 'null';
   // Such a number has become `null`, so most values need no search.

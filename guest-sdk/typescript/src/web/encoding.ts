@@ -33,6 +33,8 @@ export class TextDecoder {
   /** While streaming: the start of an incomplete sequence, and whether any text has been returned. */
   #held = NOTHING;
   #hasBegun = false;
+  /** Whether it has begun to stream UTF-8, holds nothing, and cannot fail. */
+  #isAmidUtf8 = false;
 
   constructor(label: unknown = 'utf-8', options?: { fatal?: boolean; ignoreBOM?: boolean } | null) {
     const { fatal, ignoreBOM } = dictionary(options);
@@ -43,6 +45,10 @@ export class TextDecoder {
 
   decode(input: ArrayBufferLike | ArrayBufferView = NOTHING, options?: { stream?: boolean } | null): string {
     const stream = !!dictionary(options).stream;
+    // The usual chunk of a stream, for which the checks below would take longer than the decoding.
+    if (stream && this.#isAmidUtf8 && input instanceof Uint8Array && (input[input.length - 1] ?? 0x80) < 0x80) {
+      return host.decodeUtf8(input, false) as string;
+    }
     let bytes = inputOf(input);
     if (this.#held.length > 0) {
       const joined = new Uint8Array(this.#held.length + bytes.length);
@@ -58,6 +64,7 @@ export class TextDecoder {
     if (text === undefined) throw new TypeError(`the data is not valid ${this.encoding.toUpperCase()}`);
     if (end < bytes.length) this.#held = bytes.slice(end);
     this.#hasBegun ||= stream && text !== '';
+    this.#isAmidUtf8 = this.#hasBegun && end === bytes.length && this.encoding === 'utf-8' && !this.fatal;
     return !hadBegun && !this.ignoreBOM && text.startsWith('\ufeff') ? text.slice(1) : text;
   }
 }

@@ -30,8 +30,9 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(60);
 /// Between those, the interval is this multiple of the time that the previous part took. Most of a part's cost does not
 /// depend on its size, so a host whose queues grow relieves itself with fewer and larger parts.
 const INTERVAL_FACTOR: u32 = 6;
-/// How long to wait for the frames behind one that has arrived, which hyper passes on one at a time.
+/// How long to wait for the frames behind one that has arrived, which hyper passes on one at a time, and for how many.
 const LINGER: Duration = Duration::from_millis(1);
+const LINGERED_FRAMES: u32 = 16;
 /// How long the first part waits: for the first byte of a stream, and for the last one of a document.
 const FIRST_BYTE_WAIT: Duration = Duration::from_secs(1);
 const DOCUMENT_WAIT: Duration = Duration::from_secs(5);
@@ -76,6 +77,7 @@ impl Attempt<'_> {
             pending: Vec::new(),
             ready: 0,
             has_ended: false,
+            failure: None,
         };
         // What is pending, which may exceed a part by a frame, and the part in its encoded form.
         let length = reader.body.size_hint().exact().filter(|_| reader.decoder.is_none());
@@ -110,7 +112,7 @@ impl Attempt<'_> {
                 let message = format!("the task has not read the response from {} in time", request.origin());
                 (Ending::Permanent, FailureCode::Timeout.because(message))
             };
-            let is_wanted = timeout_at(sent + request.timeout, receiver.part(part)).await;
+            let is_wanted = timeout_at(sent + request.timeout, reader.read_during(self, receiver.part(part))).await;
             earliest = sent + (sent.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL, BUSY_INTERVAL);
             if !is_wanted.map_err(unread)? {
                 // Another host may have taken the request over, so this must not pass for its response.
@@ -138,6 +140,8 @@ struct Reader {
     /// The pending bytes that cannot be the beginning of a secret.
     ready: usize,
     has_ended: bool,
+    /// Reported after the bytes before it.
+    failure: Option<(Ending, Failure)>,
 }
 
 impl Reader {
@@ -148,37 +152,65 @@ impl Reader {
         earliest: Instant,
         latest: Option<Instant>,
     ) -> Result<Vec<u8>, (Ending, Failure)> {
-        let (request, mut due) = (attempt.request, None);
-        while !self.has_ended && self.ready < self.limit {
-            if let Some(decoder) = self.decoder.as_mut().filter(|_| !self.encoded.is_empty()) {
-                let bytes = decoder
-                    .decode(&mut self.encoded)
-                    .map_err(|error| undecodable(request, &error))?;
-                self.push(attempt, &bytes);
-                continue;
-            }
-            if self.ready > 0 {
-                due.get_or_insert_with(|| earliest.max(Instant::now() + LINGER));
+        let (request, mut due, mut lingered) = (attempt.request, None, 0);
+        while self.wants_more() {
+            if self.ready > 0 && lingered < LINGERED_FRAMES {
+                let soon = Instant::now() + LINGER;
+                (due, lingered) = (Some(earliest.max(soon)), lingered + u32::from(soon > earliest));
             }
             let until = due.or(latest);
-            match timeout_at(until.unwrap_or(Instant::now() + request.timeout), self.body.frame()).await {
-                Ok(Some(Ok(frame))) if self.decoder.is_some() => self.encoded = frame.into_data().unwrap_or_default(),
-                Ok(Some(Ok(frame))) => self.push(attempt, &frame.into_data().unwrap_or_default()),
-                Ok(Some(Err(error))) if !(self.is_close_delimited && is_unexpected_eof(&error)) => {
-                    return Err(interrupted(request, &error));
-                }
-                Ok(_) => {
-                    let checked = self.decoder.as_mut().map_or(Ok(()), Decoder::finish);
-                    checked.map_err(|error| undecodable(request, &error))?;
-                    (self.has_ended, self.ready) = (true, self.pending.len());
-                }
+            match timeout_at(until.unwrap_or(Instant::now() + request.timeout), self.read(attempt)).await {
+                Ok(()) => {}
                 Err(_) if until.is_some() => break,
                 Err(_) => return Err(timed_out(request)),
             }
         }
+        // A request that fails before its first part is one that packages retry.
+        if let Some(failure) = self.failure.take_if(|_| self.ready == 0 || latest.is_some()) {
+            return Err(failure);
+        }
         let len = self.ready.min(self.limit);
         self.ready -= len;
         Ok(self.pending.drain(..len).collect())
+    }
+
+    /// Reads the next part while `delivery` runs. Otherwise frames would queue up in the socket of a busy host, whose
+    /// parts would then stay small just when they need to grow.
+    async fn read_during<T>(&mut self, attempt: &Attempt<'_>, delivery: impl Future<Output = T>) -> T {
+        let mut delivery = std::pin::pin!(delivery);
+        loop {
+            tokio::select! {
+                biased;
+                output = &mut delivery => return output,
+                () = self.read(attempt), if self.wants_more() => {}
+            }
+        }
+    }
+
+    fn wants_more(&self) -> bool {
+        !self.has_ended && self.failure.is_none() && self.ready < self.limit
+    }
+
+    /// Takes a frame, or decodes a piece of one. Loses nothing if it is cancelled.
+    async fn read(&mut self, attempt: &Attempt<'_>) {
+        let request = attempt.request;
+        if let Some(decoder) = self.decoder.as_mut().filter(|_| !self.encoded.is_empty()) {
+            return match decoder.decode(&mut self.encoded) {
+                Ok(bytes) => self.push(attempt, &bytes),
+                Err(error) => self.failure = Some(undecodable(request, &error)),
+            };
+        }
+        match self.body.frame().await {
+            Some(Ok(frame)) if self.decoder.is_some() => self.encoded = frame.into_data().unwrap_or_default(),
+            Some(Ok(frame)) => self.push(attempt, &frame.into_data().unwrap_or_default()),
+            Some(Err(error)) if !(self.is_close_delimited && is_unexpected_eof(&error)) => {
+                self.failure = Some(interrupted(request, &error));
+            }
+            _ => match self.decoder.as_mut().map_or(Ok(()), Decoder::finish) {
+                Ok(()) => (self.has_ended, self.ready) = (true, self.pending.len()),
+                Err(error) => self.failure = Some(undecodable(request, &error)),
+            },
+        }
     }
 
     fn push(&mut self, attempt: &Attempt<'_>, bytes: &[u8]) {
