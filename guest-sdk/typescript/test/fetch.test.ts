@@ -91,6 +91,40 @@ test('a body that arrives in parts can be read into the buffers of its reader', 
   assert.deepEqual(await task.result(), [1, 2, 3, 4]);
 });
 
+test("a loop over a body gets the same as from the stream's own iterator", async () => {
+  const uses = [
+    'for await (const chunk of parts) note([...chunk])',
+    'for (let n = 0; n < 3; n++) for (const it of await Promise.all([parts.next(), parts.next()])) note(it.value?.[0] ?? it.done)',
+    'for await (const [byte] of parts) if (note(byte) === 2) break; note(await parts.next()); note(await response.body.getReader().read())',
+    'for await (const [byte] of parts) if (note(byte) === 2) setTimeout(() => stop.abort(), 0)',
+    'await parts.next(); note((await Promise.all([parts.next(), parts.return(7)])).map(({ value }) => String(value)))',
+  ];
+  for (const use of uses) {
+    for (const [options, isBroken] of [
+      ['', false],
+      ['', true],
+      ['{ preventCancel: true }', false],
+    ] as const) {
+      const seen = [];
+      for (const iterate of ['[Symbol.asyncIterator]', '.values']) {
+        const { host, task, next, notes } = await start(`const stop = new AbortController();
+          const response = await fetch(${URL}, { signal: stop.signal }), parts = response.body${iterate}(${options});
+          try { ${use} } catch (error) { note(error.name) } await ctx.sleep(10); return [response.bodyUsed, response.body.locked]`);
+        const body = next().stream();
+        for (const byte of [1, 2, 3, 4]) {
+          body.write(Uint8Array.of(byte));
+          host.advance(1);
+        }
+        const wasClosed = body.isClosed;
+        if (isBroken) body.fail();
+        else body.end();
+        seen.push([wasClosed, await task.result(), await notes()]);
+      }
+      assert.deepEqual(seen[0], seen[1], `${use}, ${options}, ${isBroken}`);
+    }
+  }
+});
+
 test('a `data:` URL gives the same as in Node.js', async () => {
   const urls = [
     ',a%20b%ff%u00e9%#c',

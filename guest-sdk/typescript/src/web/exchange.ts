@@ -1,10 +1,11 @@
 // One request of `fetch` and the parts of its response, as waits of a task.
+//
+// **Not here:** the body's stream (body-stream.ts).
 
 import { CancelledError, EffectError } from '../errors.ts';
-import { fromBase64 } from '../json.ts';
 import { host } from '../runtime/host.ts';
 import { causedByServer } from '../runtime/library-errors.ts';
-import { isShielded, requireTask, type Task, type WaitRequest } from '../runtime/tasks.ts';
+import { isShielded, requireTask, type Task, type Wait, type WaitRequest } from '../runtime/tasks.ts';
 import { type AbortSignal, onAbort } from './abort.ts';
 
 /** Requests whose retries a cancelled task refuses. */
@@ -28,8 +29,8 @@ export interface Part {
 export class Exchange {
   /** Set while the host has more of the body. */
   #number: number | undefined;
-  #pending: { wait: number; reject(error: unknown): void } | undefined;
-  #controller: ReadableByteStreamController | undefined;
+  #pending: PartWait | undefined;
+  #failStream: ((reason: unknown) => void) | undefined;
   #unwatch: (() => void) | undefined;
 
   /** `target` is the same for a request and its retries. */
@@ -50,7 +51,9 @@ export class Exchange {
       throw this.failure(new CancelledError());
     }
     this.#unwatch = signal && onAbort(signal, () => this.#abort(signal.reason));
-    return this.#next({ kind: 'fetch', head, body }, true);
+    const { promise, resolve, reject } = Promise.withResolvers<Part>();
+    this.#begin(new PartWait(this, { kind: 'fetch', head, body }, true, resolve, reject, promise));
+    return promise;
   }
 
   /** Lets a later request close this one if `body` has been dropped without its stream being asked for. */
@@ -58,40 +61,57 @@ export class Exchange {
     unopened.set(this.task, (unopened.get(this.task) ?? new Map()).set(this, new WeakRef(body)));
   }
 
-  /** The host reads from the server only as fast as the task reads from this. */
-  stream(first: Uint8Array<ArrayBuffer>): ReadableStream<Uint8Array> {
+  /** For the body's stream, which an abort has to fail. */
+  open(fail: (reason: unknown) => void): void {
     unopened.get(this.task)?.delete(this);
-    const source: UnderlyingByteSource = {
-      type: 'bytes',
-      start: (controller) => {
-        this.#controller = controller;
-        if (this.signal?.aborted) controller.error(this.signal.reason);
-        else if (first.length > 0) controller.enqueue(first);
-      },
-      pull: async (controller) => {
-        if (requireTask("a response's body") !== this.task) {
-          throw new TypeError('only the task that has made a request can read its response');
-        }
-        const isKept = this.wasShielded || isShielded();
-        const { body, more } = await this.#next({ kind: 'body', request: this.#number as number }, isKept);
-        if (body) controller.enqueue(fromBase64(body));
-        if (more !== undefined) return;
-        controller.close();
-        controller.byobRequest?.respond(0);
-      },
-      cancel: () => this.close(),
-    };
-    return new ReadableStream(source, { highWaterMark: 0 });
+    if (this.signal?.aborted) fail(this.signal.reason);
+    else this.#failStream = fail;
+  }
+
+  /** Whether the host has more of the body, and nobody has asked for it. */
+  get isIdle(): boolean {
+    return this.#number !== undefined && this.#pending === undefined;
+  }
+
+  /** Asks for the next part of the body. */
+  read(take: (part: Part) => void, fail: (error: unknown) => void): void {
+    try {
+      if (requireTask("a response's body") !== this.task) {
+        throw new TypeError('only the task that has made a request can read its response');
+      }
+    } catch (error) {
+      fail(error);
+      return;
+    }
+    const request = { kind: 'body', request: this.#number as number } as const;
+    this.#begin(new PartWait(this, request, this.wasShielded || isShielded(), take, fail));
   }
 
   /** Closes the connection, unless the response has ended. */
   close(): void {
     // The host knows nothing of a wait that has begun in this step.
-    const isKnown = this.#pending !== undefined && this.#pending.wait <= this.task.lastReported;
-    if (this.#pending) this.task.withdraw(this.#pending.wait);
+    const isKnown = this.#pending !== undefined && this.#pending.number <= this.task.lastReported;
+    if (this.#pending) this.task.withdraw(this.#pending.number);
     // In a read this is refused, and the request ends with its task or its timeout.
     if (!isKnown && this.#number !== undefined) host.cancelFetch(BigInt(this.#number));
     this.#end();
+  }
+
+  /** Ends the pending wait with a part, and returns that. */
+  received(part: Part): Part {
+    this.task.hasHeardServer = true;
+    this.#pending = undefined;
+    this.#number = part.more;
+    if (part.more === undefined) this.#end();
+    return part;
+  }
+
+  /** Ends the pending wait without one, and returns the error for that. */
+  failed(cause: unknown, isOfBody: boolean): unknown {
+    // A pending cancellation refuses a wait before the host knows of it.
+    if (!this.#pending) this.close();
+    this.#end();
+    return this.failure(cause, isOfBody);
   }
 
   /** The error that `fetch` or the body fails with. */
@@ -111,37 +131,47 @@ export class Exchange {
   }
 
   #abort(reason: unknown): void {
-    const [pending, controller] = [this.#pending, this.#controller];
+    const [pending, failStream] = [this.#pending, this.#failStream];
     this.task.hasHeardServer = true;
     this.close();
-    controller?.error(reason);
+    failStream?.(reason);
     pending?.reject(reason);
   }
 
   #end(): void {
     this.#unwatch?.();
-    this.#number = this.#pending = this.#controller = this.#unwatch = undefined;
+    this.#number = this.#pending = this.#failStream = this.#unwatch = undefined;
   }
 
-  #next(request: WaitRequest, isKept: boolean): Promise<Part> {
-    const { promise, resolve, reject } = Promise.withResolvers<Part>();
-    const fail = (cause: unknown) => {
-      // A pending cancellation refuses a wait before the host knows of it.
-      if (!this.#pending) this.close();
-      this.#end();
-      reject(this.failure(cause, request.kind === 'body'));
-    };
-    const succeed = (json: string) => {
-      const { Ok: part, Err: error }: { Ok: Part; Err?: { code: string; message: string } } = JSON.parse(json);
-      if (error) return fail(new EffectError(error.code, error.message));
-      this.task.hasHeardServer = true;
-      [this.#pending, this.#number] = [undefined, part.more];
-      if (part.more === undefined) this.#end();
-      resolve(part);
-    };
-    const wait = this.task.begin({ request, isShielded: isKept, succeed, fail, promise });
-    if (wait !== undefined) this.#pending = { wait, reject };
-    return promise;
+  #begin(wait: PartWait): void {
+    const number = this.task.begin(wait);
+    if (number === undefined) return;
+    wait.number = number;
+    this.#pending = wait;
+  }
+}
+
+/** A class, since closures would cost each step time and log bytes. */
+class PartWait implements Wait {
+  number = 0;
+
+  constructor(
+    readonly exchange: Exchange,
+    readonly request: WaitRequest,
+    readonly isShielded: boolean,
+    readonly resolve: (part: Part) => void,
+    readonly reject: (error: unknown) => void,
+    readonly promise?: Promise<Part>,
+  ) {}
+
+  succeed(json: string): void {
+    const { Ok: part, Err: error }: { Ok: Part; Err?: { code: string; message: string } } = JSON.parse(json);
+    if (error) this.fail(new EffectError(error.code, error.message));
+    else this.resolve(this.exchange.received(part));
+  }
+
+  fail(cause: unknown): void {
+    this.reject(this.exchange.failed(cause, this.request.kind === 'body'));
   }
 }
 

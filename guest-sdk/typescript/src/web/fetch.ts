@@ -15,6 +15,7 @@ import {
   restorePlaceholders,
 } from '../secret.ts';
 import { Content, contentIn, isForm } from './body.ts';
+import { bodyStream } from './body-stream.ts';
 import { dataResponse } from './data-urls.ts';
 import { Exchange, type Part } from './exchange.ts';
 import { frozenHeaders } from './headers.ts';
@@ -106,7 +107,7 @@ function encodeHead({ url, method, headers: given, body }: Outgoing, isForm: boo
 function bodyOf(exchange: Exchange, part: Part): Content {
   const first = fromBase64(part.body);
   if (part.more === undefined) return new Content(first, true, exchange.signal);
-  const content = new Content(() => exchange.stream(first));
+  const content = new Content(() => bodyStream(exchange, first));
   exchange.closeWith(content);
   return content;
 }
