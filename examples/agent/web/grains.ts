@@ -89,5 +89,5 @@ export interface Proposal {
   /**
    * It is withdrawn if its answer ends or its time runs out before a decision.
    */
-  status: 'approved' | 'declined' | 'refunded' | 'waiting' | 'withdrawn';
+  status: 'declined' | 'refunded' | 'waiting' | 'withdrawn';
 }

@@ -3,7 +3,6 @@ import type { Grains, Proposal, Turn } from './grains.js';
 
 const STATUS = {
   waiting: 'Needs your approval',
-  approved: 'Approved',
   refunded: 'Refunded',
   declined: 'Declined',
   withdrawn: 'Withdrawn',

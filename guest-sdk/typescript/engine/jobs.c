@@ -34,14 +34,26 @@ static JSValue settled_by(JSValueConst handler, JSValueConst resolve) {
     return JS_IsNull(promise) ? promise_of(resolve) : promise;
 }
 
+// For the reaction of an asynchronous generator's `await`, the promise of the `next` that it is working on. Otherwise null.
+static JSValue yielded_by(JSValueConst handler) {
+    if (JS_GetClassID(handler) != JS_CLASS_C_FUNCTION_DATA) return JS_NULL;
+    JSCFunctionDataRecord *record = JS_VALUE_GET_OBJ(handler)->u.c_function_data_record;
+    if (record->func != js_async_generator_resolve_function) return JS_NULL;
+    JSAsyncGeneratorData *generator = JS_GetOpaque(record->data[0], JS_CLASS_ASYNC_GENERATOR);
+    if (list_empty(&generator->queue)) return JS_NULL;
+    return list_entry(generator->queue.next, JSAsyncGeneratorRequest, link)->promise;
+}
+
 // False after an exception.
 static bool announce(JSContext *ctx, JSJobEntry *job, JSValueConst watcher) {
-    JSValueConst args[] = {JS_NULL, JS_UNDEFINED};
+    JSValueConst args[] = {JS_NULL, JS_UNDEFINED, JS_FALSE};
     if (job->job_func == promise_reaction_job) {
         args[0] = settled_by(job->argv[2], job->argv[0]);
-        if (JS_ToBool(ctx, job->argv[3])) args[1] = job->argv[4];
+        if (JS_IsNull(args[0])) args[0] = yielded_by(job->argv[2]);
+        args[1] = job->argv[4];
+        args[2] = job->argv[3];
     }
-    JSValue returned = JS_Call(ctx, watcher, JS_UNDEFINED, 2, args);
+    JSValue returned = JS_Call(ctx, watcher, JS_UNDEFINED, 3, args);
     JS_FreeValue(ctx, returned);
     return !JS_IsException(returned);
 }
@@ -125,6 +137,7 @@ JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catch
     list_for_each(link, &data->promise_reactions[0]) {
         JSPromiseReactionData *reaction = list_entry(link, JSPromiseReactionData, link);
         JSValue next = settled_by(reaction->handler, reaction->resolving_funcs[0]);
+        if (JS_IsNull(next) && with_catches) next = yielded_by(reaction->handler);
         JSPromiseData *derived = JS_GetOpaque(next, JS_CLASS_PROMISE);
         bool is_last = derived && list_empty(&derived->promise_reactions[0]);
         if (!with_catches && is_last && JS_IsUndefined(reaction->handler)) continue;

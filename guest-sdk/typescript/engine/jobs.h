@@ -10,7 +10,7 @@ extern int64_t granary_owner;
 extern bool granary_mark;
 
 // Runs the jobs of the current owner and those without one, and sets the others aside. False after an exception.
-// Before each job, `watcher` gets the promise that it will settle and the error that it handles, unless it is undefined.
+// Before each job a `watcher` gets the promise that it will settle, the result that it handles, and whether that is an error.
 bool granary_run_jobs(JSContext *ctx, JSValueConst watcher);
 
 // An array with the task of each queued job that has one.
@@ -20,5 +20,6 @@ JSValue granary_job_owners(JSContext *ctx);
 void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason);
 
 // An array with the promises that the reactions to a pending promise will settle. It has null where that is unknown.
-// A `catch` at the end of a chain does nothing with the value, and counts only `with_catches`.
+// A `catch` at the end of a chain does nothing with the value, and counts only `with_catches`. So does a generator,
+// whose later calls of `next` may still want the value.
 JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches);

@@ -59,9 +59,9 @@ test('an abort ends the reading of a request body, and of a response that has ar
   const stalled = await start(`${begin}; ${upload}.catch(named)`);
   stalled.host.advance(5);
   assert.deepEqual([await stalled.notes(), stalled.host.requests()], [['cancel', 'AbortError'], []]);
-  const reads = 'await it.clone().text().catch(named); await it.body.getReader().read().catch(named)';
+  const reads = 'await it.clone().text().catch(named); await reader.read().catch(named)';
   const whole = await start(
-    `${begin}; const it = await fetch(${URL}, { signal: stop.signal }); stop.abort(); ${reads}`,
+    `${begin}; const it = await fetch(${URL}, { signal: stop.signal }), reader = it.clone().body.getReader(); stop.abort(); ${reads}`,
   );
   whole.next().respond({ json: 1 });
   assert.deepEqual(await whole.notes(), ['AbortError', 'AbortError']);
@@ -132,6 +132,8 @@ test('a `data:` URL gives the same as in Node.js', async () => {
     ';charset=utf-8,é',
     'a/b; BASE64,YQ',
     ';base64,*',
+    'TEXT/Html; Charset=X;y,a',
+    'a/,a',
     'a/b',
   ];
   const read = `return Promise.all(${JSON.stringify(urls)}.map((url) => fetch("data:" + url).then(
@@ -300,6 +302,11 @@ test('a retry that outlives its task fails, and so leaves a shared queue', async
   await task.result();
   const next = await host.start<Scripted>('scripted', 'a').run(`${LOCKED} return locked(async () => 7)`);
   assert.equal(await next.result(), 7);
+});
+
+test('a timer that a microtask sets after the end of its task does not trap', async () => {
+  const { task } = await start('ctx.sleep(99).catch(() => queueMicrotask(() => setTimeout(note, 5))); return 1');
+  assert.equal(await task.result(), 1);
 });
 
 test('a task that waits for the place of a killed one in a shared queue is named', async () => {

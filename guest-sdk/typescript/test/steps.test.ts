@@ -473,12 +473,11 @@ test('a cancellation that a callback passes on is not repeated', () => {
   for (const body of [
     'ctx.sleep(99).catch((error) => reject(error))',
     'ctx.sleep(99).catch(() => reject(new Error("its own")))',
-    'ctx.sleep(99).catch(() => resolve("an event"))',
+    'ctx.sleep(99).catch((cause) => resolve({ value: { error: new Error("wrapped", { cause }) } }))',
     later('reject(cause)'),
     later('reject(new Error("wrapped", { cause }))'),
-    later('resolve(false)'),
-    'ctx.sleep(99).catch(() => resolve(ctx.sleep(1)))',
-    'ctx.sleep(99).catch(() => ctx.until(() => true).then(resolve, reject))',
+    later('reject(new Error("its own"))'),
+    later('resolve({ cause })'),
   ]) {
     const code = `try { await new Promise((resolve, reject) => { ${body} }) } catch {} await ${UNDO}; await ${UNDO}`;
     assert.deepEqual(callsAfterCancelling(new Guest(), code), ['undo', 'undo'], body);
@@ -486,14 +485,31 @@ test('a cancellation that a callback passes on is not repeated', () => {
 });
 
 test('nor is one that a generator or a callback handles with waits of its own', () => {
-  const handled = `try { await ctx.sleep(99) } catch { await ${UNDO} }`;
+  const handled = `let error; try { await ctx.sleep(99) } catch (it) { error = it; await ${UNDO} }`;
   for (const code of [
     `for await (const _ of (async function* () { ${handled} })());`,
-    `await new ReadableStream({ async pull(it) { ${handled} it.enqueue(1) } }, { highWaterMark: 0 }).getReader().read();`,
-    `await new Promise((resolve, reject) => ctx.sleep(99).catch(() => ${UNDO}.then(resolve, reject)));`,
+    `await new ReadableStream({ async pull(it) { ${handled} it.enqueue({ error }) } }, { highWaterMark: 0 }).getReader().read();`,
+    `await new Promise((resolve, reject) => ctx.sleep(99).catch((it) => ${UNDO}.then(() => reject(it)))).catch(() => {});`,
   ]) {
     assert.deepEqual(callsAfterCancelling(new Guest(), `${code} await ${UNDO}`), ['undo', 'undo'], code);
   }
+});
+
+test('a helper that only wakes the function has not passed the cancellation on', () => {
+  const woken = (helper: string) => `await new Promise((resolve) => { (async () => { ${helper} })().catch(() => {}) })`;
+  for (const code of [
+    woken('try { await ctx.sleep(99) } finally { resolve() }'),
+    woken('for (let n = 0; n < 3; n++) await ctx.sleep(99).catch(() => {}); resolve()'),
+    woken('try { await ctx.sleep(99) } finally { resolve(ctx.sleep(1)) }'),
+  ]) {
+    assert.deepEqual(callsAfterCancelling(new Guest(), `${code}; await ${CALL}.catch(() => ${UNDO})`), ['undo'], code);
+  }
+});
+
+test('a generator that the function iterates gets the cancellation that a helper has taken', () => {
+  const generator = `(async function* () { await ${BY_HAND[0]}; await ${CALL}.catch(() => ${UNDO}) })()`;
+  const code = `ctx.sleep(99).catch(() => {}); for await (const _ of ${generator}); await ${UNDO}`;
+  assert.deepEqual(callsAfterCancelling(new Guest(), code), ['undo', 'undo']);
 });
 
 test('chaining on the promise of a helper that has taken the cancellation does not receive it', () => {

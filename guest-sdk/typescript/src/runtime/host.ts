@@ -19,8 +19,8 @@ export const LOG_ERROR = 4;
 
 export type Failure = [code: string, message: string, error?: string];
 
-/** Gets the promise that the next job will settle, if that is known, and the error that it handles. */
-export type JobWatcher = (promise: Promise<unknown> | null, error: unknown) => void;
+/** Gets the promise that the next job will settle, if that is known, and the result that it handles. */
+export type JobWatcher = (promise: Promise<unknown> | null, result: unknown, isError: boolean) => void;
 
 /** The address of a plan in engine/decoder.c. */
 export type Plan = number & { readonly isPlan: true };

@@ -1,15 +1,24 @@
 // Repeats a cancellation until the task's own function has got it.
 //
 // If the function awaits a promise that a callback settles, nothing tells in advance which wait is its own, so a helper in
-// the background may take the cancellation. But each promise job shows whose code it resumes, and a mark shows whether the
-// cancellation has caused it: a job that handles the error is marked, and so are the jobs and waits that a marked one starts.
-// A marked job of the function counts as its receipt, even if a library has turned the error into a value on the way.
+// the background may take the cancellation. But each promise job shows whose code it resumes, and with what. The function has
+// got the cancellation if it is resumed with that error, perhaps inside another or in a value, or awaits code that was.
+// Being woken by such code is not enough, as a helper may just have released a lock.
+//
+// A job that handles the error is marked, and so are the jobs and waits that a marked one starts. That identifies a helper's
+// compensation, and a package's own error in place of the cancellation.
 
 import { CancelledError } from '../errors.ts';
 import { drain } from './calls.ts';
 import { host, type JobWatcher } from './host.ts';
 import { downstream } from './losers.ts';
 import type { Task } from './tasks.ts';
+
+/** Objects that are searched for the error. A stream's event has it at the fourth. */
+const SEARCHED_OBJECTS = 32;
+
+/** The promises of code that has handled a cancellation. */
+const informed = new WeakSet<Promise<unknown>>();
 
 /** Runs the task's jobs. */
 export function drainWatching(task: Task): void {
@@ -21,19 +30,34 @@ export function drainWatching(task: Task): void {
 }
 
 function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
-  return (promise, error) => {
+  return (promise, result, isError) => {
     [task.isInBackground, task.isInFunction] = [isInBackground, false];
     if (!task.receipt) return;
-    if (error instanceof CancelledError) host.setMark(true);
-    const isOwn = promise !== null && downstream(promise)?.has(task.promise) === true;
-    if (!host.mark()) {
-      task.isInFunction = isOwn;
-      if (isOwn && !task.isCancelPending) [task.receipt, task.isCancelPending] = ['repeated', true];
-    } else if (!isOwn) {
-      // It is compensating, and must not take the repeated cancellation.
-      task.isInBackground ||= task.receipt === 'repeated';
-    } else if (!task.isCancelPending || task.receipt === 'repeated') task.receiveCancellation();
+    const dependents = [...((promise && downstream(promise)) ?? [])];
+    const isCancellation = isError && result instanceof CancelledError;
+    if (isCancellation) host.setMark(true);
+    if (!dependents.includes(task.promise)) {
+      if (isCancellation) for (const each of dependents) informed.add(each);
+      task.isInBackground ||= task.receipt === 'repeated' && host.mark();
+    } else if (host.mark() && (isError || dependents.some((each) => informed.has(each)) || holdsCancellation(result))) {
+      if (!task.isCancelPending || task.receipt === 'repeated') task.receiveCancellation();
+    } else {
+      task.isInFunction = true;
+      if (!task.isCancelPending) [task.receipt, task.isCancelPending] = ['repeated', true];
+    }
   };
+}
+
+function holdsCancellation(result: unknown): boolean {
+  const found = new Set([result]);
+  for (const each of found) {
+    if (each instanceof CancelledError) return true;
+    if (typeof each !== 'object' || each === null || !['Object', 'Error'].includes(host.kindOf(each))) continue;
+    for (const { value } of Object.values(Object.getOwnPropertyDescriptors(each))) {
+      if (typeof value === 'object' && value !== null && found.size < SEARCHED_OBJECTS) found.add(value);
+    }
+  }
+  return false;
 }
 
 /** Marks the jobs that `end` queues if a marked job has begun the wait. */

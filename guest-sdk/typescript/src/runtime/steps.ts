@@ -313,9 +313,19 @@ function end(task: Task): void {
   }
   const hasTimers = awaited.length < task.waits.size;
   failAll(task);
-  drain();
+  drainLeftovers();
   tasks.delete(task.owner);
   if (hasTimers) noteLeftover(`a timer that has ended with task ${task.id}`);
+}
+
+/** A timer throws after its task's end, which in a callback of `queueMicrotask` nothing would catch. */
+function drainLeftovers(): void {
+  try {
+    drain();
+  } catch (error) {
+    if (!(error instanceof CancelledError)) throw error;
+    drainLeftovers();
+  }
 }
 
 function failAll(task: Task): void {

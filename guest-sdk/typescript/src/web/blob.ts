@@ -79,10 +79,12 @@ export class File extends Blob {
 }
 
 /** A stream of a copy of the bytes, which is made when it is read. */
-export function streamOf(bytes: Uint8Array): ReadableStream<Uint8Array> {
+/** `check` runs before the first read, which it can fail. */
+export function streamOf(bytes: Uint8Array, check?: () => void): ReadableStream<Uint8Array> {
   return new ReadableStream({
     type: 'bytes',
     pull(controller) {
+      check?.();
       if (bytes.length > 0) controller.enqueue(bytes.slice());
       controller.close();
       controller.byobRequest?.respond(0);

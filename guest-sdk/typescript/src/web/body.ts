@@ -50,9 +50,7 @@ export class Content {
   get stream(): ReadableStream<Uint8Array> {
     const source = this.#open();
     if (!(source instanceof Uint8Array)) return source;
-    const { signal } = this;
-    const isAborted = signal?.aborted && !this.#wasRead;
-    this.#source = isAborted ? new ReadableStream({ start: (it) => it.error(signal.reason) }) : streamOf(source);
+    this.#source = streamOf(source, () => this.signal?.throwIfAborted());
     if (this.#wasRead) void this.#source.getReader().cancel();
     return this.#source;
   }

@@ -28,7 +28,7 @@ export interface Refund {
 export interface Proposal extends Refund {
   id: string;
   /** It is withdrawn if its answer ends or its time runs out before a decision. */
-  status: 'waiting' | 'approved' | 'refunded' | 'declined' | 'withdrawn';
+  status: 'waiting' | 'refunded' | 'declined' | 'withdrawn';
 }
 
 /** The next piece of the last answer, or a notice to read the conversation again. One topic keeps them in order. */
@@ -59,9 +59,7 @@ export class Agent {
     this.answering = ctx.task?.id;
     Agent.updates.publish({ kind: 'changed' });
     try {
-      // A refund that has been approved is still made.
-      const isReplaced = () => !this.isOpen(turn) && !turn.proposals.some(({ status }) => status === 'approved');
-      await Promise.race([this.answer(turn), ctx.until(isReplaced)]);
+      await Promise.race([this.answer(turn), ctx.until(() => !this.isOpen(turn))]);
     } catch (error) {
       if (this.isOpen(turn)) this.endAnswer(reasonOf(error));
       throw error;
@@ -83,7 +81,10 @@ export class Agent {
     // A repeated click or an outdated page must not decide a proposal that the user has not seen.
     const waiting = this.waiting();
     if (waiting?.id !== proposal || task !== this.answering) throw new GrainError('this refund is no longer waiting');
-    this.settle(waiting, approved ? 'approved' : 'declined');
+    // Here and not in the tool, so that it commits with the decision even if the task ends first. Reach a real provider with
+    // `ctx.fetch` or `ctx.send`, which commit with it too.
+    if (approved) this.refunds.push({ order: waiting.order, cents: waiting.cents });
+    this.settle(waiting, approved ? 'refunded' : 'declined');
   }
 
   /** Subscribe to `updates` from `cursor` to get exactly what this still lacks, as a reloaded page does. */
@@ -144,10 +145,7 @@ export class Agent {
     } finally {
       if (proposal.status === 'waiting') this.settle(proposal, 'withdrawn');
     }
-    if (proposal.status !== 'approved') return proposal.status;
-    this.refunds.push(refund);
-    this.settle(proposal, 'refunded');
-    return 'refunded';
+    return proposal.status;
   }
 
   private isOpen(turn: Turn): boolean {
