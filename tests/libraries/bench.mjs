@@ -8,7 +8,6 @@ import { once } from 'node:events';
 import { copyFileSync, readdirSync, readFileSync, readlinkSync, statSync, writeFileSync } from 'node:fs';
 import { createServer, get } from 'node:http';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -42,10 +41,13 @@ async function model(request, response) {
   }
   const [start, tokens] = [performance.now(), isRelayed ? RELAYED_TOKENS : ANSWER_TOKENS];
   const send = (token) => {
-    response.write(`${OPENING} ${performance.now().toFixed(1)}${CLOSING}`);
+    // `response.write` makes four writes of a chunk.
+    const event = `${OPENING} ${performance.now().toFixed(1)}${CLOSING}`;
+    response.socket.write(`${event.length.toString(16)}\r\n${event}\r\n`, 'latin1');
     if (token === tokens) end(eventOf({}, 'stop'));
     else setTimeout(send, start + token * PAUSE_MS - performance.now(), token + 1);
   };
+  response.flushHeaders();
   send(1);
 }
 
@@ -72,19 +74,21 @@ async function delays(host, origin) {
   const all = [];
   const relay = async (key, at) => {
     const [events] = await once(get(`${host.url}/v1/events/relay/${key}/tokens`), 'response');
-    let count = 0;
-    const lines = createInterface({ input: events }).on('line', (line) => {
-      if (!line.startsWith('data: "')) return;
-      all.push(performance.now() - Number(JSON.parse(line.slice('data: '.length))));
-      count++;
+    let [count, rest] = [0, ''];
+    events.setEncoding('latin1').on('data', (text) => {
+      const [now, lines] = [performance.now(), (rest + text).split('\n')];
+      rest = lines.pop();
+      for (const line of lines.filter((line) => line.startsWith('data: "'))) {
+        all.push(now - Number(line.slice('data: "'.length, -1)));
+        count++;
+      }
     });
     // The missing tokens fail the run, and another cause may be on its way.
-    lines.on('error', (error) => console.error(`${key}: ${error.message}`));
+    events.on('error', (error) => console.error(`${key}: ${error.message}`));
     await sleep(10 * at);
     await start(host, `relay/${key}/run`, origin);
     await until(() => count === RELAYED_TOKENS);
-    lines.close();
-    events.destroy();
+    events.removeAllListeners('error').on('error', () => {}).destroy();
   };
   const before = cpuMicros(host.child.pid);
   await times(RELAYS, (at) => relay(`k${at}`, at));

@@ -60,7 +60,6 @@ use self::effects::ActiveEffects;
 pub use self::event::{CommitOrder, Input, Limits, Loaded, Makes, Now, Output, TurnEnd, UpgradeEnd, Upgraded};
 use self::mailbox::Mailbox;
 use self::pipeline::{Pending, Pipeline};
-pub use self::tasks::STREAMING_NANOS;
 use self::upgrade::{FailedUpgrade, PendingUpgrade};
 use crate::api::{CallFailure, Code, Committed, Durability};
 use crate::id::{CallId, Lsn, Revision, Seq};

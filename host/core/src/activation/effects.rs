@@ -39,8 +39,6 @@ pub(super) struct ActiveEffects {
     /// The request to put back in the mailbox after the commit that is being appended.
     pub(super) unfinished: Option<Request>,
     pub(super) slice_ends: Option<Time>,
-    /// When the last two parts of responses arrived, the older first.
-    pub(super) parts: [Option<Time>; 2],
     /// The revision that tasks have last kept the grain from.
     pub(super) held_from: Option<Revision>,
 }
@@ -401,7 +399,6 @@ impl ActiveEffects {
             delivery: None,
             unfinished: None,
             slice_ends: None,
-            parts: [None; 2],
             held_from: None,
         })
     }

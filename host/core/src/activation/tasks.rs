@@ -8,10 +8,6 @@ use crate::api::{CallFailure, Code};
 use crate::message::{Request, Work};
 use crate::system::rules::Rule;
 use crate::system::{Awake, Batch, Delivery, Encoding, Origin, Part, SystemWork, Tasks};
-use crate::time::Time;
-
-/// A grain that has got two parts of responses within this time will probably get another soon.
-pub const STREAMING_NANOS: u64 = 250_000_000;
 
 impl Activation {
     /// The grain's committed tasks.
@@ -22,12 +18,6 @@ impl Activation {
     /// Whether a task keeps the grain on its revision.
     pub fn is_pinned(&self) -> bool {
         self.tasks().is_some_and(Tasks::is_pinned) && Rule::Pin.holds()
-    }
-
-    /// Whether parts of responses arrive in quick succession.
-    pub fn is_streaming(&self, now: Time) -> bool {
-        let older = self.effects.as_ref().and_then(|active| active.parts[0]);
-        older.is_some_and(|at| now.nanos_since(at) < STREAMING_NANOS)
     }
 
     /// Commits a part, and runs its step when the request returns from the mailbox. So both commits share a sync, and the
@@ -41,8 +31,7 @@ impl Activation {
             return self.run_delivery(now, step, request, out);
         }
         ledger.accept_part(part);
-        let active = self.active();
-        (active.unfinished, active.parts) = (Some(request), [active.parts[1], Some(now.time)]);
+        self.active().unfinished = Some(request);
         self.record(now, running, Vec::new(), out);
         true
     }

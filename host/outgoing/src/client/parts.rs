@@ -29,7 +29,7 @@ const INTERVAL: Duration = Duration::from_millis(25);
 const BUSY_INTERVAL: Duration = Duration::from_millis(60);
 /// Between those, the interval is this multiple of the time that the previous part took. Most of a part's cost does not
 /// depend on its size, so a host whose queues grow relieves itself with fewer and larger parts.
-const INTERVAL_FACTOR: u32 = 6;
+const INTERVAL_FACTOR: u32 = 16;
 /// How long to wait for the frames behind one that has arrived, which hyper passes on one at a time, and for how many.
 const LINGER: Duration = Duration::from_millis(1);
 const LINGERED_FRAMES: u32 = 16;

@@ -166,23 +166,3 @@ fn a_step_that_the_host_refuses_runs_when_its_part_is_sent_again() {
     reader.send(11, 0);
     assert_eq!(reader.step(false), [0]);
 }
-
-#[test]
-fn a_grain_is_streaming_only_while_parts_follow_each_other_closely() {
-    let mut reader = Reader::new();
-    let mut is_streaming = |index: u32, pause: u64| {
-        reader.world.now.time = reader.world.now.time.plus_nanos(pause);
-        reader.send(10 + u64::from(index), index);
-        reader.step(false);
-        reader.world.durable(reader.world.appended);
-        reader.world.machine.is_streaming(reader.world.now.time)
-    };
-    let found = [(0, 0), (1, 1), (2, STREAMING_NANOS), (3, 1)].map(|(index, pause)| is_streaming(index, pause));
-    assert_eq!(found, [false, true, false, true]);
-    assert!(
-        !reader
-            .world
-            .machine
-            .is_streaming(reader.world.now.time.plus_nanos(STREAMING_NANOS))
-    );
-}

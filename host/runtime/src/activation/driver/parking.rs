@@ -4,10 +4,10 @@
 //! **Not here:** which grains are small, and the instances that they share (`granary_wasm::Pool`).
 
 use std::io;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::activation::{Input, STREAMING_NANOS, TurnEnd, UpgradeEnd};
+use granary_core::activation::{Input, TurnEnd, UpgradeEnd};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::Lsn;
 
@@ -15,64 +15,39 @@ use super::{Driver, DriverState, Job};
 use crate::activation::Parts;
 use crate::activation::resident_instance::{ParkedInstance, ResidentInstance};
 
-type Guard<'a> = MutexGuard<'a, DriverState>;
-
 /// How long a grain that is too large to be parked after each turn keeps its copy of a large base image.
 const PAUSE_BEFORE_PARKING: Duration = Duration::from_secs(2);
 
 impl Driver {
     /// Parks the grain, or gives back the stack and the copies of pages that only turns need, if the grain is idle.
     pub(crate) fn rest(self: &Arc<Self>) {
-        self.park_with(self.lock(), ResidentInstance::rest);
+        self.park_with(ResidentInstance::rest);
     }
 
-    /// Calls `park` once the grain has been idle for one to two times `pause`, unless another such timer is running.
-    fn plan_parking(self: &Arc<Self>, state: &mut DriverState, pause: Duration, park: fn(&Arc<Self>, Guard<'_>)) {
-        if std::mem::replace(&mut state.is_parking_planned, true) {
+    /// An agent that waits for a person differs from its base image in a few bytes of hundreds of pages.
+    fn plan_parking(self: &Arc<Self>, state: &mut DriverState) {
+        if state.is_parking_planned || !state.resident.as_ref().is_some_and(|it| it.has_large_base()) {
             return;
         }
+        state.is_parking_planned = true;
         let (driver, mut generation) = (Arc::downgrade(self), state.generation);
         self.grain.parts.runtime.spawn(async move {
             loop {
-                tokio::time::sleep(pause).await;
+                tokio::time::sleep(PAUSE_BEFORE_PARKING).await;
                 let Some(driver) = driver.upgrade() else { return };
                 let mut state = driver.lock();
                 let has_paused = std::mem::replace(&mut generation, state.generation) == state.generation;
-                if has_paused && (state.is_at_rest() || state.resident.is_none() && !state.is_running) {
+                if has_paused && (state.is_at_rest() || state.resident.is_none()) {
                     state.is_parking_planned = false;
-                    return park(&driver, state);
+                    drop(state);
+                    return driver.park_with(ResidentInstance::park_idle);
                 }
             }
         });
     }
 
-    /// Parks a grain that has no job, if it is small.
-    fn park_small(self: &Arc<Self>, mut state: Guard<'_>) {
-        let (parts, is_handed_over) = (&self.grain.parts, state.is_handed_over);
-        let Some(resident) = state.resident.as_mut().filter(|_| !is_handed_over) else {
-            return;
-        };
-        let parked = resident.park(parts).unwrap_or_else(|error| {
-            tracing::error!(grain = %self.grain.name, %error, "cannot park a grain; it keeps its instance");
-            None
-        });
-        if let Some(parked) = parked {
-            let instance = state.park(parked);
-            drop(state);
-            instance.into_iter().for_each(|instance| instance.release(parts));
-        } else if resident.has_large_base() {
-            // An agent that waits for a person differs from its base image in a few bytes of hundreds of pages.
-            self.plan_parking(&mut state, PAUSE_BEFORE_PARKING, |driver, state| {
-                driver.park_with(state, ResidentInstance::park_idle);
-            });
-        }
-    }
-
-    fn park_with(
-        self: &Arc<Self>,
-        mut state: Guard<'_>,
-        park: fn(&mut ResidentInstance, &Parts) -> io::Result<Option<ParkedInstance>>,
-    ) {
+    fn park_with(self: &Arc<Self>, park: fn(&mut ResidentInstance, &Parts) -> io::Result<Option<ParkedInstance>>) {
+        let mut state = self.lock();
         if !state.machine.is_idle() || state.is_handed_over {
             return;
         }
@@ -144,12 +119,18 @@ impl Driver {
             return Some((job, state.parked.take()));
         }
         state.is_running = false;
-        if state.machine.is_streaming(self.grain.parts.clock.time()) {
-            // Patching its pages into an instance and out again would be a large part of each step.
-            self.plan_parking(&mut state, Duration::from_nanos(STREAMING_NANOS), Driver::park_small);
-        } else {
-            self.park_small(state);
-        }
+        let parts = &self.grain.parts;
+        let parked = state.resident.as_mut()?.park(parts).unwrap_or_else(|error| {
+            tracing::error!(grain = %self.grain.name, %error, "cannot park a grain; it keeps its instance");
+            None
+        });
+        let Some(parked) = parked else {
+            self.plan_parking(&mut state);
+            return None;
+        };
+        let instance = state.park(parked);
+        drop(state);
+        instance?.release(parts);
         None
     }
 
