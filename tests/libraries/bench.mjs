@@ -88,7 +88,7 @@ async function delays(host, origin) {
     await sleep(10 * at);
     await start(host, `relay/${key}/run`, origin);
     await until(() => count === RELAYED_TOKENS);
-    events.removeAllListeners('error').on('error', () => {}).destroy();
+    events.removeAllListeners('error').destroy();
   };
   const before = cpuMicros(host.child.pid);
   await times(RELAYS, (at) => relay(`k${at}`, at));
