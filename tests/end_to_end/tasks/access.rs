@@ -7,7 +7,7 @@ fn end_users_reach_only_their_own_tasks() {
     let keys = Keys::generate();
     let host = Host::start_with(&user_flags("--users-public-key", &keys.path("public.pem")));
     host.deploy("worker");
-    let request = |user: &str, verb: &str, path: &str| {
+    let request = |user: &str, verb: &'static str, path: &str| {
         let bearer = format!("Bearer {}", keys.token(json!({"sub": user})));
         Request::new(verb, format!("/v1/{path}")).header("authorization", &bearer)
     };
