@@ -279,12 +279,12 @@ fn with_images(flags: &[&str]) -> Cluster {
             .expect(200);
     }
     if flags.contains(&"--archive") {
-        // This waits for the archive.
-        cli::granary(
-            &cluster.hosts[0],
-            &["restore", "--grain", "probe/large", "--at", "0s", "--dry-run"],
-        )
-        .ok();
+        // This waits for the archive, but is refused in the gap between the founding and the cluster's first point.
+        wait::until("the archive covers the cluster", || {
+            let words = ["restore", "--grain", "probe/large", "--at", "0s", "--dry-run"];
+            let restored = cli::granary(&cluster.hosts[0], &words);
+            (!restored.stderr.contains("does not cover")).then(|| _ = restored.ok())
+        });
     }
     until_whole(&cluster);
     cluster.hosts.iter_mut().for_each(|host| assert!(host.stop().success()));

@@ -257,6 +257,8 @@ fn a_rollback_to_edition_1_repeats_no_call_of_activate() {
         .send(&deploy.body(built::module_bytes("payer-1")))
         .expect(201);
     granary(&host, &["dead-letters", "retry", "payer", "--all"]).ok();
+    // A read of `member` before the retry would run `activate` itself.
+    until_journal(&host, "bank", json!(["paid"]));
     until_journal(&host, "member", json!(["relayed"]));
     assert_eq!(journal(&host, "card"), json!(["paid"]));
 }

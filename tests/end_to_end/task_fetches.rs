@@ -54,7 +54,8 @@ fn responses_are_whole_and_masked(host: &Host, server: &WebServer) {
         "/busy",
         "return [response.status, response.statusText, await response.text()]",
     );
-    assert_eq!(busy, json!([503, "Service Unavailable", "later"]));
+    // The status text is the server's own, and this one sends none.
+    assert_eq!(busy, json!([503, "", "later"]));
     let received = server.received("/busy");
     assert_eq!((received.len(), &*received[0].headers["x-api-key"]), (1, SECRET));
     let large = run(
