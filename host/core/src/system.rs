@@ -31,6 +31,8 @@ mod encoding;
 mod entries;
 mod events;
 mod fetches;
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod lanes;
 mod ledger;
 mod presence;

@@ -78,8 +78,7 @@ export class File extends Blob {
   }
 }
 
-/** A stream of a copy of the bytes, which is made when it is read. */
-/** `check` runs before the first read, which it can fail. */
+/** A stream of a copy of the bytes, which is made when it is read. `check` runs then, and can fail that read. */
 export function streamOf(bytes: Uint8Array, check?: () => void): ReadableStream<Uint8Array> {
   return new ReadableStream({
     type: 'bytes',

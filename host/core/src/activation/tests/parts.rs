@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::id::{GrainKey, GrainName, GrainType, HostId};
-use crate::system::{
-    Claim, ClaimFetch, Encoding, Fetch, Message, Part, PartReceipt, REPLY, SystemWork, Task, TaskId, Wait, WaitId,
-    WaitKind,
-};
+use crate::id::HostId;
+use crate::system::fixtures::start_fetching;
+use crate::system::{Claim, ClaimFetch, Encoding, Part, PartReceipt, SystemWork, TaskId, Wait, WaitKind};
 
 /// A task that has made a request, which a host has claimed. Both commits are durable.
 struct Reader {
@@ -15,19 +13,6 @@ struct Reader {
     task: TaskId,
     claim: ClaimFetch,
     waits: u32,
-}
-
-fn message(reply_to: Option<WaitId>) -> Message {
-    Message {
-        target: GrainName::new(GrainType::new("a").unwrap(), GrainKey::new("b").unwrap()),
-        method: REPLY.into(),
-        args: Box::default(),
-        revision: Revision(1),
-        request: RequestId([0; 16]),
-        span: None,
-        on_behalf_of: None,
-        reply_to,
-    }
 }
 
 fn arrive(world: &mut World, token: u64, work: SystemWork) {
@@ -47,30 +32,7 @@ impl Reader {
         let mut world = World::new(Durability::Committed);
         world.call(1);
         let mut turn = world.machine.begin_turn();
-        let task = turn.create_task(Task {
-            call: Arc::new(message(None)),
-            first_call: None,
-            callers: Vec::new(),
-            created_ms: 0,
-            retention_ms: 1000,
-            is_workflow: false,
-        });
-        let task = task.unwrap();
-        turn.begin_step(task, Revision(1), 0).unwrap();
-        let first = turn.wait_id(1).unwrap();
-        let number = turn.fetch(Fetch {
-            origin: "https://a.example".into(),
-            head: Box::default(),
-            body: Box::default(),
-            callback: message(Some(first)),
-            result_param: Arc::default(),
-        });
-        let number = number.unwrap();
-        let wait = Wait {
-            number,
-            ..Wait::new(WaitKind::Fetch, 0)
-        };
-        turn.end_step(vec![(first, wait)], BTreeSet::new(), None).unwrap();
+        let (task, _) = start_fetching(&mut turn);
         world.machine.stage(turn);
         world.end_well();
         let listed = world.machine.active().ledger.asleep().unwrap().fetches;

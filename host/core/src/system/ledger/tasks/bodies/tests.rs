@@ -3,54 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::id::{GrainKey, GrainName, GrainType, HostId, RequestId, Revision};
+use crate::id::{HostId, Revision};
 use crate::rng::Rng;
-use crate::system::fetches::{Claim, ClaimFetch, Claimed, Fetch, FetchId};
+use crate::system::fetches::{Claim, ClaimFetch, Claimed, FetchId};
+use crate::system::fixtures::start_fetching;
 use crate::system::rules::BROKEN;
-use crate::system::{Message, REPLY, Task};
 
 const PARTS: u32 = 6;
-
-fn message(reply_to: Option<WaitId>) -> Message {
-    Message {
-        target: GrainName::new(GrainType::new("a").unwrap(), GrainKey::new("b").unwrap()),
-        method: REPLY.into(),
-        args: Box::default(),
-        revision: Revision(1),
-        request: RequestId([0; 16]),
-        span: None,
-        on_behalf_of: None,
-        reply_to,
-    }
-}
 
 /// Starts a task that makes a request.
 fn start(ledger: &mut Ledger) -> (TaskId, FetchId) {
     let mut turn = ledger.begin_turn(None);
-    let task = Task {
-        call: Arc::new(message(None)),
-        first_call: None,
-        callers: Vec::new(),
-        created_ms: 0,
-        retention_ms: 1000,
-        is_workflow: false,
-    };
-    let task = turn.create_task(task).unwrap();
-    turn.begin_step(task, Revision(1), 0).unwrap();
-    let id = turn.wait_id(1).unwrap();
-    let fetch = Fetch {
-        origin: "https://a.example".into(),
-        head: Box::default(),
-        body: Box::default(),
-        callback: message(Some(id)),
-        result_param: Arc::default(),
-    };
-    let number = turn.fetch(fetch).unwrap();
-    let wait = Wait {
-        number,
-        ..Wait::new(WaitKind::Fetch, 0)
-    };
-    turn.end_step(vec![(id, wait)], BTreeSet::new(), None).unwrap();
+    let (task, number) = start_fetching(&mut turn);
     ledger.accept(turn);
     let generation = ledger.state.as_ref().unwrap().header.generation;
     (task, FetchId { generation, number })
