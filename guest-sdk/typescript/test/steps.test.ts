@@ -501,9 +501,34 @@ test('a helper that only wakes the function has not passed the cancellation on',
     woken('try { await ctx.sleep(99) } finally { resolve() }'),
     woken('for (let n = 0; n < 3; n++) await ctx.sleep(99).catch(() => {}); resolve()'),
     woken('try { await ctx.sleep(99) } finally { resolve(ctx.sleep(1)) }'),
+    woken('await (async () => { try { await ctx.sleep(99) } catch { return false } })(); resolve("a token")'),
   ]) {
-    assert.deepEqual(callsAfterCancelling(new Guest(), `${code}; await ${CALL}.catch(() => ${UNDO})`), ['undo'], code);
+    const guest = new Guest();
+    assert.deepEqual(callsAfterCancelling(guest, `${code}; await ${CALL}.catch(() => ${UNDO})`), ['undo'], code);
+    assert.equal(guest.world.logs.filter((line) => line.includes('next wait fails too')).length, 1, code);
   }
+});
+
+test("the value that a queue's job returns in place of the cancellation passes it on", () => {
+  const job = (value: string) => `async () => { try { await ctx.sleep(99) } catch { await ${CALL}; return ${value} } }`;
+  for (const add of [
+    'new Promise(async (resolve) => resolve(await job()))',
+    'new Promise((resolve, reject) => job().then((value) => resolve(value), reject))',
+  ]) {
+    for (const value of ['false', 'null', '{ ok: false }']) {
+      const code = `const job = ${job(value)}; const add = () => ${add}`;
+      assert.deepEqual(callsAfterCancelling(new Guest(), `${code}; await add(); await ${UNDO}`), ['add', 'undo'], code);
+      const both = `${code}; await Promise.all([add(), add()]); await ${UNDO}`;
+      assert.deepEqual(callsAfterCancelling(new Guest(), both), ['add', 'add', 'undo'], both);
+    }
+  }
+});
+
+test("an equal value from a queue's next job does not pass the cancellation on", () => {
+  const helper = '(async () => { try { await ctx.sleep(99) } catch { return false } })()';
+  const next = 'ctx.sleep(1).then(() => resolve(false))';
+  const code = `await new Promise((resolve) => { ${helper}.then(() => { ${next} }) })`;
+  assert.deepEqual(callsAfterCancelling(new Guest(), `${code}; await ${CALL}.catch(() => ${UNDO})`), ['undo']);
 });
 
 test('a generator that the function iterates gets the cancellation that a helper has taken', () => {

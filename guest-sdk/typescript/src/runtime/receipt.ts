@@ -2,15 +2,16 @@
 //
 // If the function awaits a promise that a callback settles, nothing tells in advance which wait is its own, so a helper in
 // the background may take the cancellation. But each promise job shows whose code it resumes, and with what. The function has
-// got the cancellation if it is resumed with that error, perhaps inside another or in a value, or awaits code that was.
-// Being woken by such code is not enough, as a helper may just have released a lock.
+// got the cancellation if it is resumed with that error, perhaps inside another or in a value, or awaits code that was, or
+// gets the value that such code has returned instead, as from a queue. Merely being woken by such code is not enough, as a
+// helper may just have released a lock.
 //
 // A job that handles the error is marked, and so are the jobs and waits that a marked one starts. That identifies a helper's
 // compensation, and a package's own error in place of the cancellation.
 
 import { CancelledError } from '../errors.ts';
 import { drain } from './calls.ts';
-import { host, type JobWatcher } from './host.ts';
+import { host, type JobWatcher, LOG_WARN } from './host.ts';
 import { downstream } from './losers.ts';
 import type { Task } from './tasks.ts';
 
@@ -30,6 +31,8 @@ export function drainWatching(task: Task): void {
 }
 
 function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
+  // Only those of this step: a job that the queue starts next may later return an equal value.
+  const substitutes = new Set<unknown>();
   return (promise, result, isError) => {
     [task.isInBackground, task.isInFunction] = [isInBackground, false];
     if (!task.receipt) return;
@@ -38,14 +41,27 @@ function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
     if (isCancellation) host.setMark(true);
     if (!dependents.includes(task.promise)) {
       if (isCancellation) for (const each of dependents) informed.add(each);
+      else if (promise && informed.has(promise) && result !== undefined) substitutes.add(result);
       task.isInBackground ||= task.receipt === 'repeated' && host.mark();
-    } else if (host.mark() && (isError || dependents.some((each) => informed.has(each)) || holdsCancellation(result))) {
+      return;
+    }
+    const isToldOfIt = () =>
+      isError || substitutes.has(result) || dependents.some((each) => informed.has(each)) || holdsCancellation(result);
+    if (host.mark() && isToldOfIt()) {
       if (!task.isCancelPending || task.receipt === 'repeated') task.receiveCancellation();
     } else {
       task.isInFunction = true;
-      if (!task.isCancelPending) [task.receipt, task.isCancelPending] = ['repeated', true];
+      if (task.isCancelPending) return;
+      if (task.receipt === 'awaited' && host.mark()) warnOfRepetition(task);
+      [task.receipt, task.isCancelPending] = ['repeated', true];
     }
   };
+}
+
+/** Nothing shows whether the function is about to compensate, for example because of a flag that the other code has set. */
+function warnOfRepetition(task: Task): void {
+  const what = `In task ${task.id}, other code has caught the cancellation and resumed the function without passing it on`;
+  host.log(LOG_WARN, `${what}, so the function's next wait fails too. Use \`ctx.shield\` if that wait compensates.`);
 }
 
 function holdsCancellation(result: unknown): boolean {
