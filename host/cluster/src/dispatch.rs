@@ -52,6 +52,12 @@ impl Events for Dispatch {
         }
     }
 
+    fn port_closed(&self, host: HostId) {
+        if let Some(members) = self.members.get() {
+            members.port_closed(host);
+        }
+    }
+
     fn joins(&self, host: HostId, from: SocketAddr) -> JoinFuture {
         let ready = self.runtime.spawn(self.answerer.joins(host, from));
         Box::pin(async move {

@@ -29,7 +29,6 @@ use granary_protocol::replication::messages::CommitHash;
 use granary_protocol::routing::{self, ForwardState, RouteRequest};
 use granary_protocol::shared::SharedCluster;
 use granary_storage::{DurableSink, Storage, StorageError};
-use tokio::runtime;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -51,6 +50,7 @@ use super::shared::link::Link;
 use super::task::{ClusterTask, Codec};
 use super::transport::quic::Held;
 use super::transport::{self, CallError, Transport};
+use super::wakeups::Wakeups;
 
 /// How many frames from peers may wait for the cluster task. Further ones are dropped, and a sender that wants an
 /// answer sends again.
@@ -68,8 +68,8 @@ pub(crate) struct Start<'a> {
     pub(crate) founds: Option<Member>,
     pub(crate) storage: Arc<dyn Storage>,
     pub(crate) transport: Arc<dyn Transport>,
-    /// The runtime of the network's thread.
-    pub(crate) net: runtime::Handle,
+    /// The runtimes of the network's thread and of the workers.
+    pub(crate) wakeups: Arc<Wakeups>,
     pub(crate) clock: Clock,
     pub(crate) seed: u64,
     /// The address and times that an operator sets.
@@ -124,7 +124,7 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
                 link: link.clone(),
                 local: start.storage.clone(),
                 commands: handle.commands.clone(),
-                net: start.net.clone(),
+                net: start.wakeups.net().clone(),
                 proposals: Vec::new(),
                 gathers_until: None,
             };
@@ -135,7 +135,7 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
     let Start {
         storage,
         transport,
-        net,
+        wakeups,
         clock,
         ..
     } = start;
@@ -147,8 +147,8 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
     cluster_task.step(now, Input::Start { founds });
     let driver = Arc::new(Mutex::new(cluster_task));
     handle.driver.get_or_init(|| Arc::downgrade(&driver));
-    let run = ClusterTask::run(driver, inbox.0, runtime::Handle::current());
-    Ok(net.spawn(threads::task("cluster", run)))
+    let run = ClusterTask::run(driver, inbox.0, wakeups.clone());
+    Ok(wakeups.net().spawn(threads::task("cluster", run)))
 }
 
 /// Replays what the host has on its disk. Also returns the host as a member, if it is still to found its cluster.

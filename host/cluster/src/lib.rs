@@ -32,6 +32,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod wakeups;
 mod wire;
 
 pub use agreed::{AgreedTable, table_id};

@@ -212,7 +212,7 @@ impl ClusterMember {
             founds: self.founds.clone(),
             storage: storage.clone(),
             transport: self.quic.clone(),
-            net: self.quic.runtime().clone(),
+            wakeups: self.quic.wakeups().clone(),
             clock,
             seed,
             config: &config,

@@ -22,7 +22,9 @@ use granary_base::threads;
 use granary_core::id::HostId;
 use granary_core::time::Time;
 use granary_protocol::configuration::config::{ClusterId, ConfigNumber};
-use granary_protocol::membership::{Identity, Input, Membership, MembershipView, Output, Settings};
+use granary_protocol::membership::{
+    Identity, Input, MemberChange, MemberStatus, Membership, MembershipView, Output, Settings,
+};
 use granary_protocol::placement::LoadReport;
 
 use self::book::Book;
@@ -43,6 +45,7 @@ const FORMER_ADDRESSES_MOST: usize = 64;
 enum MembershipCommand {
     Datagram { from: HostId, datagram: Bytes },
     Introduced { host: HostId, address: SocketAddr },
+    PortClosed(HostId),
     Load,
     Leave,
     Part,
@@ -105,6 +108,11 @@ impl MembershipHandle {
     /// Notes that a host was found at an address.
     pub(crate) fn introduced(&self, host: HostId, address: SocketAddr) {
         self.tell(MembershipCommand::Introduced { host, address });
+    }
+
+    /// Notes that nothing listens at a host's address.
+    pub(crate) fn port_closed(&self, host: HostId) {
+        self.tell(MembershipCommand::PortClosed(host));
     }
 
     /// Sends this host's load report to the others at once.
@@ -207,6 +215,7 @@ impl MembershipThread {
                     self.step(Input::Received { from, datagram });
                 }
                 Ok(MembershipCommand::Introduced { host, address }) => self.step(Input::Introduced { host, address }),
+                Ok(MembershipCommand::PortClosed(host)) => self.port_closed(host),
                 Ok(MembershipCommand::Load) => self.load_report_at = self.clock.time(),
                 Ok(MembershipCommand::Leave) => self.step(Input::Leave),
                 Ok(MembershipCommand::Part) => self.step(Input::Stop),
@@ -223,6 +232,30 @@ impl MembershipThread {
                 self.configure();
                 self.write_book();
             }
+        }
+    }
+
+    fn port_closed(&mut self, host: HostId) {
+        self.step(Input::PortClosed(host));
+        if self.machine.view().status(host) == Some(MemberStatus::Down) {
+            self.transport.abandon(host);
+        }
+    }
+
+    fn changed(&mut self, change: MemberChange) {
+        let (host, address) = (change.now.host, change.now.address);
+        tracing::info!(%host, %address, standing = ?change.now.status, "host status changed");
+        *self.shared.view.lock().expect("no panic under this lock") = self.machine.view().clone();
+        self.cluster_task.seen(change);
+        if change.now.status.is_active() {
+            self.note_peer(host, address);
+        } else {
+            self.transport.declared_dead(host);
+        }
+        // A host that stops gracefully is also down, but still completes its RPCs. Only a closed port ends those.
+        let was_active = change.was.is_some_and(|was| was.status.is_active());
+        if was_active && matches!(change.now.status, MemberStatus::Suspect | MemberStatus::Down) {
+            self.transport.check_port(host);
         }
     }
 
@@ -249,17 +282,7 @@ impl MembershipThread {
                     let known = peers.chain([self.machine.identity().address]).collect();
                     self.seeds.dial(seed, known);
                 }
-                Output::Changed(change) => {
-                    let (host, address) = (change.now.host, change.now.address);
-                    tracing::info!(%host, %address, standing = ?change.now.status, "host status changed");
-                    *self.shared.view.lock().expect("no panic under this lock") = self.machine.view().clone();
-                    self.cluster_task.seen(change);
-                    if change.now.status.is_active() {
-                        self.note_peer(host, address);
-                    } else {
-                        self.transport.declared_dead(host);
-                    }
-                }
+                Output::Changed(change) => self.changed(change),
                 Output::Renewed { renewal } => {
                     tracing::warn!(renewal, "other hosts had declared this host dead");
                 }

@@ -9,13 +9,16 @@
 
 mod codec;
 mod frames;
+mod listeners;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::future::poll_fn;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use granary_base::clock::Clock;
 use granary_base::threads;
 use granary_core::id::{GrainId, GrainName, HostId};
@@ -26,7 +29,6 @@ use granary_protocol::configuration::config::Config;
 use granary_protocol::placement::LoadReport;
 use granary_protocol::routing;
 use granary_storage::Storage;
-use tokio::runtime;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -34,12 +36,14 @@ use tokio::time::Instant;
 pub(super) use self::codec::Codec;
 use self::codec::Job;
 use self::frames::LARGE_BYTES;
+use self::listeners::Listeners;
 use super::backend::Backend;
 use super::commands::Counts;
 use super::commands::{ActivationListener, ClusterCommand, Edit, Hold, OpenError, Route, TaskStatus};
 use super::persistence::reader::Reader;
 use super::transport::Transport;
 use super::transport::quic::Held;
+use super::wakeups::{Delay, Wakeups};
 
 /// How many commands are taken before their messages are sent, so that messages share frames.
 const BATCH: usize = 256;
@@ -53,14 +57,6 @@ const STUCK_NANOS: u64 = 1_000_000_000;
 const ALARM_STEP: Duration = Duration::from_millis(1);
 /// Longest wait for a command: the runtime's clock stands still while the machine sleeps, and the host's doesn't.
 const REST: Duration = Duration::from_millis(500);
-
-/// An activation of this host, with its listener.
-struct ActivationEntry {
-    grain: GrainId,
-    listener: Arc<dyn ActivationListener>,
-    /// Gets the answer when the activation is opened or refused.
-    reply: Option<oneshot::Sender<Result<machine::Opened, OpenError>>>,
-}
 
 /// An edit of a table, until it's made.
 struct Editor {
@@ -80,8 +76,8 @@ pub(super) struct ClusterTask {
     config: Arc<Mutex<Option<Arc<Config>>>>,
     /// Counters of the task's backlog, for other threads.
     counts: Arc<Counts>,
-    activations: HashMap<Token, ActivationEntry>,
-    readers: HashMap<Token, oneshot::Sender<bool>>,
+    activations: Listeners,
+    readers: HashMap<Token, oneshot::Sender<bool>, RandomState>,
     editors: HashMap<Token, Editor>,
     routes: HashMap<Token, oneshot::Sender<Route>>,
     /// The last token that was drawn here. The handle draws the tokens of routes.
@@ -111,8 +107,8 @@ impl ClusterTask {
             clock,
             config,
             counts,
-            activations: HashMap::new(),
-            readers: HashMap::new(),
+            activations: Listeners::default(),
+            readers: HashMap::default(),
             editors: HashMap::new(),
             routes: HashMap::new(),
             tokens: 0,
@@ -122,18 +118,19 @@ impl ClusterTask {
         }
     }
 
-    /// Takes commands until it is told to stop. Tasks that listeners start run on `workers`.
+    /// Takes commands until it is told to stop. Tasks that listeners start run on the workers.
     pub(super) async fn run(
         this: Arc<Mutex<Self>>,
         mut inbox: UnboundedReceiver<ClusterCommand>,
-        workers: runtime::Handle,
+        wakeups: Arc<Wakeups>,
     ) {
+        let mut waker = wakeups.waker(Delay::WhileBusy);
         let (mut received, mut commands) = (Vec::with_capacity(BATCH), VecDeque::with_capacity(BATCH));
         let mut alarm = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             commands.extend(received.drain(..));
             let (rest, hold) = {
-                let _inside = workers.enter();
+                let _inside = wakeups.workers().enter();
                 let mut this = this.lock().expect("a panic here ends the host");
                 (this.round(&mut commands), this.hold.take())
             };
@@ -154,9 +151,10 @@ impl ClusterTask {
             if !commands.is_empty() {
                 continue;
             }
+            let receive = poll_fn(|cx| inbox.poll_recv_many(&mut waker.context(cx), &mut received, BATCH));
             tokio::select! {
                 biased;
-                count = inbox.recv_many(&mut received, BATCH) => if count == 0 { return },
+                count = receive => if count == 0 { return },
                 () = &mut alarm => {}
             }
         }
@@ -338,15 +336,13 @@ impl ClusterTask {
         reply: oneshot::Sender<Result<machine::Opened, OpenError>>,
     ) {
         let token = self.token();
-        let (grain, reply) = (name.id(), Some(reply));
-        self.activations
-            .insert(token, ActivationEntry { grain, listener, reply });
+        self.activations.insert(token, name.id(), listener, reply);
         self.count_activations();
         self.step(now, Input::Open { token, name });
     }
 
     fn no_longer_listens(&mut self, token: Token) {
-        self.activations.remove(&token);
+        self.activations.remove(token);
         self.count_activations();
     }
 
@@ -408,8 +404,7 @@ impl ClusterTask {
     }
 
     fn opened(&mut self, token: Token, opened: Result<machine::Opened, machine::OpenError>) -> Option<Input> {
-        let entry = self.activations.get_mut(&token)?;
-        let (grain, reply) = (entry.grain, entry.reply.take()?);
+        let (grain, reply) = self.activations.take_reply(token)?;
         let opened = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -428,9 +423,7 @@ impl ClusterTask {
     }
 
     fn tell(&mut self, token: Token, event: ActivationEvent) {
-        if let Some(entry) = self.activations.get(&token) {
-            entry.listener.clone().on_event(event);
-        }
+        self.activations.tell(token, event);
         if event == ActivationEvent::Over {
             self.no_longer_listens(token);
         }
@@ -453,6 +446,7 @@ impl ClusterTask {
     }
 
     fn flush(&mut self) {
+        self.activations.flush();
         while let Some((to, messages)) = self.mail.pop_first() {
             let large = frames::pack(messages, |frame, is_bulk| match is_bulk {
                 true => self.transport.send_bulk(to, frame),

@@ -33,6 +33,12 @@ pub(crate) trait Transport: Send + Sync {
     /// Notes that `host` has been declared dead. RPCs that are waiting for a connection to it fail unsent.
     fn declared_dead(&self, _host: HostId) {}
 
+    /// Fails all RPCs to `host`, whose process has crashed.
+    fn abandon(&self, _host: HostId) {}
+
+    /// Finds out whether the process of a silent host is gone, which is told as an event.
+    fn check_port(&self, _host: HostId) {}
+
     /// Returns the version that an open connection to `host` uses.
     fn wire_version(&self, _host: HostId) -> Option<crate::WireVersion> {
         None
@@ -74,6 +80,12 @@ pub enum CallError {
     /// The request may have reached the peer.
     #[error("{0}")]
     Unknown(String),
+}
+
+impl CallError {
+    fn timed_out() -> CallError {
+        CallError::Unknown("the request timed out".to_owned())
+    }
 }
 
 /// Answers the questions of peers.

@@ -10,8 +10,8 @@ mod version;
 
 use bytes::Bytes;
 use granary_protocol::cluster::PeerMessage;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 pub(super) use self::older::{from_peer, to_peer};
 pub use self::since::Since;
@@ -28,6 +28,11 @@ pub fn encode<T: Serialize>(value: &T) -> Bytes {
 
 /// Decodes a value that takes all of the bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    decode_borrowed(bytes)
+}
+
+/// Like [`decode`], for a value that refers to the bytes.
+pub(crate) fn decode_borrowed<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
     rest.is_empty().then_some(value)
 }
@@ -54,6 +59,8 @@ pub enum Topic {
     Streams = 8,
     /// The tapes from which backups and the archive are made.
     Tapes = 16,
+    /// Several calls to grains, which the transport unpacks. Since wire version 7.
+    Batch = 17,
 }
 
 /// Encodes a question on a topic.
@@ -81,7 +88,7 @@ mod tests {
     use granary_protocol::directory::DirectoryMessage;
     use granary_protocol::placement::{LoadReport, Policy};
     use granary_protocol::release::ReleaseNumber;
-    use granary_protocol::replication::{anti_entropy, messages as replication};
+    use granary_protocol::replication::{anti_entropy, epochs, messages as replication};
 
     use super::*;
     use granary_wire_schema::WireSchema;
@@ -175,5 +182,6 @@ mod tests {
         WireSchema::default()
             .with::<anti_entropy::Message>()
             .check("anti_entropy");
+        WireSchema::default().with::<epochs::Message>().check("epochs");
     }
 }

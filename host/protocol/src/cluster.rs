@@ -44,6 +44,9 @@ use crate::replication::proposer;
 use crate::routing::ForwardState;
 use crate::slot::Slot;
 
+/// The capacity that the buffer of outputs keeps after a burst, such as a new configuration.
+const KEPT_OUTPUTS: usize = 256;
+
 /// All protocols of one host's part in its cluster, with their records. Made by
 /// [`Recovery::finish`](recovery::Recovery::finish).
 #[derive(Debug)]
@@ -57,6 +60,8 @@ pub struct Cluster {
     images: BTreeSet<GrainId>,
     /// Inputs that the protocols still have to take in.
     inputs: VecDeque<protocols::Input>,
+    /// Empty between steps; kept to save allocations.
+    outputs: Vec<Said>,
 }
 
 impl Cluster {
@@ -69,6 +74,7 @@ impl Cluster {
             repairs: Repairs::default(),
             images: BTreeSet::new(),
             inputs: VecDeque::new(),
+            outputs: Vec::new(),
         }
     }
 
@@ -202,13 +208,15 @@ impl Cluster {
 
     /// Gives all waiting inputs to the protocols and acts on their outputs.
     fn run(&mut self, now: Time, files: &mut dyn Files, out: &mut Vec<Output>) {
-        let mut said = Vec::new();
+        let mut said = std::mem::take(&mut self.outputs);
         while let Some(input) = self.inputs.pop_front() {
             self.protocols.handle(now, input, &mut said);
             for output in said.drain(..) {
                 self.apply_output(output, files, out);
             }
         }
+        said.shrink_to(KEPT_OUTPUTS);
+        self.outputs = said;
     }
 
     fn apply_output(&mut self, said: Said, files: &mut dyn Files, out: &mut Vec<Output>) {

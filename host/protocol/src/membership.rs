@@ -14,6 +14,7 @@
 //! - [`Lives`]: which of several processes with one host's identity is believed. The others end
 //!   ([`Output::Superseded`]).
 //! - [`Links`]: which live hosts cannot reach each other directly, and who may relay for them.
+//! - a suspect whose port is closed has crashed, and gets no time to object.
 //! - a probe without a response, directly or through others, ends when that is clear, not when its period does.
 //!
 //! # Architecture invariants
@@ -48,7 +49,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 
-use foca::{Foca, Member, NoCustomBroadcast, Timer};
+use foca::{Foca, Member, NoCustomBroadcast, State, Timer};
 use granary_core::id::HostId;
 use granary_core::rng::Rng;
 use granary_core::time::Time;
@@ -145,6 +146,7 @@ impl Membership {
             Input::Received { from, datagram } => self.receive(now, from, &datagram, out),
             Input::Introduced { host, address } => self.introduce(now, host, address, out),
             Input::Configured(members) => self.reconnect.configure(members, self.settings.hosts_most),
+            Input::PortClosed(host) => self.confirm_crash(now, host, out),
             Input::Leave => self.leave(now, true, out),
             Input::Stop => self.leave(now, false, out),
         }
@@ -190,6 +192,22 @@ impl Membership {
         if !self.view.is_active(host) {
             self.announce(now, host, address, out);
         }
+    }
+
+    /// Ends a suspicion early. A host that is only busy or paused keeps its port open. A firewall can report a closed port
+    /// too, but only a host that others cannot reach either becomes a suspect.
+    fn confirm_crash(&mut self, now: Time, host: HostId, out: &mut Vec<Output>) {
+        let is_suspect = |member: &&Member<Identity>| member.id().host == host && member.state() == State::Suspect;
+        let suspect = other_members(&self.foca).find(is_suspect);
+        let Some(suspect) = suspect.filter(|_| self.leaving.is_none()) else {
+            return;
+        };
+        let down = Member::new(*suspect.id(), suspect.incarnation(), State::Down);
+        let mut said = Said::default();
+        // This fails only for an update about this host itself.
+        let _ = self.foca.apply_many(std::iter::once(down), true, &mut said);
+        said.news = true;
+        self.apply_output(now, said, out);
     }
 
     fn leave(&mut self, now: Time, for_good: bool, out: &mut Vec<Output>) {

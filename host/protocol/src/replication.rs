@@ -10,6 +10,7 @@
 //!   one grain's rules.
 //! - `handover`: a slot gets other replicas. [`anti_entropy`] and `repair`: a replica catches up on missed commits.
 //!   `transfers` is the flow control of both.
+//! - [`epochs`]: one request per peer confirms all the reads of a round.
 //! - [`messages`]: messages between them. The network may lose, double, delay and re-order all of them.
 //!
 //! Gossip about who is alive decides nothing here; it only helps to choose whom to ask.
@@ -35,6 +36,7 @@
 
 pub mod anti_entropy;
 pub mod body;
+pub mod epochs;
 pub mod messages;
 #[cfg(test)]
 mod model;

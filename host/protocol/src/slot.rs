@@ -6,10 +6,14 @@
 //!
 //! **Not here:** who holds a slot ([`crate::assignment`] proposes, [`crate::configuration`] decides).
 
+mod maps;
+
 use std::fmt;
 
 use granary_core::id::GrainId;
 use serde::{Deserialize, Serialize};
+
+pub(crate) use self::maps::{GrainMap, SlotMap};
 
 /// How many slots there are. Part of the wire and disk formats: it never changes.
 pub const SLOTS: u16 = 4096;

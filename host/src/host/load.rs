@@ -16,7 +16,6 @@ use super::processors::processors;
 /// Measures this host's load between one report and the next.
 pub(super) struct Load {
     parts: Arc<Parts>,
-    cores: f64,
     lag: Lag,
     last: Mutex<(Instant, f64)>,
 }
@@ -26,7 +25,6 @@ impl Load {
     pub(super) fn new(parts: Arc<Parts>) -> Load {
         Load {
             parts,
-            cores: processors(),
             lag: Lag::measure(),
             last: Mutex::new((Instant::now(), cpu_seconds())),
         }
@@ -36,10 +34,12 @@ impl Load {
     /// could not decode a longer load report.
     pub(super) fn report_load(&self) -> LoadReport {
         report_health(&self.parts);
+        // Read each time, because an orchestrator can change a running container's quota.
+        let cores = processors();
         let (now, used) = (Instant::now(), cpu_seconds());
         let mut last = self.last.lock().expect("no panic under this lock");
         let elapsed = (now - last.0).as_secs_f64().max(1e-3);
-        let cpu = (used - last.1) / elapsed / self.cores;
+        let cpu = (used - last.1) / elapsed / cores;
         *last = (now, used);
         let memory = self.parts.budget.view();
         let share = memory.taken.bytes() as f64 / memory.limit.max(1) as f64;
@@ -49,7 +49,7 @@ impl Load {
             queue_wait_ms: u32::try_from(self.lag.mean().as_millis()).unwrap_or(u32::MAX),
             activations: u32::try_from(self.parts.metrics.activations.get()).unwrap_or(0),
             draining: self.parts.draining.load(Ordering::Relaxed),
-            cpu_micros: (self.cores * 1e6) as u32,
+            cpu_micros: (cores * 1e6) as u32,
             memory_mib: u32::try_from(memory.limit >> 20).unwrap_or(u32::MAX),
             release: Some(ReleaseNumber::OWN),
         }

@@ -10,11 +10,12 @@
 //! **Not here:** bodies of commits: the log has them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
+use foldhash::fast::RandomState;
 use granary_core::commit::{Head, NOTHING};
 use granary_core::id::{GrainKey, GrainName, GrainType, Lsn, ModuleHash, Seq};
 use granary_core::system::Agenda;
@@ -92,7 +93,7 @@ impl Chain {
 /// Some grains' chains. A look-up in a tree would follow pointers to dozens of names, for each commit.
 #[derive(Default)]
 struct Shard {
-    chains: HashMap<GrainName, Chain>,
+    chains: HashMap<GrainName, Chain, RandomState>,
     names: BTreeSet<GrainName>,
 }
 
@@ -143,7 +144,7 @@ impl Index {
     pub(crate) fn new(chain_limit_commits: usize, chain_limit_bytes: u64) -> Index {
         Index {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
-            hasher: RandomState::new(),
+            hasher: RandomState::default(),
             oldest: Mutex::default(),
             grains: AtomicU64::new(0),
             chain_limit_commits,

@@ -29,7 +29,7 @@ impl Layout {
         let here = self.slots.get(&slot)?;
         let set = |source: &Source| ReplicaSet {
             n: source.n,
-            hosts: source.replicas.hosts().to_vec(),
+            hosts: source.replicas.hosts().into(),
         };
         Some(Assignment {
             set: set(&here.as_source()),

@@ -450,5 +450,6 @@ fn kind(message: &PeerMessage) -> &'static str {
         PeerMessage::Load(_) => "load report",
         PeerMessage::Share(_) => "share",
         PeerMessage::AntiEntropy(_) => "anti-entropy",
+        PeerMessage::Epoch(_) => "epoch",
     }
 }

@@ -43,6 +43,7 @@ const FLOORS: &[(&str, &str, u64)] = &[
     ("message", "anti-entropy", 20_000),
     ("message", "chain", 10_000),
     ("message", "directory", 14_000),
+    ("message", "epoch", 10_000),
     ("message", "replication", 1_000_000),
     ("record", "absence", 4_000),
     ("record", "commit", 25_000),
@@ -164,6 +165,16 @@ fn answers_that_no_quorum_has_confirmed_are_found() {
 #[test]
 fn a_group_of_ballots_that_is_believed_for_too_long_is_found() {
     check_script_finds(Rule::StaleGroup, Whole::read_after_a_takeover);
+}
+
+#[test]
+fn an_epoch_that_survives_a_takeover_is_found() {
+    check_script_finds(Rule::StaleEpoch, Whole::read_by_epoch_after_a_takeover);
+}
+
+#[test]
+fn an_epoch_that_is_newer_than_the_last_confirmation_is_found() {
+    check_script_finds(Rule::EarlyEpoch, Whole::read_by_epoch_after_a_takeover);
 }
 
 #[test]

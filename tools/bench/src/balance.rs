@@ -82,9 +82,7 @@ struct Cluster {
 impl Cluster {
     /// Starts the hosts, with all grains in memory.
     fn start(flags: &[&str]) -> Outcome<Cluster> {
-        let shares: Vec<CpuShare> = (0..HOSTS)
-            .map(|place| CpuShare::new(&format!("{place}"), SHARE))
-            .collect::<Outcome<_>>()?;
+        let shares: Vec<CpuShare> = (0..HOSTS).map(|_| CpuShare::new(SHARE)).collect::<Outcome<_>>()?;
         let hosts = cluster_of(HOSTS, |place, cluster| {
             Server::limited(&shares[place], &[cluster, flags].concat())
         })?;

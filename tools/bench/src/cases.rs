@@ -24,6 +24,7 @@ mod upgrade;
 
 use std::time::Duration;
 
+pub(crate) use self::typescript::input::BASELINE_VARIABLE;
 use crate::Outcome;
 use crate::load::Until;
 use crate::table::Row;

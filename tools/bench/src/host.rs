@@ -63,7 +63,8 @@ impl Server {
         Server::started_by(Command::new(binary), flags)
     }
 
-    fn started_by(mut command: Command, flags: &[&str]) -> Outcome<Server> {
+    /// Starts a host on an empty directory. `command` names the binary.
+    pub(crate) fn started_by(mut command: Command, flags: &[&str]) -> Outcome<Server> {
         let folder = tempfile::Builder::new()
             .prefix("granary-bench-")
             .tempdir_in(data_directory()?)?;

@@ -22,10 +22,10 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The calls of one client.
 #[derive(Clone, Copy, Debug, Default)]
-struct Calls {
+pub(crate) struct Calls {
     count: u64,
-    failed: u64,
-    longest: Duration,
+    pub(crate) failed: u64,
+    pub(crate) longest: Duration,
 }
 
 /// Prints one row, and fails if a call has failed.
@@ -92,7 +92,7 @@ fn join(hosts: &mut Vec<Server>) -> Outcome<()> {
     wait_until_replicated(hosts)
 }
 
-fn wait_until_replicated(hosts: &[Server]) -> Outcome<()> {
+pub(crate) fn wait_until_replicated(hosts: &[Server]) -> Outcome<()> {
     let is_replicated = |host: &Server| -> Outcome<bool> {
         let view: Value = serde_json::from_str(&host.request("GET", "/v1/cluster", b"")?)?;
         let members = view["members"].as_array().ok_or("no members")?;
@@ -111,7 +111,7 @@ fn wait_until_replicated(hosts: &[Server]) -> Outcome<()> {
 }
 
 /// Calls random grains, one at a time and each with a new idempotency key, until `is_done`.
-fn call(to: SocketAddr, client: u64, grains: usize, is_done: &AtomicBool) -> std::io::Result<Calls> {
+pub(crate) fn call(to: SocketAddr, client: u64, grains: usize, is_done: &AtomicBool) -> std::io::Result<Calls> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let (mut connection, mut chance) = (Connection::open(to).await?, Chance(client));

@@ -14,6 +14,7 @@ mod cpu_time;
 mod credentials;
 mod curve;
 mod density;
+mod failover;
 mod footprint;
 mod gate;
 mod host;
@@ -28,7 +29,9 @@ mod postgres;
 mod profile;
 mod query;
 mod reference;
+mod relief;
 mod restart;
+mod scale;
 mod snapshot;
 mod sockets;
 mod table;
@@ -55,6 +58,9 @@ const DETAILS: &[Detail] = &[
     ("curve", curve::measure),
     ("restart", restart::measure),
     ("balance", balance::measure),
+    ("relief", relief::measure),
+    ("scale", scale::measure),
+    ("failover", failover::measure),
     ("passed-on", passed_on::measure),
     ("query", query::measure),
     ("postgres", postgres::measure_rates),

@@ -55,7 +55,7 @@ struct Cluster {
 impl Cluster {
     /// Starts the hosts, the slow one with more flags.
     fn start(slow: &[&str]) -> Outcome<Cluster> {
-        let share = CpuShare::new("slow", SHARE)?;
+        let share = CpuShare::new(SHARE)?;
         let hosts = cluster_of(3, |place, flags| {
             let flags = [flags, &["--no-balance"]].concat();
             match place {

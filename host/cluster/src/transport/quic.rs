@@ -3,6 +3,8 @@
 //! ```text
 //!   endpoint     one UDP socket; implements `Transport`
 //!   peer_connection  a connection that this host has dialled: frames in order, datagrams, questions
+//!   batch        small calls that share a stream; runtime: the thread, and when it is woken
+//!   port_check   whether a silent host's process is gone
 //!   lane         size classes, each with its own connection; send_budget: how many bytes of frames may wait
 //!   dial         the path to a peer, direct or relayed; link: an authenticated connection on either
 //!   relay        circuits through a third host; tunnel: the end-to-end connection inside one
@@ -26,6 +28,7 @@
 
 mod allowance;
 mod authority;
+mod batch;
 mod desk;
 mod dial;
 mod endpoint;
@@ -42,10 +45,12 @@ mod mirror;
 mod names;
 mod peer_connection;
 mod peers;
+mod port_check;
 mod redial;
 mod relay;
 mod replace;
 mod rewind;
+mod runtime;
 mod send_budget;
 mod strangers;
 #[cfg(test)]
@@ -66,7 +71,6 @@ use std::time::SystemTime;
 use granary_core::id::HostId;
 use granary_protocol::configuration::config::ClusterId;
 use quinn::Endpoint;
-use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use self::allowance::Allowance;
@@ -81,6 +85,7 @@ use self::strangers::Strangers;
 use self::tls::Credentials;
 use self::token_book::TokenBook;
 use self::traffic::Traffic;
+use crate::wakeups::Wakeups;
 use crate::wire::WireVersion;
 pub(crate) use allowance::Held;
 pub(crate) use authority::Authority;
@@ -125,7 +130,7 @@ pub(crate) struct Quic {
     traffic: Traffic,
     relay: Relay,
     events: OnceLock<Arc<dyn Events>>,
-    net: Handle,
+    wakeups: Arc<Wakeups>,
     /// A reference to itself, for its own tasks.
     this: std::sync::Weak<Quic>,
     /// Ends the network's thread.

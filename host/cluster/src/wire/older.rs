@@ -9,7 +9,7 @@ use granary_protocol::configuration::event::{self as chain, Share};
 use granary_protocol::directory::DirectoryMessage;
 use granary_protocol::placement::LoadReport;
 use granary_protocol::release::ReleaseNumber;
-use granary_protocol::replication::{anti_entropy, messages as replication};
+use granary_protocol::replication::{anti_entropy, epochs, messages as replication};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,10 @@ use super::{WireVersion, decode, encode};
 /// Returns a frame as a host that speaks `version` reads it.
 pub(crate) fn to_peer(version: WireVersion, frame: Bytes) -> Bytes {
     match version {
+        // A long frame has a single commit or state, and copying it would stall the network thread.
+        WireVersion::V6 if frame.len() <= 1 << 20 => translated(frame, |message| {
+            (!matches!(message, PeerMessage::Epoch(_))).then_some(message)
+        }),
         WireVersion::V5 => translated(frame, |message| predates_v6(&message).then_some(message)),
         WireVersion::V4 => translated(frame, |message| predates_v6(&message).then_some(OldMessage(message))),
         _ => frame,
@@ -33,10 +37,10 @@ pub(crate) fn from_peer(version: WireVersion, frame: Bytes) -> Bytes {
 }
 
 fn predates_v6(message: &PeerMessage) -> bool {
-    use PeerMessage::{AntiEntropy, Chain, Directory, Load, Replication, Share};
+    use PeerMessage::{AntiEntropy, Chain, Directory, Epoch, Load, Replication, Share};
     match message {
         Chain(_) | Replication(_) | Directory(_) | Load(_) | Share(_) => true,
-        AntiEntropy(_) => false,
+        AntiEntropy(_) | Epoch(_) => false,
     }
 }
 
@@ -61,6 +65,8 @@ enum OldPeerMessage {
     Share(Share),
     #[serde(skip)]
     AntiEntropy(anti_entropy::Message),
+    #[serde(skip)]
+    Epoch(epochs::Message),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -111,6 +117,20 @@ mod tests {
             PeerMessage::AntiEntropy(anti_entropy::Message::Digests { n, digests, asked_at }),
         );
         assert_eq!(to_peer(WireVersion::V5, frame(&messages)), frame(&one_of_each_kind()));
+    }
+
+    #[test]
+    fn older_hosts_are_sent_no_epochs() {
+        let (incarnation, count) = (1, 1);
+        let mut messages = one_of_each_kind();
+        let request = epochs::Message::Request(epochs::Counter { incarnation, count });
+        messages.insert(1, PeerMessage::Epoch(request));
+        for version in [WireVersion::V4, WireVersion::V5, WireVersion::V6] {
+            assert_eq!(
+                to_peer(version, frame(&messages)),
+                to_peer(version, frame(&one_of_each_kind()))
+            );
+        }
     }
 
     #[test]

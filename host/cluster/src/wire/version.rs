@@ -17,7 +17,7 @@ pub enum WireVersion {
     V5,
     /// The version of release b32cbec. It adds kinds of messages, which older peers are not sent.
     V6,
-    /// This release's own. It adds RPCs, and calls that carry the record of a retried turn.
+    /// This release's own. It adds RPCs, batches of calls, epochs, and calls that carry the record of a retried turn.
     #[default]
     V7,
 }

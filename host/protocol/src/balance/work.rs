@@ -99,10 +99,12 @@ pub(super) fn loads(resource: Resource, work: &[GrainWork], cpu_micros: Amount) 
     let in_turns: f64 = work.iter().map(|work| work.micros).sum();
     let turns: f64 = work.iter().map(|work| work.turns).sum();
     let around_a_turn = (cpu_micros as f64 - in_turns).max(0.0) / turns.max(1.0);
+    // The window is longer than the host's last measurement, so the turns may add up to more than that.
+    let scale = (cpu_micros as f64 / in_turns.max(1.0)).min(1.0);
     let load = |work: &GrainWork| GrainLoad {
         grain: work.grain,
         amount: match resource {
-            Resource::Cpu => (work.micros + work.turns * around_a_turn) as Amount,
+            Resource::Cpu => (work.micros * scale + work.turns * around_a_turn) as Amount,
             Resource::Memory => work.memory,
         },
     };
@@ -154,5 +156,11 @@ mod tests {
         };
         assert_eq!(amounts(Resource::Cpu), [180_000, 70_000]);
         assert_eq!(amounts(Resource::Memory), [7, 8]);
+        let scaled = loads(Resource::Cpu, &all, 25_000).into_iter().map(|load| load.amount);
+        assert_eq!(
+            Vec::from_iter(scaled),
+            [15_000, 10_000],
+            "never more than the host uses"
+        );
     }
 }

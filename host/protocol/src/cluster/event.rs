@@ -14,7 +14,7 @@ use crate::membership::MemberChange;
 use crate::placement::LoadReport;
 use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, GrainState, Message, Proposal};
-use crate::replication::{anti_entropy, record};
+use crate::replication::{anti_entropy, epochs, record};
 use crate::routing;
 use crate::slot::{Slot, SlotSet};
 
@@ -33,6 +33,8 @@ pub enum PeerMessage {
     Share(Share),
     /// About replicas that have missed commits. Since wire version 6.
     AntiEntropy(anti_entropy::Message),
+    /// About the reads of a round. Since wire version 7.
+    Epoch(epochs::Message),
 }
 
 /// A record to write, in the order of the outputs.

@@ -36,7 +36,7 @@ use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, CommitHash, GrainState, Payload, Proposal};
 use crate::replication::mutation::{Mutation, Rules};
 use crate::replication::record;
-use crate::slot::Slot;
+use crate::slot::{GrainMap, Slot};
 
 /// The first byte of a table. Commits begin with their format number, which differs from it.
 pub const TABLE: u8 = b'T';
@@ -62,7 +62,7 @@ pub trait Files {
 #[derive(Debug)]
 pub struct Persistence {
     /// The grains in the log with their names: an id can't be turned back into a name.
-    grains: BTreeMap<(Slot, GrainId), Known>,
+    grains: GrainMap<Known>,
     tables: BTreeMap<GrainId, GrainState>,
     /// The place of the last commit given out; `durable`: the place up to which the log is durable.
     appended: Lsn,
@@ -124,7 +124,7 @@ impl Persistence {
     pub fn new(durable: Lsn, rules: Rules) -> Persistence {
         Persistence {
             rules,
-            grains: BTreeMap::new(),
+            grains: GrainMap::default(),
             tables: BTreeMap::new(),
             appended: durable,
             durable,
@@ -138,7 +138,7 @@ impl Persistence {
 
     /// The name of a grain that is stored.
     pub fn name_of(&self, grain: GrainId) -> Option<&GrainName> {
-        self.grains.get(&key(grain)).map(|known| &known.name)
+        self.grains.get(grain).map(|known| &known.name)
     }
 
     /// The last state of a grain that is stored here, counting all that was given out.
@@ -155,7 +155,7 @@ impl Persistence {
     }
 
     fn record_of(&self, grain: GrainId) -> Option<Stored> {
-        self.grains.get(&key(grain)).map(|known| known.stored)
+        self.grains.get(grain).map(|known| known.stored)
     }
 
     /// A table's state.
@@ -165,7 +165,7 @@ impl Persistence {
 
     /// Grains whose states or deletions are stored.
     pub(super) fn all_stored(&self) -> impl Iterator<Item = (GrainId, Accepted)> {
-        let stored = self.grains.values().map(|known| known.stored);
+        let stored = self.grains.iter().map(|(_, known)| known.stored);
         stored.map(|stored| (stored.grain, stored.accepted))
     }
 
@@ -199,7 +199,7 @@ impl Persistence {
         for _ in 0..REMOVED_AT_ONCE {
             let Some(stored) = self.gone.pop_front() else { break };
             if self.is_last(&stored)
-                && let Some(known) = self.grains.remove(&key(stored.grain))
+                && let Some(known) = self.grains.remove(stored.grain)
             {
                 self.appended = self.appended.max(files.append(&Commit::absence(known.name)));
             }
@@ -244,8 +244,7 @@ impl Persistence {
                 body,
             } => self.install(grain, promised, accepted, body, files),
             record::ReplicaRecord::Discard => {
-                let here = self.grains.range((slot, FIRST)..=(slot, LAST));
-                let here = here.map(|(_, known)| known.stored).collect();
+                let here = self.grains.slot(slot).values().map(|known| known.stored).collect();
                 self.leave(mark, here);
                 Place::Journal(record)
             }
@@ -388,7 +387,7 @@ impl Persistence {
     /// delete.
     fn store(&mut self, grain: GrainId, accepted: Accepted, body: &Body, files: &mut dyn Files) -> Option<Lsn> {
         let commit = if body.is_empty() {
-            let known = self.grains.get(&key(grain))?;
+            let known = self.grains.get(grain)?;
             deletion(known.name.clone(), &accepted)
         } else {
             let commit = Commit::decode(body.as_bytes());
@@ -436,12 +435,13 @@ impl Persistence {
     }
 
     fn note_stored(&mut self, name: &GrainName, stored: Stored) {
-        let known = self.grains.entry(key(stored.grain));
-        let known = known.and_modify(|known| known.stored = stored);
-        known.or_insert_with(|| Known {
-            name: name.clone(),
-            stored,
-        });
+        match self.grains.get_mut(stored.grain) {
+            Some(known) => known.stored = stored,
+            None => {
+                let name = name.clone();
+                self.grains.insert(stored.grain, Known { name, stored });
+            }
+        }
     }
 
     /// Keeps a table that a record brings, or drops the tables of a given-up slot.
@@ -496,13 +496,6 @@ impl Persistence {
             other => other,
         }
     }
-}
-
-const FIRST: GrainId = GrainId([0; 16]);
-const LAST: GrainId = GrainId([0xff; 16]);
-
-fn key(grain: GrainId) -> (Slot, GrainId) {
-    (Slot::of(grain), grain)
 }
 
 /// Whether a body is a table's.

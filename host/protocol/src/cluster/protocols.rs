@@ -22,6 +22,7 @@
 
 mod event;
 mod eviction;
+mod reads;
 mod replicas;
 mod shares;
 #[cfg(test)]
@@ -47,6 +48,7 @@ use crate::directory;
 use crate::membership::{MemberChange, MemberStatus};
 use crate::placement::LoadReport;
 use crate::replication::anti_entropy::{self, AntiEntropy};
+use crate::replication::epochs::Epochs;
 use crate::replication::messages::{CommitHash, Message};
 use crate::replication::mutation::Rules;
 use crate::replication::proposers::Proposers;
@@ -109,11 +111,13 @@ impl Settings {
 #[derive(Debug)]
 pub struct Protocols {
     me: HostId,
+    incarnation: u32,
     shares: Shares,
     chain: Chain,
     replicas: Replicas,
     anti_entropy: AntiEntropy,
     proposers: Proposers,
+    epochs: Epochs,
     routing: Routing,
     config: Option<Arc<Config>>,
     /// Grains that are being activated, with the hash of their stored state.
@@ -123,6 +127,9 @@ pub struct Protocols {
     lost: BTreeSet<HostId>,
     /// This host's messages to itself.
     local: VecDeque<PeerMessage>,
+    /// Empty between steps; kept to save allocations.
+    replica_outputs: Vec<(Slot, replica::Output)>,
+    proposer_outputs: Vec<(GrainId, proposer::Output)>,
     rules: Rules,
 }
 
@@ -132,6 +139,7 @@ impl Protocols {
         let (me, incarnation) = (settings.me, settings.incarnation);
         Protocols {
             me,
+            incarnation,
             shares: Shares::new(me, settings.share),
             chain: Chain::new(ChainSettings {
                 me,
@@ -143,12 +151,15 @@ impl Protocols {
             replicas: Replicas::new(me, settings.replica, settings.rules),
             anti_entropy: AntiEntropy::new(me),
             proposers: Proposers::new(me, incarnation, settings.proposer, settings.rules),
+            epochs: Epochs::new(incarnation, settings.proposer.retry_nanos, settings.rules),
             routing: Routing::new(me, settings.routing, settings.seed),
             config: None,
             activating: BTreeMap::new(),
             tickets: WriteTickets::default(),
             lost: BTreeSet::new(),
             local: VecDeque::new(),
+            replica_outputs: Vec::new(),
+            proposer_outputs: Vec::new(),
             rules: settings.rules,
         }
     }
@@ -207,6 +218,10 @@ impl Protocols {
                 self.activating.insert(grain, have);
                 self.activate(now, grain, have, false, out);
             }
+            Input::Grain {
+                grain,
+                input: proposer::Input::Read { ticket, sees },
+            } => self.read(now, grain, (ticket, sees), out),
             Input::Grain { grain, input } => self.proposer(now, grain, input, out),
             Input::Route(input) => self.route(now, input, out),
             Input::Collect(turn) => self.collect(now, &turn, out),
@@ -229,6 +244,7 @@ impl Protocols {
             self.replicas.deadline(),
             self.anti_entropy.deadline(),
             self.proposers.deadline(),
+            self.epochs.deadline(),
             self.routing.deadline(),
         ];
         machines.into_iter().flatten().min()
@@ -263,9 +279,10 @@ impl Protocols {
         match message {
             PeerMessage::Chain(message) => self.chain(now, chain::Input::Received { from, message }, out),
             PeerMessage::Replication(Message::Answer { n, answer }) => {
-                let mut said = Vec::new();
+                let mut said = std::mem::take(&mut self.proposer_outputs);
                 self.proposers.receive(now, from, n, answer, &mut said);
-                self.apply_proposers(now, Some(from), said, out);
+                self.apply_proposers(now, Some(from), &mut said, out);
+                self.proposer_outputs = said;
             }
             PeerMessage::Replication(message) => {
                 let slot = message.slot();
@@ -278,6 +295,7 @@ impl Protocols {
             PeerMessage::AntiEntropy(message) => {
                 self.anti_entropy(now, anti_entropy::Input::Received { from, message }, out);
             }
+            PeerMessage::Epoch(message) => self.receive_epoch(now, from, message, out),
             PeerMessage::Share(share) => self.hear_share(now, from, share, out),
             PeerMessage::Load(load_report) => {
                 self.route(
@@ -379,14 +397,15 @@ impl Protocols {
         self.chain(now, chain::Input::Wake, out);
         let mut said = Vec::new();
         self.replicas.wake(now, &mut said);
-        self.apply_replicas(now, None, said, out);
+        self.apply_replicas(now, None, &mut said, out);
         self.anti_entropy(now, anti_entropy::Input::Wake, out);
         let (mut said, mut sends) = (Vec::new(), Vec::new());
         self.proposers.wake(now, &mut said, &mut sends);
-        self.apply_proposers(now, None, said, out);
+        self.apply_proposers(now, None, &mut said, out);
         for (to, message) in sends {
             self.send(to, PeerMessage::Replication(message), out);
         }
+        self.wake_epochs(now, out);
         self.route(now, routing::Input::Directory(directory::Input::Wake), out);
     }
 
@@ -413,6 +432,7 @@ impl Protocols {
         let config = Arc::new(config);
         self.config = Some(config.clone());
         self.forget_shares(now, &config, out);
+        self.epochs.retain(|host| config.member(host).is_some());
         if !self.lost.is_empty() {
             self.lost = &self.lost & &config.holders();
         }
@@ -423,7 +443,7 @@ impl Protocols {
             let assignment = self.assignment(here);
             let mut said = Vec::new();
             self.proposers.assign(now, slot, &assignment.set, &mut said);
-            self.apply_proposers(now, None, said, out);
+            self.apply_proposers(now, None, &mut said, out);
             // A host that has nothing to do with a slot needs no machine for it.
             if !here.concerns(self.me) && self.replicas.replica(slot).is_none() {
                 continue;
@@ -449,19 +469,20 @@ impl Protocols {
     }
 
     fn proposer(&mut self, now: Time, grain: GrainId, input: proposer::Input, out: &mut Vec<Output>) {
-        let mut said = Vec::new();
+        let mut said = std::mem::take(&mut self.proposer_outputs);
         self.proposers.handle(now, grain, input, &mut said);
-        self.apply_proposers(now, None, said, out);
+        self.apply_proposers(now, None, &mut said, out);
+        self.proposer_outputs = said;
     }
 
     fn apply_proposers(
         &mut self,
         now: Time,
         from: Option<HostId>,
-        said: Vec<(GrainId, proposer::Output)>,
+        said: &mut Vec<(GrainId, proposer::Output)>,
         out: &mut Vec<Output>,
     ) {
-        for (grain, output) in said {
+        for (grain, output) in said.drain(..) {
             match output {
                 proposer::Output::Send { to, message } => {
                     self.send(to, PeerMessage::Replication(message), out);

@@ -59,6 +59,9 @@ impl Repairs {
 
     /// The requests that are due. Each attempt for a grain goes to another of the hosts that may have it.
     pub(super) fn requests(&mut self, now: Time, me: HostId, config: &Config) -> Vec<(HostId, Message)> {
+        if self.in_flight.is_empty() && self.waiting.is_empty() {
+            return Vec::new();
+        }
         let timed_out = self.in_flight.extract_if(.., |_, until| *until <= now);
         self.waiting.extend(timed_out.map(|(grain, _)| grain));
         let mut requests = Vec::new();

@@ -29,6 +29,8 @@ pub enum Input {
     },
     /// The members of the current configuration: each of them that is not there is missing.
     Configured(Vec<HostId>),
+    /// The host's machine reports that nothing listens at its address.
+    PortClosed(HostId),
     /// Say good-bye for good. After [`Output::Gone`] the machine does nothing more.
     Leave,
     /// Say that this process ends. The others call it down at once, without waiting for its silence, and take its next

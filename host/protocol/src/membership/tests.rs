@@ -44,6 +44,28 @@ fn a_crash_is_seen_by_all_within_four_and_a_half_seconds() {
 }
 
 #[test]
+fn a_closed_port_ends_a_suspicion_at_once_and_means_nothing_without_one() {
+    for count in [3, 30] {
+        let mut net = Net::settled(count, 1);
+        let report = |net: &mut Net| (1..count).for_each(|host| net.input(host, Input::PortClosed(host_id(0))));
+        report(&mut net);
+        net.run(5 * SECOND);
+        assert!(net.is_one() && net.deaths_but_of(&[]) == 0);
+        net.crash(0);
+        net.run_until(5 * SECOND, |net| net.one_sees(0, MemberStatus::Suspect))
+            .unwrap();
+        report(&mut net);
+        assert!(
+            net.run_until(300 * MILLI, |net| net.all_see(0, MemberStatus::Down))
+                .is_some()
+        );
+        net.restart(0);
+        assert!(net.run_until(10 * SECOND, Net::is_one).is_some());
+        assert_eq!(net.deaths_but_of(&[0]), 0);
+    }
+}
+
+#[test]
 fn the_first_suspicion_of_a_dead_host_comes_within_one_period_and_a_half() {
     let mut times = Vec::new();
     // The hosts' periods begin at moments that each seed draws once, so many seeds tell more than many victims.

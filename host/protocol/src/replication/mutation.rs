@@ -35,6 +35,10 @@ pub enum Mutation {
     UnaskedRead,
     /// A replica confirms a group of ballots as it once was.
     StaleGroup,
+    /// A host's epoch stays the same when one of its grains is taken over.
+    StaleEpoch,
+    /// A read relies on an epoch that was first seen after its ballot was last confirmed.
+    EarlyEpoch,
     /// A straggler is given the state that this host has stored, even one from before the activation.
     OldImage,
     /// A replica never catches up by itself.

@@ -29,7 +29,7 @@ mod sending;
 mod tests;
 mod window;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use granary_core::backoff::doubled;
 use granary_core::id::{Ballot, GrainId, HostId, Seq};
@@ -44,7 +44,7 @@ use super::messages::{
     Accepted, CommitHash, GrainState, Message, NackReason, Proposal, ReplicaRequest, ReplicaResponse,
 };
 use super::mutation::Rules;
-use super::replica_set::ReplicaSet;
+use super::replica_set::{ByHost, ReplicaSet};
 use crate::configuration::config::ConfigNumber;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -82,7 +82,7 @@ pub struct Proposer {
     /// The stamp of the last request about the ballot.
     asked: u64,
     /// The last stamp that each replica has responded to.
-    confirmed: BTreeMap<HostId, u64>,
+    confirmed: ByHost<u64>,
     /// Replicas that accept nothing under this ballot: they promised a higher one, or forgot grains with higher ones.
     rejected_by: BTreeSet<HostId>,
     /// A higher ballot that a replica has promised.
@@ -122,7 +122,7 @@ impl Proposer {
             committed: Seq(0),
             stamp: 0,
             asked: 0,
-            confirmed: BTreeMap::new(),
+            confirmed: ByHost::default(),
             rejected_by: BTreeSet::new(),
             rival: None,
             lease_from: 0,

@@ -12,7 +12,6 @@
 mod renewing;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 
 use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::time::Time;
@@ -23,7 +22,7 @@ use super::proposer::{Input, Limits, Output, Proposer};
 use super::renewal::Renewals;
 use super::replica_set::ReplicaSet;
 use crate::configuration::config::ConfigNumber;
-use crate::slot::Slot;
+use crate::slot::{GrainMap, Slot};
 
 /// Group numbers begin at 1.
 const NO_GROUP: u64 = 0;
@@ -36,13 +35,16 @@ pub struct Proposers {
     limits: Limits,
     rules: Rules,
     sets: BTreeMap<Slot, ReplicaSet>,
-    /// By slot, so that a slot's grains are found together.
-    grains: BTreeMap<(Slot, GrainId), Entry>,
+    grains: GrainMap<Box<Entry>>,
     deadlines: BTreeSet<(Time, Slot, GrainId)>,
     renewals: Renewals,
     /// The highest counter that an activation had used or met when it ended.
     used: u64,
     isolated: usize,
+    /// The highest stamp of any request so far.
+    last_stamp: u64,
+    /// Empty between steps; kept to save allocations.
+    outputs: Vec<Output>,
 }
 
 #[derive(Debug)]
@@ -67,11 +69,13 @@ impl Proposers {
             limits,
             rules,
             sets: BTreeMap::new(),
-            grains: BTreeMap::new(),
+            grains: GrainMap::default(),
             deadlines: BTreeSet::new(),
             renewals: Renewals::new(incarnation, limits.renewal_nanos),
             used: 0,
             isolated: 0,
+            last_stamp: 0,
+            outputs: Vec::new(),
         }
     }
 
@@ -104,7 +108,7 @@ impl Proposers {
     /// has found the grain held, is dropped; later inputs for it have no effect.
     pub fn handle(&mut self, now: Time, grain: GrainId, input: Input, out: &mut Vec<(GrainId, Output)>) {
         let slot = Slot::of(grain);
-        if matches!(input, Input::Activate { .. }) && !self.grains.contains_key(&(slot, grain)) {
+        if matches!(input, Input::Activate { .. }) && self.grains.get(grain).is_none() {
             let mut proposer = Proposer::new(self.me, self.incarnation, grain, self.used, self.limits, self.rules);
             if let Some(set) = self.sets.get(&slot) {
                 proposer.handle(now, Input::Assigned(set.clone()), &mut Vec::new());
@@ -116,7 +120,7 @@ impl Proposers {
                 named: 0,
                 version: 0,
             };
-            self.grains.insert((slot, grain), entry);
+            self.grains.insert(grain, Box::new(entry));
         }
         self.step(now, grain, Some(input), out);
     }
@@ -124,13 +128,13 @@ impl Proposers {
     /// Brings a proposer up to date with its slot's renewals, gives it the input if there is one, and notes its deadline.
     fn step(&mut self, now: Time, grain: GrainId, input: Option<Input>, out: &mut Vec<(GrainId, Output)>) {
         let slot = Slot::of(grain);
-        let Some(entry) = self.grains.get_mut(&(slot, grain)) else {
+        let Some(entry) = self.grains.get_mut(grain) else {
             return;
         };
         let (was_active, was_isolated) = (entry.proposer.is_active(), entry.proposer.is_isolated());
-        let (mut outputs, renewal) = (Vec::new(), self.renewals.get(slot));
+        let (outputs, renewal) = (&mut self.outputs, self.renewals.get(slot));
         if let Some(renewal) = &renewal {
-            entry.catch_up(now, renewal, &mut outputs);
+            entry.catch_up(now, renewal, outputs);
         }
         let Entry {
             proposer,
@@ -138,11 +142,12 @@ impl Proposers {
             group,
             named,
             ..
-        } = entry;
+        } = &mut **entry;
         if let Some(input) = input {
-            proposer.handle(now, input, &mut outputs);
+            proposer.handle(now, input, outputs);
         }
-        out.extend(outputs.into_iter().map(|output| (grain, output)));
+        out.extend(outputs.drain(..).map(|output| (grain, output)));
+        self.last_stamp = self.last_stamp.max(proposer.stamp());
         let mut is_lease_watched = false;
         if let Some(renewal) = renewal {
             renewal.stamp = renewal.stamp.max(proposer.stamp());
@@ -168,7 +173,7 @@ impl Proposers {
         }
         if is_over {
             self.used = self.used.max(proposer.highest_counter());
-            self.grains.remove(&(slot, grain));
+            self.grains.remove(grain);
         }
     }
 
@@ -215,9 +220,9 @@ impl Proposers {
     /// Wakes the grains whose deadline has passed, and renews the ballots of the slots whose turn it is.
     pub fn wake(&mut self, now: Time, out: &mut Vec<(GrainId, Output)>, sends: &mut Vec<(HostId, Message)>) {
         let mut woken = BTreeSet::new();
-        while let Some(due @ (_, slot, grain)) = self.deadlines.first().copied().filter(|(at, ..)| *at <= now) {
+        while let Some(due @ (_, _, grain)) = self.deadlines.first().copied().filter(|(at, ..)| *at <= now) {
             self.deadlines.remove(&due);
-            if let Some(entry) = self.grains.get_mut(&(slot, grain)) {
+            if let Some(entry) = self.grains.get_mut(grain) {
                 entry.due = None;
                 // A machine whose deadline stays in the past would be woken for ever.
                 if woken.insert(grain) {
@@ -238,7 +243,12 @@ impl Proposers {
 
     /// A grain's proposer, while it lives.
     pub fn proposer(&self, grain: GrainId) -> Option<&Proposer> {
-        self.grains.get(&(Slot::of(grain), grain)).map(|entry| &entry.proposer)
+        self.grains.get(grain).map(|entry| &entry.proposer)
+    }
+
+    /// A request with a higher stamp is sent after this call.
+    pub(crate) fn last_stamp(&self) -> u64 {
+        self.last_stamp
     }
 
     /// How many activations have not heard from a quorum for too long.
@@ -248,17 +258,12 @@ impl Proposers {
 
     /// All grains that have a proposer.
     pub fn grains(&self) -> impl Iterator<Item = GrainId> {
-        self.grains.keys().map(|(_, grain)| *grain)
+        self.grains.iter().map(|(grain, _)| *grain)
     }
 
     fn grains_of(&self, slot: Slot) -> Vec<GrainId> {
-        self.grains.range(all_of(slot)).map(|((_, grain), _)| *grain).collect()
+        self.grains.slot(slot).keys().copied().collect()
     }
-}
-
-/// The keys of a slot's grains.
-fn all_of(slot: Slot) -> RangeInclusive<(Slot, GrainId)> {
-    (slot, GrainId([0; 16]))..=(slot, GrainId([0xff; 16]))
 }
 
 impl ReplicaResponse {

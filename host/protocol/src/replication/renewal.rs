@@ -10,13 +10,13 @@
 //! **Not here:** the requests ([`proposers`](super::proposers)), and what replicas know of a group
 //! (`replica/groups.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
 
-use super::replica_set::ReplicaSet;
-use crate::slot::Slot;
+use super::replica_set::{ByHost, ReplicaSet};
+use crate::slot::{Slot, SlotMap};
 
 /// In how many parts the slots ask within a period.
 const PARTS: u64 = 20;
@@ -29,7 +29,7 @@ const MAX_STALE_PERIODS: usize = 10;
 #[derive(Debug)]
 pub(super) struct Renewals {
     period: u64,
-    slots: BTreeMap<Slot, Renewal>,
+    slots: SlotMap<Renewal>,
     due: BTreeSet<(Time, Slot)>,
     /// The last number given to a group.
     last: u64,
@@ -60,7 +60,7 @@ pub(super) struct Group {
     pub(super) newcomers: BTreeSet<GrainId>,
     has_changed: bool,
     /// The latest stamp with which each replica has found the group good.
-    pub(super) responses: BTreeMap<HostId, u64>,
+    pub(super) responses: ByHost<u64>,
     /// Rises with each response.
     pub(super) version: u64,
     /// The stamp from which the members' lease runs, while the group watches it for them.
@@ -74,7 +74,7 @@ impl Group {
 
     /// Takes a replica's response. Returns the highest stamp that a quorum has responded to.
     pub(super) fn hear(&mut self, from: HostId, stamp: u64, set: &ReplicaSet) -> Option<u64> {
-        let last = self.responses.entry(from).or_default();
+        let last = self.responses.or_default(from);
         (*last, self.version) = (stamp.max(*last), self.version + 1);
         set.quorum_stamp(&self.responses)
     }
@@ -90,14 +90,14 @@ impl Renewals {
     pub(super) fn new(incarnation: u32, period: u64) -> Renewals {
         Renewals {
             period: period.max(1),
-            slots: BTreeMap::new(),
+            slots: SlotMap::default(),
             due: BTreeSet::new(),
             last: u64::from(incarnation) << 32,
         }
     }
 
     pub(super) fn get(&mut self, slot: Slot) -> Option<&mut Renewal> {
-        self.slots.get_mut(&slot)
+        self.slots.get_mut(slot)
     }
 
     pub(super) fn group(&mut self, slot: Slot) -> Option<&mut Group> {
@@ -107,7 +107,7 @@ impl Renewals {
     /// An activation has begun or ended. `stamp` is that of its last request.
     pub(super) fn changed(&mut self, now: Time, grain: GrainId, is_active: bool, stamp: u64) {
         let slot = Slot::of(grain);
-        if !self.slots.contains_key(&slot) {
+        if self.slots.get(slot).is_none() {
             self.put_off(now, slot);
         }
         let Some(renewal) = self.get(slot) else { return };
@@ -127,7 +127,7 @@ impl Renewals {
 
     /// The slot has no activations any more.
     pub(super) fn remove(&mut self, slot: Slot) {
-        if let Some(renewal) = self.slots.remove(&slot) {
+        if let Some(renewal) = self.slots.remove(slot) {
             self.due.remove(&(renewal.due, slot));
         }
     }
@@ -178,7 +178,7 @@ impl Renewals {
     fn put_off(&mut self, now: Time, slot: Slot) {
         let offset = self.period / PARTS * (u64::from(slot.number()) % PARTS);
         let due = Time(now.0.saturating_sub(offset) / self.period * self.period).plus_nanos(offset + self.period);
-        let renewal = self.slots.entry(slot).or_default();
+        let renewal = self.slots.get_or_insert_with(slot, Renewal::default);
         self.due.remove(&(renewal.due, slot));
         renewal.due = due;
         self.due.insert((due, slot));

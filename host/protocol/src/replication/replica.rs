@@ -40,6 +40,7 @@ use self::groups::Group;
 use self::handover::Install;
 use self::repair::Repair;
 pub use self::repair::RepairEvent;
+use super::epochs::Displaced;
 use super::messages::{Accepted, GrainState, Message, NackReason};
 use super::mutation::{Mutation, Rules};
 use super::record::ReplicaRecord;
@@ -196,9 +197,11 @@ pub struct Replica {
     /// The last ticket given out.
     pub(super) ticket: u64,
     persisted: u64,
-    waiting: BTreeMap<u64, Vec<(HostId, Message)>>,
-    waiting_count: usize,
+    /// Responses that wait for the disk, in the order of their tickets.
+    waiting: VecDeque<(u64, HostId, Message)>,
     loads: BTreeMap<GrainId, Load>,
+    /// By the input that is being handled.
+    displaced: Displaced,
 }
 
 impl Replica {
@@ -221,9 +224,9 @@ impl Replica {
             repair: None,
             ticket: 0,
             persisted: 0,
-            waiting: BTreeMap::new(),
-            waiting_count: 0,
+            waiting: VecDeque::new(),
             loads: BTreeMap::new(),
+            displaced: Displaced::Nobody,
         }
     }
 
@@ -273,6 +276,7 @@ impl Replica {
             }
             ReplicaRecord::Discard => self.empty(),
         }
+        self.displaced = Displaced::Nobody;
     }
 
     /// Records that stand for all before: replayed, they rebuild this replica. The states that they name are in
@@ -294,8 +298,10 @@ impl Replica {
         records
     }
 
-    /// Takes one input and appends what is to be done, in order. No message can make it panic.
-    pub fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) {
+    /// Takes one input and appends what is to be done, in order. No message can make it panic. Returns whose ballots
+    /// may have been outdated by it.
+    pub fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) -> Displaced {
+        let served = self.serves();
         match input {
             Input::Assigned(assignment) => self.assigned(assignment, out),
             Input::Received { from, message } => match message {
@@ -316,6 +322,10 @@ impl Replica {
             Input::Repair { has_grace } => self.begin_repair(has_grace),
             Input::Wake => self.compare(now, out),
         }
+        if served.is_some() && served != self.serves() {
+            self.displaced = Displaced::Everybody;
+        }
+        std::mem::take(&mut self.displaced)
     }
 
     /// When [`Input::Wake`] is due.
@@ -489,17 +499,19 @@ impl Replica {
         if ticket <= self.persisted {
             out.push(Output::Send { to, message });
         } else {
-            self.waiting.entry(ticket).or_default().push((to, message));
-            self.waiting_count += 1;
+            let at = self.waiting.partition_point(|(earlier, ..)| *earlier <= ticket);
+            self.waiting.insert(at, (ticket, to, message));
         }
     }
 
     fn persisted(&mut self, ticket: u64, out: &mut Vec<Output>) {
         self.persisted = self.persisted.max(ticket);
-        let later = self.waiting.split_off(&(self.persisted + 1));
-        for (to, message) in std::mem::replace(&mut self.waiting, later).into_values().flatten() {
-            self.waiting_count -= 1;
+        while let Some((_, to, message)) = self.waiting.pop_front_if(|(ticket, ..)| *ticket <= self.persisted) {
             out.push(Output::Send { to, message });
+        }
+        if self.waiting.is_empty() {
+            // The next slot reuses the allocation while it is still in the CPU cache.
+            self.waiting = VecDeque::new();
         }
         self.finish_install(self.persisted, out);
     }

@@ -1,10 +1,12 @@
 //! Which hosts hold a slot, and how many of them decide.
 
-use std::collections::BTreeMap;
-
 use granary_core::id::HostId;
+use smallvec::SmallVec;
 
 use crate::configuration::config::ConfigNumber;
+
+/// One value for each replica, without an allocation for the usual three.
+pub type PerReplica<T> = SmallVec<[T; 3]>;
 
 /// A slot's replicas since configuration `n`. Later configurations that leave them as they are don't change it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -12,13 +14,13 @@ pub struct ReplicaSet {
     /// The configuration that gave the slot these replicas.
     pub n: ConfigNumber,
     /// The hosts, the first preferred.
-    pub hosts: Vec<HostId>,
+    pub hosts: PerReplica<HostId>,
 }
 
 impl ReplicaSet {
     /// The highest stamp that a quorum has responded to, given each host's latest.
-    pub(super) fn quorum_stamp(&self, confirmed: &BTreeMap<HostId, u64>) -> Option<u64> {
-        let stamps = || self.hosts.iter().filter_map(|host| confirmed.get(host));
+    pub(super) fn quorum_stamp(&self, confirmed: &ByHost<u64>) -> Option<u64> {
+        let stamps = || self.hosts.iter().filter_map(|host| confirmed.get(*host));
         let by_a_quorum = |stamp: &&u64| stamps().filter(|other| other >= stamp).count() >= self.quorum();
         stamps().filter(by_a_quorum).max().copied()
     }
@@ -37,6 +39,37 @@ impl ReplicaSet {
     /// Whether `host` is one of the replicas.
     pub fn holds(&self, host: HostId) -> bool {
         self.hosts.contains(&host)
+    }
+}
+
+/// What is known about each replica. It is sorted, so that the model checker finds equal states equal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct ByHost<T>(PerReplica<(HostId, T)>);
+
+impl<T: Default> ByHost<T> {
+    pub(super) fn get(&self, host: HostId) -> Option<&T> {
+        self.0.iter().find(|(key, _)| *key == host).map(|(_, value)| value)
+    }
+
+    pub(super) fn get_mut(&mut self, host: HostId) -> Option<&mut T> {
+        self.0.iter_mut().find(|(key, _)| *key == host).map(|(_, value)| value)
+    }
+
+    pub(super) fn or_default(&mut self, host: HostId) -> &mut T {
+        let at = self.0.iter().position(|(key, _)| *key == host).unwrap_or_else(|| {
+            let at = self.0.partition_point(|(key, _)| *key < host);
+            self.0.insert(at, (host, T::default()));
+            at
+        });
+        &mut self.0[at].1
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &(HostId, T)> {
+        self.0.iter()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
     }
 }
 

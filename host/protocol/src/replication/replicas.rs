@@ -3,29 +3,33 @@
 //! This file finds the slot's machine, and sends its requests when flow control allows (`transfers.rs`). Every rule is
 //! in [`replica`](super::replica).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use granary_core::id::HostId;
 use granary_core::time::Time;
 
+use super::epochs::Takeovers;
 use super::messages::{Handover, Message, ReplicaRequest};
-use super::mutation::Rules;
+use super::mutation::{Mutation, Rules};
 use super::record::ReplicaRecord;
 use super::replica::{Input, Limits, Output, Replica};
 use super::transfers::{self, Transfers};
-use crate::slot::{SLOTS, Slot};
+use crate::slot::{SLOTS, Slot, SlotMap};
 
 /// All replicas of one host, by slot.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Debug)]
 pub struct Replicas {
     me: HostId,
     limits: Limits,
     rules: Rules,
-    slots: BTreeMap<Slot, Replica>,
+    slots: SlotMap<Replica>,
     deadlines: BTreeSet<(Time, Slot)>,
     transfers: Transfers,
     /// Each slot's digest, in one array because anti-entropy reads all of them several times a second.
     digests: Vec<u64>,
+    takeovers: Takeovers,
+    /// Empty between steps; kept to save allocations.
+    outputs: Vec<Output>,
 }
 
 impl Replicas {
@@ -35,10 +39,12 @@ impl Replicas {
             me,
             limits,
             rules,
-            slots: BTreeMap::new(),
+            slots: SlotMap::default(),
             deadlines: BTreeSet::new(),
             transfers: Transfers::new(limits.retry_nanos, rules),
             digests: vec![0; usize::from(SLOTS)],
+            takeovers: Takeovers::default(),
+            outputs: Vec::new(),
         }
     }
 
@@ -59,10 +65,10 @@ impl Replicas {
             Input::Persisted(ticket) => (None, self.transfers.persisted(slot, *ticket)),
             _ => (None, false),
         };
-        let mut outputs = Vec::new();
+        let mut outputs = std::mem::take(&mut self.outputs);
         let replica = self.slot(slot);
         let (before, last_ticket) = (replica.deadline(), replica.ticket);
-        replica.handle(now, input, &mut outputs);
+        let displaced = replica.handle(now, input, &mut outputs);
         let (after, ticket, digest) = (replica.deadline(), replica.ticket, replica.digest);
         let has_requests = replica.requests().is_some();
         // A response that the replica has rejected stays in flight. It is requested again after a timeout, not at once.
@@ -71,7 +77,11 @@ impl Replicas {
                 .requests()
                 .is_some_and(|requests| requests.awaits(*from, *request))
         });
-        out.extend(outputs.into_iter().map(|output| (slot, output)));
+        out.extend(outputs.drain(..).map(|output| (slot, output)));
+        self.outputs = outputs;
+        if !self.rules.breaks(Mutation::StaleEpoch) {
+            self.takeovers.count(displaced);
+        }
         self.digests[slot.index()] = digest;
         if let Some(before) = before {
             self.deadlines.remove(&(before, slot));
@@ -120,19 +130,24 @@ impl Replicas {
         self.digests[slot.index()]
     }
 
+    /// A number that rises whenever a ballot of `host` that was good here may have stopped being so.
+    pub(crate) fn takeovers_from(&self, host: HostId) -> u64 {
+        self.takeovers.of(host)
+    }
+
     /// A slot's replica, if there has ever been one.
     pub fn replica(&self, slot: Slot) -> Option<&Replica> {
-        self.slots.get(&slot)
+        self.slots.get(slot)
     }
 
     /// All replicas, with their slots.
     pub fn iter(&self) -> impl Iterator<Item = (Slot, &Replica)> {
-        self.slots.iter().map(|(slot, replica)| (*slot, replica))
+        self.slots.iter()
     }
 
     /// Schedules a slot if it has new requests. Returns the peers that they may go to.
     fn schedule(&mut self, slot: Slot) -> Vec<HostId> {
-        let Some(requests) = self.slots.get_mut(&slot).and_then(Replica::requests) else {
+        let Some(requests) = self.slots.get_mut(slot).and_then(Replica::requests) else {
             return Vec::new();
         };
         let Some(priority) = requests.take_change() else {
@@ -149,7 +164,7 @@ impl Replicas {
     fn send_requests(&mut self, now: Time, peers: Vec<HostId>, out: &mut Vec<(Slot, Output)>) {
         for to in peers {
             self.transfers.fill(now, to, |slot| {
-                let (request, message) = self.slots.get_mut(&slot)?.requests()?.next(slot, to)?;
+                let (request, message) = self.slots.get_mut(slot)?.requests()?.next(slot, to)?;
                 let message = Message::Handover(message);
                 out.push((slot, Output::Send { to, message }));
                 Some(request)
@@ -173,8 +188,7 @@ impl Replicas {
     fn slot(&mut self, slot: Slot) -> &mut Replica {
         let (me, limits, rules) = (self.me, self.limits, self.rules);
         self.slots
-            .entry(slot)
-            .or_insert_with(|| Replica::new(me, slot, limits, rules))
+            .get_or_insert_with(slot, || Replica::new(me, slot, limits, rules))
     }
 }
 

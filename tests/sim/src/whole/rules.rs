@@ -15,6 +15,10 @@ pub enum Rule {
     UnaskedRead,
     /// A replica confirms ballots by their group's number, although one of them is outdated.
     StaleGroup,
+    /// A replica host reports the same epoch after a takeover.
+    StaleEpoch,
+    /// A read relies on an epoch that was first seen after its grain was taken over.
+    EarlyEpoch,
     /// A straggler is given what its activation's host has stored, however old.
     OldImage,
     /// A checkpoint takes an image for another one of the same number.
@@ -29,12 +33,14 @@ pub enum Rule {
 
 impl Rule {
     /// All rules, by their names on the command line.
-    pub const ALL: [(&str, Rule); 10] = [
+    pub const ALL: [(&str, Rule); 12] = [
         ("journal-ahead", Rule::JournalAhead),
         ("taken-out-first", Rule::TakenOutFirst),
         ("unread-deletion", Rule::UnreadDeletion),
         ("unasked-read", Rule::UnaskedRead),
         ("stale-group", Rule::StaleGroup),
+        ("stale-epoch", Rule::StaleEpoch),
+        ("early-epoch", Rule::EarlyEpoch),
         ("old-image", Rule::OldImage),
         ("same-number", Rule::SameNumber),
         ("kept-identity", Rule::KeptIdentity),
@@ -50,6 +56,8 @@ impl Rule {
             Rule::UnreadDeletion => Rules::but(Mutation::UnreadDeletion),
             Rule::UnaskedRead => Rules::but(Mutation::UnaskedRead),
             Rule::StaleGroup => Rules::but(Mutation::StaleGroup),
+            Rule::StaleEpoch => Rules::but(Mutation::StaleEpoch),
+            Rule::EarlyEpoch => Rules::but(Mutation::EarlyEpoch),
             Rule::OldImage => Rules::but(Mutation::OldImage),
             Rule::NoRepair => Rules::but(Mutation::NoRepair),
             Rule::Unthrottled => Rules::but(Mutation::NoWindow),

@@ -69,6 +69,27 @@ impl Whole {
         world.broken.map_or(Ok(()), Err)
     }
 
+    /// Host 1 takes over the grains of host 0, whose reads have been confirmed by epochs. Host 0 hears nothing about
+    /// single grains, and reads twice: before it has seen the new epoch of host 2, and after.
+    pub fn read_by_epoch_after_a_takeover(seed: u64, broken_rule: Option<Rule>) -> Result<(), Broken> {
+        let mut world = Whole::written(seed, broken_rule)?;
+        for _ in 0..2 {
+            world.call_all(0, Op::Get);
+            world.wait(100 * MILLI);
+        }
+        world.cuts = vec![(0, 1), (1, 0), (0, 2), (2, 0)];
+        world.see(1, 0, MemberStatus::Down, 1);
+        world.call_all(1, Op::Add);
+        world.wait(100 * MILLI);
+        world.cuts.truncate(2);
+        world.is_lost = |message| !matches!(message, PeerMessage::Epoch(_));
+        for _ in 0..2 {
+            world.call_all(0, Op::Get);
+            world.wait(50 * MILLI);
+        }
+        world.broken.map_or(Ok(()), Err)
+    }
+
     /// A grain is active on a former replica that still stores an old state, and only a lagging replica hears its commit.
     pub fn serve_on_a_former_replica(seed: u64, broken_rule: Option<Rule>) -> Result<(), Broken> {
         let mut world = Whole::written(seed, broken_rule)?;

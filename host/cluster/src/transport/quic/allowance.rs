@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::lane::Lane;
 
 /// Messages up to this length aren't counted: they are most, and their number is bounded.
-const SMALL: usize = 4 << 10;
+pub(super) const SMALL: usize = 4 << 10;
 /// Bytes that one permit stands for.
 const UNIT: usize = 1 << 10;
 /// Each reserve is the shared pool divided by this.

@@ -16,7 +16,6 @@ use super::Quic;
 use super::known::OTHER_DATABASE;
 use super::lane::Lane;
 use super::link::{Link, Path};
-use super::tls::wire_version;
 use crate::wire::WireVersion;
 
 /// How long a dial may take, over all paths.
@@ -102,7 +101,7 @@ impl Dialler {
         if self.lane == Lane::Short {
             let state = LinkState {
                 via: link.via(),
-                supports_relay: wire_version(&link.connection) >= WireVersion::V6,
+                supports_relay: link.version >= WireVersion::V6,
                 is_stalled,
             };
             self.quic.relay.links().connected(self.peer, state);

@@ -15,7 +15,7 @@ use granary_core::id::{HostId, Lsn};
 use granary_protocol::configuration::config::ClusterId;
 use granary_protocol::format_level::FormatLevel;
 use quinn::udp::UdpSocketState;
-use quinn::{Connecting, Connection, Endpoint, EndpointConfig, TokioRuntime, VarInt};
+use quinn::{Connecting, Connection, Endpoint, EndpointConfig, VarInt};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
@@ -33,6 +33,7 @@ use super::names::{cluster_name, host_name};
 use super::peer_connection::PeerConnection;
 use super::peers::Peers;
 use super::relay::{Relay, report_links};
+use super::runtime::{BatchingRuntime, start_thread};
 use super::send_budget::Outgoing;
 use super::strangers::Strangers;
 use super::tls::{Credentials, host_of};
@@ -41,8 +42,9 @@ use super::token_book::TokenBook;
 use super::traffic;
 use super::traffic::Traffic;
 use super::{HeldBytes, Quic, Shown};
-use super::{identity, mirror};
+use super::{batch, identity, mirror};
 use crate::transport::{CallError, RpcFuture, Transport};
+use crate::wakeups::Wakeups;
 use crate::wire::WireVersion;
 
 /// How often the certificate's age is looked at. The age is by the wall clock, which counts also while the machine
@@ -115,7 +117,7 @@ impl Quic {
         let known = Known::new(settings.incarnation, settings.draw, settings.durable);
         let credentials = Credentials::new(&settings.identity, known.mine, settings.wire)?;
         let tokens = TokenBook::open(&settings.folder).map_err(BindError::Tokens)?;
-        let (net, stop) = start_thread().map_err(BindError::Thread)?;
+        let (wakeups, stop) = start_thread().map_err(BindError::Thread)?;
         let taken = |error| BindError::Listen(settings.listen, error);
         let socket = UdpSocket::bind(settings.listen).map_err(taken)?;
         let state = UdpSocketState::new((&socket).into());
@@ -123,12 +125,12 @@ impl Quic {
             tracing::debug!(%error, "cannot enlarge the receive buffer of the cluster socket");
         }
         let endpoint = {
-            let _inside = net.enter();
+            let _inside = wakeups.net().enter();
             Endpoint::new(
                 EndpointConfig::default(),
                 Some(credentials.server.clone()),
                 socket,
-                Arc::new(TokioRuntime),
+                Arc::new(BatchingRuntime(wakeups.clone())),
             )
             .map_err(taken)?
         };
@@ -168,7 +170,7 @@ impl Quic {
             traffic: Traffic::default(),
             relay: Relay::new(settings.me),
             events: OnceLock::new(),
-            net,
+            wakeups,
             this: this.clone(),
             stop,
         }))
@@ -188,7 +190,11 @@ impl Quic {
 
     /// Returns the runtime of the network's thread.
     pub(crate) fn runtime(&self) -> &Handle {
-        &self.net
+        self.wakeups.net()
+    }
+
+    pub(crate) fn wakeups(&self) -> &Arc<Wakeups> {
+        &self.wakeups
     }
 
     /// Returns the address that others dial.
@@ -429,7 +435,7 @@ impl Quic {
     }
 
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.net.spawn(task);
+        self.runtime().spawn(task);
     }
 
     fn peer_connection(&self, to: HostId, lane: Lane) -> Option<Arc<PeerConnection>> {
@@ -488,20 +494,38 @@ impl Transport for Quic {
         self.peers().declared_dead(host);
     }
 
+    fn abandon(&self, host: HostId) {
+        self.peers().abandon(host);
+    }
+
+    fn check_port(&self, host: HostId) {
+        self.start_port_check(host);
+    }
+
     fn wire_version(&self, host: HostId) -> Option<WireVersion> {
         self.peers.lock().expect("no panic under this lock").wire_version(host)
     }
 
     fn call(&self, to: HostId, question: Bytes, patience: Duration) -> RpcFuture {
         let peer_connection = self.peer_connection(to, Lane::of(question.len()));
+        let wakeups = (self.wakeups.is_loaded() && batch::fits(&question)).then(|| self.wakeups.clone());
         Box::pin(async move {
             let Some(peer_connection) = peer_connection else {
                 return Err(CallError::NotSent("this host is shutting down".to_owned()));
             };
-            let late = Err(CallError::Unknown("the request timed out".to_owned()));
-            tokio::time::timeout(patience, peer_connection.ask(question))
-                .await
-                .unwrap_or(late)
+            let response = async {
+                match wakeups {
+                    Some(wakeups) => {
+                        peer_connection
+                            .ask_in_batch(question, patience, wakeups.workers())
+                            .await
+                    }
+                    // Boxed, to keep the future of a call under load small.
+                    None => Box::pin(peer_connection.ask(question)).await,
+                }
+            };
+            let response = tokio::time::timeout(patience, response).await;
+            response.unwrap_or_else(|_| Err(CallError::timed_out()))
         })
     }
 }
@@ -521,17 +545,6 @@ impl Quic {
         }
         Ok(())
     }
-}
-
-/// Starts the thread that the network runs on, until it's told to stop.
-fn start_thread() -> io::Result<(Handle, Arc<Notify>)> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (net, stop) = (runtime.handle().clone(), Arc::new(Notify::new()));
-    let stopped = stop.clone();
-    threads::start("net", move || {
-        runtime.block_on(stopped.notified());
-    })?;
-    Ok((net, stop))
 }
 
 /// Blocks until `holds` is true or the timeout has passed.

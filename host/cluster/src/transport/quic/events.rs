@@ -9,6 +9,7 @@ use granary_protocol::membership::Life;
 
 use super::allowance::Held;
 use super::replace::Consent;
+use crate::transport::CallError;
 use crate::wire::WireVersion;
 
 /// An answer on its way.
@@ -36,6 +37,20 @@ impl RpcOutcome {
             RpcOutcome::With(answer) => vec![Bytes::from_static(&[WITH]), answer],
             RpcOutcome::NotTaken => vec![Bytes::from_static(&[NOT_TAKEN])],
             RpcOutcome::Lost => Vec::new(),
+        }
+    }
+
+    /// What the outcome means for the caller.
+    pub(super) fn into_result(self) -> Result<Bytes, CallError> {
+        match self {
+            RpcOutcome::With(answer) => Ok(answer),
+            RpcOutcome::NotTaken => {
+                let why = "the peer is not ready, or runs a release that cannot decode the request";
+                Err(CallError::NotSent(why.to_owned()))
+            }
+            RpcOutcome::Lost => Err(CallError::Unknown(
+                "the peer failed while handling the request".to_owned(),
+            )),
         }
     }
 
@@ -69,6 +84,8 @@ pub(crate) trait Events: Send + Sync {
     fn datagram(&self, from: HostId, datagram: Bytes);
     /// Notes that `host` is at a dialled address.
     fn introduced(&self, host: HostId, address: std::net::SocketAddr);
+    /// Notes that nothing listens at the address of `host`.
+    fn port_closed(&self, _host: HostId) {}
     /// Answers a question that came on a connection of this version.
     fn ask(&self, from: HostId, version: WireVersion, question: Bytes) -> HandlerFuture;
     /// Prepares for a host that is about to join.

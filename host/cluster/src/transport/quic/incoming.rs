@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use granary_core::id::{HostId, Lsn};
 use granary_protocol::membership::{Doubt, Life};
-use quinn::{Connection, ConnectionError, Incoming, RecvStream, TransportErrorCode, VarInt};
+use quinn::{Connection, ConnectionError, Incoming, RecvStream, SendStream, TransportErrorCode, VarInt};
 
 use super::events::RpcOutcome;
 use super::known::{Met, OTHER_DATABASE};
 use super::link::{Link, Path};
-use super::message::{HEAD_BYTES, frame_most, read_head};
+use super::message::{HEAD_BYTES, Writer, frame_most, read_head};
 use super::strangers::{Admission, Stranger};
 use super::tls::{Protocol, host_of, life_of, protocol, welcome_peer, wire_version};
-use super::{Quic, join, message, replace};
-use crate::wire::from_peer;
+use super::{Quic, batch, join, message, replace};
+use crate::wire::{WireVersion, from_peer};
 
 /// How many connections of peers there may be; more are refused.
 const PEERS_MOST: usize = 4096;
@@ -146,10 +146,11 @@ async fn serve_peer(quic: &Arc<Quic>, link: Link, heard: &[(HostId, Life, Lsn)])
 /// Passes a peer's messages on until its connection ends.
 async fn listen(quic: &Arc<Quic>, link: &Arc<Link>, floor: Lsn) -> ConnectionError {
     let (events, from, connection) = (quic.events(), link.peer, &link.connection);
-    let version = wire_version(connection);
     loop {
         tokio::select! {
             datagram = connection.read_datagram() => match datagram {
+                // It only asks for an acknowledgement.
+                Ok(datagram) if datagram.is_empty() => {}
                 Ok(datagram) => {
                     if hear(&link.met, Lsn(0), connection) && !quic.take_link_message(from, &datagram) {
                         events.datagram(from, datagram);
@@ -164,32 +165,51 @@ async fn listen(quic: &Arc<Quic>, link: &Arc<Link>, floor: Lsn) -> ConnectionErr
                 Err(error) => return error,
             },
             streams = connection.accept_bi() => match streams {
-                Ok((mut send, mut receive)) if hear(&link.met, Lsn(0), connection) => {
+                Ok((send, receive)) if hear(&link.met, Lsn(0), connection) => {
                     // Not the link itself: while that is held, a restarted peer looks like a rival.
-                    let (events, writer) = (events.clone(), link.writer.clone());
-                    let (questions, desk) = (quic.held().questions.clone(), quic.desk().clone());
-                    tokio::spawn(async move {
-                        // The share is held until the answer: until then the question's bytes are there.
-                        let Ok((question, held)) = message::read(&mut receive, &questions).await else { return };
-                        let taken = desk.take();
-                        let answer = match taken {
-                            Some(_) => events.ask(from, version, question).await,
-                            None => RpcOutcome::NotTaken,
-                        };
-                        drop(held);
-                        // The asker may have gone.
-                        if writer.write(&mut send, answer.written()).await.is_ok() {
-                            // A connection that closes earlier loses the answer.
-                            let _ = send.stopped().await;
-                        }
-                        drop(taken);
-                    });
+                    tokio::spawn(serve_request(quic.clone(), (from, link.version), link.writer.clone(), (send, receive)));
                 }
                 Ok(_) => {}
                 Err(error) => return error,
             },
         }
     }
+}
+
+/// Serves the request or the batch on a stream.
+async fn serve_request(
+    quic: Arc<Quic>,
+    (from, version): (HostId, WireVersion),
+    writer: Writer,
+    (mut send, mut receive): (SendStream, RecvStream),
+) {
+    // The share is held until the answer: until then the question's bytes are there.
+    let Ok((question, held)) = message::read(&mut receive, &quic.held().questions).await else {
+        return;
+    };
+    let (events, taken) = (quic.events(), quic.desk().take());
+    let is_taken = taken.is_some();
+    let ask = move |question| match is_taken {
+        true => events.ask(from, version, question),
+        false => Box::pin(std::future::ready(RpcOutcome::NotTaken)),
+    };
+    if let Some(requests) = batch::requests(&question) {
+        // One wake-up of a worker moves all these calls off this thread.
+        quic.wakeups().workers().spawn(async move {
+            batch::respond(requests.into_iter().map(ask).collect(), &writer, &mut send).await;
+            drop((held, taken, receive));
+        });
+        return;
+    }
+    drop(quic);
+    let answer = ask(question).await;
+    drop(held);
+    // The asker may have gone.
+    if writer.write(&mut send, answer.written()).await.is_ok() {
+        // A connection that closes earlier loses the answer.
+        let _ = send.stopped().await;
+    }
+    drop(taken);
 }
 
 /// Returns whether a message on a connection counts. When its host has started again since, it doesn't, and the
@@ -205,7 +225,7 @@ fn hear(met: &Met, durable: Lsn, connection: &Connection) -> bool {
 /// Passes a stream's frames on. The peer has called its log durable up to `floor` before.
 async fn hear_frames(quic: Arc<Quic>, link: Arc<Link>, mut stream: RecvStream, floor: Lsn) {
     let (events, allowance) = (quic.events(), quic.held().frames.clone());
-    let (from, wire) = (link.peer, wire_version(&link.connection));
+    let (from, wire) = (link.peer, link.version);
     loop {
         let mut head = [0; HEAD_BYTES];
         if stream.read_exact(&mut head).await.is_err() {

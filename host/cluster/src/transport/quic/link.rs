@@ -8,7 +8,9 @@ use quinn::{Connection, VarInt};
 use super::Quic;
 use super::known::Met;
 use super::message::Writer;
+use super::tls::wire_version;
 use super::traffic::Counted;
+use crate::wire::WireVersion;
 
 /// How a connection reaches its peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +35,7 @@ pub(super) struct Link {
     pub(super) connection: Connection,
     pub(super) peer: HostId,
     pub(super) path: Path,
+    pub(super) version: WireVersion,
     pub(super) met: Met,
     pub(super) writer: Writer,
     _counted: Counted,
@@ -46,6 +49,7 @@ impl Link {
             met: quic.meet(peer, address, &connection)?,
             _counted: quic.traffic().begin(&connection, address.is_none()),
             writer: Writer::default(),
+            version: wire_version(&connection),
             connection,
             peer,
             path,

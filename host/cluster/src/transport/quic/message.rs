@@ -12,7 +12,7 @@ use super::lane::Lane;
 use crate::wire::WireVersion;
 
 /// How long a request or response may be, and a frame before wire version 6.
-const MESSAGE_MOST: usize = 64 << 20;
+pub(super) const MESSAGE_MOST: usize = 64 << 20;
 /// Bytes that are read before the network thread turns to other work.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Close code of a stopping host that has answered all questions that it has taken on.
@@ -74,7 +74,15 @@ pub(super) struct Writer(Arc<tokio::sync::Mutex<()>>);
 
 impl Writer {
     /// Writes a message and ends the stream. After an error, the receiver does not have the whole message.
-    pub(super) async fn write(&self, stream: &mut SendStream, mut chunks: Vec<Bytes>) -> Result<(), WriteError> {
+    pub(super) async fn write(&self, stream: &mut SendStream, chunks: Vec<Bytes>) -> Result<(), WriteError> {
+        self.append(stream, chunks).await?;
+        // The stream is closed already when the other side has stopped it.
+        let _ = stream.finish();
+        Ok(())
+    }
+
+    /// Writes a message that others may follow.
+    pub(super) async fn append(&self, stream: &mut SendStream, mut chunks: Vec<Bytes>) -> Result<(), WriteError> {
         let length: usize = chunks.iter().map(Bytes::len).sum();
         let _turn = match Lane::of(length) {
             Lane::Short => None,
@@ -82,10 +90,7 @@ impl Writer {
         };
         let head = u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes();
         chunks.insert(0, Bytes::copy_from_slice(&head));
-        stream.write_all_chunks(&mut chunks).await?;
-        // The stream is closed already when the other side has stopped it.
-        let _ = stream.finish();
-        Ok(())
+        stream.write_all_chunks(&mut chunks).await
     }
 }
 

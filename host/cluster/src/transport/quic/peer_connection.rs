@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::Quic;
 use super::allowance::Allowance;
+use super::batch::Outbox;
 use super::dial::{Dialled, Dialler};
 use super::events::RpcOutcome;
 use super::lane::Lane;
@@ -24,7 +25,6 @@ use super::link::{Link, close_if_open};
 use super::message::{self, ANSWERED, Unread, frame_most, head_of};
 use super::redial::Redial;
 use super::send_budget::{Queued, SendBudget};
-use super::tls::wire_version;
 use crate::transport::CallError;
 use crate::wire::{WireVersion, to_peer};
 
@@ -40,7 +40,8 @@ pub(super) struct PeerConnection {
     wishes: mpsc::Sender<()>,
     shared: Arc<ConnectionShared>,
     /// Limits the bytes of answers that are held.
-    answers: Allowance,
+    pub(super) answers: Allowance,
+    pub(super) outbox: Outbox,
 }
 
 /// Shared by a [`PeerConnection`] and the task that keeps the QUIC connection.
@@ -84,6 +85,7 @@ impl PeerConnection {
             wishes,
             shared,
             answers: quic.held().answers.clone(),
+            outbox: Outbox::default(),
         })
     }
 
@@ -134,24 +136,18 @@ impl PeerConnection {
         written.map_err(|error| unsent(error.to_string()))?;
         let answer = message::read(&mut receive, &self.answers).await;
         let (answer, _held) = answer.map_err(|unread| unanswered(unread, connection.close_reason()))?;
-        match RpcOutcome::read(&answer) {
-            RpcOutcome::With(answer) => Ok(answer),
-            RpcOutcome::NotTaken => {
-                let why = "the peer is not ready, or runs a release that cannot decode the request";
-                Err(CallError::NotSent(why.to_owned()))
-            }
-            RpcOutcome::Lost => Err(CallError::Unknown(
-                "the peer failed while handling the request".to_owned(),
-            )),
-        }
+        RpcOutcome::read(&answer).into_result()
     }
 
     /// The version in use, if the connection is open.
     pub(super) fn wire_version(&self) -> Option<WireVersion> {
+        self.link().map(|link| link.version)
+    }
+
+    /// The connection, if it is open.
+    pub(super) fn link(&self) -> Option<Arc<Link>> {
         match &*self.shared.state.borrow() {
-            ConnectionState::Up(link) if link.connection.close_reason().is_none() => {
-                Some(wire_version(&link.connection))
-            }
+            ConnectionState::Up(link) if link.connection.close_reason().is_none() => Some(link.clone()),
             _ => None,
         }
     }
@@ -173,7 +169,16 @@ impl PeerConnection {
         });
     }
 
-    async fn connected(&self) -> Result<Arc<Link>, String> {
+    /// Closes the connection to a host that has crashed. The RPCs on it would otherwise wait for the idle
+    /// timeout, and later ones for a dial.
+    pub(super) fn abandon(&self) {
+        let failed = ConnectionState::Failed("the host has been declared dead".to_owned());
+        if let ConnectionState::Up(link) = self.shared.state.send_replace(failed) {
+            close_if_open(&link.connection);
+        }
+    }
+
+    pub(super) async fn connected(&self) -> Result<Arc<Link>, String> {
         let mut state = self.shared.state.subscribe();
         loop {
             let now = state.borrow_and_update().clone();
@@ -221,7 +226,12 @@ impl ConnectionShared {
                         quic.relay.links().closed(*peer);
                     }
                     quic.judged(*peer, &end);
-                    self.state.send_replace(ConnectionState::Idle);
+                    self.state.send_modify(|state| {
+                        // An abandoned connection stays failed until a dial succeeds.
+                        if matches!(state, ConnectionState::Up(_)) {
+                            *state = ConnectionState::Idle;
+                        }
+                    });
                 }
                 Err(why) => {
                     tracing::debug!(host = %peer, why, "cannot reach a host");
@@ -275,7 +285,7 @@ impl ConnectionShared {
         frames: &mut mpsc::Receiver<Queued>,
     ) -> Result<Dialled, ConnectionError> {
         let connection = &link.connection;
-        let wire = wire_version(connection);
+        let wire = link.version;
         let mut replacement = pin!(dialler.replacement(link));
         loop {
             let queued = tokio::select! {
@@ -311,7 +321,7 @@ async fn retire(mut replaced: Dialled) {
 }
 
 /// Returns why a request got no response. Only the peer itself can tell that it did not accept the request.
-fn unanswered(unread: Unread, end: Option<ConnectionError>) -> CallError {
+pub(super) fn unanswered(unread: Unread, end: Option<ConnectionError>) -> CallError {
     match (unread, end) {
         (Unread::Absent, Some(ConnectionError::ApplicationClosed(close))) if close.error_code == ANSWERED => {
             CallError::NotSent("the peer is shutting down and did not accept the request".to_owned())

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use granary_core::id::HostId;
 
 use super::lane::Lane;
+use super::link::Link;
 use super::peer_connection::PeerConnection;
 
 /// How many hosts are known at a time, as many as membership may know. Stops a cluster whose hosts are replaced every
@@ -57,9 +58,22 @@ impl Peers {
         lanes.flatten().for_each(|connection| connection.declared_dead());
     }
 
+    /// Closes this host's connections to a host, and fails their RPCs.
+    pub(super) fn abandon(&mut self, host: HostId) {
+        let Some(peer) = self.all.get_mut(&host) else { return };
+        peer.lanes.iter().flatten().for_each(|connection| connection.abandon());
+        // Probes dial the short lane again. Nothing would dial the others, and their first RPC would fail.
+        peer.lanes[Lane::Long as usize..].fill(None);
+    }
+
     /// Returns a host's address.
     pub(super) fn address(&self, host: HostId) -> Option<SocketAddr> {
         self.all.get(&host)?.address
+    }
+
+    /// Returns the connection that carries the probes of a host, while it is open.
+    pub(super) fn link(&self, host: HostId) -> Option<Arc<Link>> {
+        self.all.get(&host)?.lanes[Lane::Short as usize].as_ref()?.link()
     }
 
     /// Returns the version that an open connection to a host uses.

@@ -1,5 +1,6 @@
 //! Hosts on loopback: messages, and refused connections.
 
+mod batches;
 mod copies;
 mod disk;
 mod forgotten;
@@ -67,13 +68,17 @@ impl Events for Heard {
     fn ask(&self, from: HostId, _: WireVersion, question: Bytes) -> HandlerFuture {
         let gate = self.gate.clone();
         Box::pin(async move {
-            match &question[..] {
+            match question
+                .strip_prefix(&[crate::wire::Topic::Grains as u8])
+                .unwrap_or(&question)
+            {
                 b"gated" => {
                     gate.notified().await;
                     RpcOutcome::With(question)
                 }
                 b"unreadable" => RpcOutcome::NotTaken,
                 b"fatal" => RpcOutcome::Lost,
+                b"panicking" => panic!("on purpose"),
                 b"endless" => std::future::pending().await,
                 _ => RpcOutcome::With([&from.0[..1], &question].concat().into()),
             }

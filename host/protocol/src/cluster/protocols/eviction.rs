@@ -52,12 +52,15 @@ impl Protocols {
                 count if count > 0 && count < replicas.read_quorum() => left,
                 _ => replicas.hosts().to_vec(),
             };
-            Some(ReplicaSet { n: *n, hosts })
+            Some(ReplicaSet {
+                n: *n,
+                hosts: hosts.into(),
+            })
         };
         Assignment {
             set: ReplicaSet {
                 n: slot.since,
-                hosts: slot.replicas.hosts().to_vec(),
+                hosts: slot.replicas.hosts().into(),
             },
             sources: slot.sources.iter().enumerate().filter_map(source).collect(),
         }

@@ -23,19 +23,20 @@ impl Protocols {
         input: replica::Input,
         out: &mut Vec<Output>,
     ) {
-        let mut said = Vec::new();
+        let mut said = std::mem::take(&mut self.replica_outputs);
         self.replicas.handle(now, slot, input, &mut said);
-        self.apply_replicas(now, from, said, out);
+        self.apply_replicas(now, from, &mut said, out);
+        self.replica_outputs = said;
     }
 
     pub(super) fn apply_replicas(
         &mut self,
         now: Time,
         from: Option<HostId>,
-        said: Vec<(Slot, replica::Output)>,
+        said: &mut Vec<(Slot, replica::Output)>,
         out: &mut Vec<Output>,
     ) {
-        for (slot, output) in said {
+        for (slot, output) in said.drain(..) {
             match output {
                 replica::Output::Send { to, message } => self.send(to, PeerMessage::Replication(message), out),
                 replica::Output::Persist { ticket, record } => {

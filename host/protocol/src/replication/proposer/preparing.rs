@@ -178,7 +178,7 @@ impl Proposer {
             return;
         }
         for host in preparing.promises.keys() {
-            self.confirmed.insert(*host, preparing.stamp);
+            *self.confirmed.or_default(*host) = preparing.stamp;
         }
         let state = preparing.state.take();
         self.window = Window::new(head);

@@ -8,6 +8,7 @@ use granary_core::id::{HostId, Seq};
 use granary_core::time::Time;
 
 use super::{Output, Proposer};
+use crate::replication::epochs::Confirmations;
 use crate::replication::messages::ReplicaRequest;
 use crate::replication::mutation::Mutation;
 use crate::slot::Slot;
@@ -31,6 +32,15 @@ impl Proposer {
     /// Whether a quorum has found the ballot good, asked with this stamp or a later one.
     pub fn is_confirmed_at(&self, stamp: u64) -> bool {
         self.lease_from >= stamp
+    }
+
+    /// When each replica last found the ballot good. `None` if a read of the commit `sees` has to wait for more than that.
+    pub(crate) fn confirmations(&self, sees: Seq) -> Option<Confirmations> {
+        let stamp = |host: &HostId| (*host, self.confirmed.get(*host).copied().unwrap_or(0));
+        (self.is_active() && self.committed >= sees).then(|| Confirmations {
+            quorum: self.set.quorum(),
+            stamps: self.set.hosts.iter().map(stamp).collect(),
+        })
     }
 
     pub(super) fn read(&mut self, now: Time, ticket: u64, sees: Seq, out: &mut Vec<Output>) {
@@ -90,7 +100,7 @@ impl Proposer {
     /// Takes a replica's confirmation that this ballot is still good.
     pub(super) fn confirmed_by(&mut self, now: Time, from: HostId, stamp: u64, out: &mut Vec<Output>) {
         if self.is_active() && stamp <= self.stamp {
-            let last = self.confirmed.entry(from).or_default();
+            let last = self.confirmed.or_default(from);
             *last = stamp.max(*last);
             self.extend_lease(now, out);
             self.release_reads(now, out);

@@ -13,7 +13,7 @@ use crate::replication::mutation::Mutation;
 impl Proposer {
     pub(super) fn acked(&mut self, now: Time, from: HostId, seq: Seq, hash: CommitHash, out: &mut Vec<Output>) {
         if let Some(stamp) = self.window.ack(from, seq, hash) {
-            let last = self.confirmed.entry(from).or_default();
+            let last = self.confirmed.or_default(from);
             *last = stamp.max(*last);
         }
         if let Some(first) = self.window.take_overtaken(from) {

@@ -3,7 +3,7 @@
 //! An activation's commits are one chain. The window holds its end: commits that no quorum has, and a bounded part of
 //! those that only a straggler lacks. A straggler that is further behind gets the whole state.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use granary_core::id::{HostId, Seq};
 use granary_core::time::Time;
@@ -11,6 +11,7 @@ use granary_core::time::Time;
 use super::Limits;
 use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, CommitHash, GrainState, Payload, Proposal};
+use crate::replication::replica_set::{ByHost, PerReplica};
 
 /// A state in the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -49,7 +50,7 @@ pub(super) struct Window {
     base: Point,
     entries: VecDeque<Entry>,
     bytes: usize,
-    replicas: BTreeMap<HostId, Progress>,
+    replicas: ByHost<Progress>,
 }
 
 impl Window {
@@ -61,7 +62,7 @@ impl Window {
             base: Point { seq, hash, deleted },
             entries: VecDeque::new(),
             bytes: 0,
-            replicas: BTreeMap::new(),
+            replicas: ByHost::default(),
         }
     }
 
@@ -87,7 +88,7 @@ impl Window {
         if seq > self.last().seq || self.hash_at(seq).is_some_and(|known| known != hash) {
             return None;
         }
-        let progress = self.replicas.entry(from).or_default();
+        let progress = self.replicas.or_default(from);
         progress.acked = progress.acked.max(Some(seq));
         if progress.acked >= Some(seq) {
             progress.wants_image = false;
@@ -98,7 +99,7 @@ impl Window {
 
     /// Up to which commit `quorum` of `hosts` have all.
     pub(super) fn held_by(&self, hosts: &[HostId], quorum: usize) -> Option<Seq> {
-        let mut acked: Vec<Option<Seq>> = hosts.iter().map(|host| self.progress(*host).acked).collect();
+        let mut acked: PerReplica<Option<Seq>> = hosts.iter().map(|host| self.progress(*host).acked).collect();
         acked.sort_unstable();
         acked[acked.len().checked_sub(quorum)?]
     }
@@ -134,14 +135,14 @@ impl Window {
 
     /// Notes whether a replica needs the whole state.
     pub(super) fn want_image(&mut self, host: HostId, wants: bool) {
-        self.replicas.entry(host).or_default().wants_image = wants;
+        self.replicas.or_default(host).wants_image = wants;
     }
 
     /// Whether to send a replica the commits from `first` on: not while they are on their way, unless that was long
     /// ago.
     pub(super) fn may_resend(&mut self, host: HostId, first: Seq, now: Time, limits: &Limits) -> bool {
         let upto = Seq(first.0.saturating_add(limits.resent_commits as u64)).min(self.last().seq);
-        let progress = self.replicas.entry(host).or_default();
+        let progress = self.replicas.or_default(host);
         let is_under_way = progress
             .resent
             .is_some_and(|(upto, at)| first <= upto && now < at.plus_nanos(limits.retry_nanos / 4));
@@ -156,7 +157,7 @@ impl Window {
         let nanos = (len(proposal) as u64).saturating_mul(limits.transfer_nanos_per_byte);
         // A replica that refuses commits may have a real gap, and further ones must not postpone its repair.
         if nanos > limits.retry_nanos / 4 && !self.progress(host).is_overtaken {
-            let transfer = &mut self.replicas.entry(host).or_default().transfer;
+            let transfer = &mut self.replicas.or_default(host).transfer;
             let (seq, start) = transfer.map_or((proposal.seq, now), |(seq, due)| (seq.max(proposal.seq), due.max(now)));
             // Payloads queue on one link. The cap keeps a fast link's steady stream from postponing retries without end.
             let latest = now.plus_nanos(nanos.max(limits.lease_nanos));
@@ -171,14 +172,14 @@ impl Window {
 
     /// Notes whether a replica refused a commit while a large payload was on its way.
     pub(super) fn set_overtaken(&mut self, host: HostId, is_overtaken: bool) {
-        self.replicas.entry(host).or_default().is_overtaken = is_overtaken;
+        self.replicas.or_default(host).is_overtaken = is_overtaken;
     }
 
     /// Returns the first commit to send again, once, after the payload that it overtook has been acknowledged.
     pub(super) fn take_overtaken(&mut self, host: HostId) -> Option<Seq> {
         let progress = self
             .replicas
-            .get_mut(&host)
+            .get_mut(host)
             .filter(|progress| progress.transfer.is_none())?;
         let acked = progress.acked?;
         std::mem::take(&mut progress.is_overtaken).then(|| acked.next())
@@ -228,7 +229,7 @@ impl Window {
 
     /// How far a replica is.
     pub(super) fn progress(&self, host: HostId) -> Progress {
-        self.replicas.get(&host).copied().unwrap_or_default()
+        self.replicas.get(host).copied().unwrap_or_default()
     }
 
     /// How many commits are held.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
 
-use super::{Entry, Proposers, all_of};
+use super::{Entry, Proposers};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::messages::{Message, ReplicaRequest, ReplicaResponse};
 use crate::replication::proposer::{Input, Output, Proposer};
@@ -27,7 +27,7 @@ impl Entry {
             return;
         };
         self.version = group.version;
-        for (&from, &stamp) in group.responses.iter().filter(|(_, stamp)| **stamp >= self.named) {
+        for &(from, stamp) in group.responses.iter().filter(|(_, stamp)| *stamp >= self.named) {
             let response = ReplicaResponse::Renewed {
                 slot: Slot::of(self.proposer.grain()),
                 stamp,
@@ -66,7 +66,7 @@ impl Proposers {
             return;
         };
         let needs_group = self.renewals.needs_group(now, slot);
-        let stamp = self.renewals.next_stamp(now, slot);
+        let stamp = self.next_stamp(now, slot);
         if needs_group {
             self.name_group(slot, stamp);
         }
@@ -112,7 +112,7 @@ impl Proposers {
             return;
         };
         if !is_good {
-            let (members, stamp) = (self.members(slot), self.renewals.next_stamp(now, slot));
+            let (members, stamp) = (self.members(slot), self.next_stamp(now, slot));
             let ask = self.confirm(slot, stamp, &members, Some(number));
             let message = Message::Ask { n, ask };
             return out.extend(
@@ -148,7 +148,7 @@ impl Proposers {
             && let Some(group) = self.renewals.group(*slot).filter(|group| group.is_large())
             && (group.named, group.size) == (*stamp, good.len())
             // A full page of newcomers has the same stamp and length.
-            && self.grains.get(&(*slot, good[0].0)).is_some_and(|entry| entry.group == group.first_number)
+            && self.grains.get(good[0].0).is_some_and(|entry| entry.group == group.first_number)
         {
             return ReplicaResponse::Renewed {
                 slot: *slot,
@@ -158,6 +158,12 @@ impl Proposers {
             };
         }
         response
+    }
+
+    fn next_stamp(&mut self, now: Time, slot: Slot) -> u64 {
+        let stamp = self.renewals.next_stamp(now, slot);
+        self.last_stamp = self.last_stamp.max(stamp);
+        stamp
     }
 
     fn update_members(&mut self, now: Time, slot: Slot, out: &mut Vec<(GrainId, Output)>) {
@@ -171,7 +177,7 @@ impl Proposers {
         let mut size = self.members(slot).len();
         let first = self.renewals.group(slot).map(|group| group.first_number);
         let (mut joining, mut newcomers) = (Vec::new(), BTreeSet::new());
-        for ((_, grain), entry) in self.grains.range_mut(all_of(slot)) {
+        for (grain, entry) in self.grains.slot_mut(slot) {
             if !entry.proposer.is_active() || Some(entry.group) == first {
                 continue;
             }
@@ -189,7 +195,7 @@ impl Proposers {
     }
 
     fn confirm(&self, slot: Slot, stamp: u64, grains: &[GrainId], group: Option<u64>) -> ReplicaRequest {
-        let ballot = |grain: &GrainId| Some((*grain, self.grains.get(&(slot, *grain))?.proposer.ballot()));
+        let ballot = |grain: &GrainId| Some((*grain, self.grains.get(*grain)?.proposer.ballot()));
         ReplicaRequest::Confirm {
             slot,
             stamp,
@@ -200,13 +206,13 @@ impl Proposers {
 
     fn members(&mut self, slot: Slot) -> Vec<GrainId> {
         let group = self.renewals.group(slot).map(|group| group.first_number);
-        let entries = self.grains.range(all_of(slot));
+        let entries = self.grains.slot(slot).iter();
         let members = entries.filter(|(_, entry)| Some(entry.group) == group);
-        members.map(|((_, grain), _)| *grain).collect()
+        members.map(|(grain, _)| *grain).collect()
     }
 
     fn active(&self, slot: Slot) -> impl Iterator<Item = &Proposer> {
-        let proposers = self.grains.range(all_of(slot)).map(|(_, entry)| &entry.proposer);
+        let proposers = self.grains.slot(slot).values().map(|entry| &entry.proposer);
         proposers.filter(|proposer| proposer.is_active())
     }
 }

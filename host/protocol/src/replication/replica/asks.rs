@@ -75,13 +75,13 @@ impl Replica {
             }
             ReplicaRequest::Release { grain, ballot, to } => {
                 if admitted.is_ok() {
-                    self.keeping_group(ballot.host, |replica| replica.release(now, grain, ballot, to, out));
+                    self.keeping_group(grain, ballot, |replica| replica.release(now, grain, ballot, to, out));
                 }
                 return;
             }
             ReplicaRequest::Forget { grain, ballot, hash } => {
                 if admitted.is_ok() {
-                    self.keeping_group(ballot.host, |replica| replica.forget(grain, ballot, hash, out));
+                    self.keeping_group(grain, ballot, |replica| replica.forget(grain, ballot, hash, out));
                 }
                 return;
             }
@@ -287,8 +287,8 @@ impl Replica {
 
     /// Whether there's room for one more grain, and for one more response that waits.
     fn check_room(&self, grain: GrainId) -> Result<(), NackReason> {
-        let grows = !self.grains.contains_key(&grain);
-        if self.waiting_count >= self.limits.waiting || (grows && self.grains.len() >= self.limits.grains) {
+        let is_full = self.grains.len() >= self.limits.grains && !self.grains.contains_key(&grain);
+        if is_full || self.waiting.len() >= self.limits.waiting {
             return Err(NackReason::Full);
         }
         Ok(())

@@ -16,6 +16,7 @@ use granary_core::time::Time;
 use super::Replica;
 use super::repair::digest;
 use crate::configuration::config::ConfigNumber;
+use crate::replication::epochs::Displaced;
 use crate::replication::messages::{NackReason, ReplicaRequest, ReplicaResponse};
 use crate::replication::mutation::Mutation;
 use crate::replication::register::{Holder, Register};
@@ -105,12 +106,18 @@ impl Replica {
         group.map(|group| group.until = until).is_some()
     }
 
-    /// Runs `end` for an activation that `host` has given up. The host no longer counts it among its group, which
-    /// therefore stays good.
-    pub(super) fn keeping_group(&mut self, host: HostId, end: impl FnOnce(&mut Replica)) {
-        let group = self.groups.get(&host).copied();
+    /// Runs `end` for an activation that its host has given up. The host no longer counts it among its group, which
+    /// therefore stays good. So does its epoch.
+    pub(super) fn keeping_group(&mut self, grain: GrainId, ballot: Ballot, end: impl FnOnce(&mut Replica)) {
+        // A late request may remove the holder of a later activation, which the host does count on.
+        let holder = self.grains.get(&grain).and_then(|register| register.holder);
+        if holder.is_some_and(|holder| holder.ballot != ballot) {
+            return end(self);
+        }
+        let group = self.groups.get(&ballot.host).copied();
         end(self);
-        self.groups.extend(group.map(|group| (host, group)));
+        self.displaced = Displaced::Nobody;
+        self.groups.extend(group.map(|group| (ballot.host, group)));
     }
 
     /// A grain's register. Its holder's time is what renewals have made of it.
@@ -171,6 +178,10 @@ impl Replica {
     fn changed(&mut self, before: Option<Holder>, now: Option<Holder>) {
         let ballot = |holder: Holder| (holder.host, holder.ballot);
         let former = before.filter(|before| now.map(ballot) != Some(ballot(*before)));
+        // A host to which a grain is being handed has no ballot for it yet.
+        if let Some(former) = former.filter(|former| former.host == former.ballot.host) {
+            self.displaced.add(former.host);
+        }
         if let Some(former) = former.filter(|_| !self.rules.breaks(Mutation::StaleGroup)) {
             self.groups.remove(&former.host);
         }

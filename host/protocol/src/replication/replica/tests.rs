@@ -10,6 +10,7 @@ use granary_core::time::Time;
 use super::{Input, Limits, Output, RepairEvent, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::body::Body;
+use crate::replication::epochs::Displaced;
 use crate::replication::messages::{Handover, Message, Payload, Proposal, ReplicaRequest, ReplicaResponse};
 use crate::replication::mutation::Rules;
 use crate::replication::record::ReplicaRecord;
@@ -488,4 +489,52 @@ fn responses_to_nobody_change_nothing() {
     };
     world.accept(ballot(1), full, &[]);
     world.sync(&["1 <- acked #7"]);
+}
+
+/// Host 2 has deleted the grain and activated it again, and this replica has missed the second Prepare.
+#[test]
+fn a_late_request_to_forget_displaces_the_next_activation_of_its_host() {
+    let [first, second] = [1, 2].map(|counter| ballot_of(counter, 2));
+    for (is_active_again, expected) in [(false, Displaced::Nobody), (true, Displaced::Host(host(2)))] {
+        let mut world = World::serving();
+        let mut ask = |ask| {
+            let (from, message) = (
+                host(2),
+                Message::Ask {
+                    n: ConfigNumber(1),
+                    ask,
+                },
+            );
+            world
+                .replica
+                .handle(Time(0), Input::Received { from, message }, &mut Vec::new())
+        };
+        let (grain, ballot, deletes) = (GRAIN, first, true);
+        let proposal = Proposal {
+            deletes,
+            ..proposal(1, 0, 1)
+        };
+        ask(ReplicaRequest::Accept {
+            grain,
+            ballot,
+            proposal,
+        });
+        if is_active_again {
+            ask(ReplicaRequest::Confirm {
+                slot: Slot::of(GRAIN),
+                stamp: 1,
+                grains: vec![(GRAIN, second)],
+                group: None,
+            });
+        }
+        assert_eq!(
+            ask(ReplicaRequest::Forget {
+                grain,
+                ballot,
+                hash: hash(1)
+            }),
+            expected
+        );
+        assert!(world.replica.is_empty());
+    }
 }

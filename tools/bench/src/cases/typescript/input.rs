@@ -13,7 +13,7 @@ use crate::table::{Row, median};
 use crate::{Outcome, cpu_time};
 
 /// Names the binary to compare with.
-pub(in crate::cases) const BASELINE_VARIABLE: &str = "GRANARY_BENCH_BASELINE";
+pub(crate) const BASELINE_VARIABLE: &str = "GRANARY_BENCH_BASELINE";
 /// It is among the SDK's test guests so that the SDK's type check and lint cover it.
 const GUEST: &str = include_str!("../../../../../guest-sdk/typescript/test/guests/inputs.ts");
 const ARGUMENT_BYTES: usize = 500 << 10;

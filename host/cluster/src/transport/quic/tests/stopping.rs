@@ -4,7 +4,7 @@ use super::*;
 
 /// Waits until a host has taken on so many questions. An answered one counts until the other side is known to have the
 /// answer.
-async fn until_taken(to: &Side, questions: usize) {
+pub(super) async fn until_taken(to: &Side, questions: usize) {
     let taken = async {
         while to.quic.questions() != questions {
             tokio::task::yield_now().await;
@@ -59,6 +59,36 @@ fn what_an_authority_signs_holds_whatever_its_clock_says() {
         let has = |text: &[u8]| certificate.windows(text.len()).any(|part| part == text);
         assert!(has(b"700101000000Z") && has(b"99991231000000Z"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abandoned_host_fails_its_rpcs_at_once_and_is_reached_again_later() {
+    let authority = authority(1);
+    let (a, b) = (side(1, &authority), side(2, &authority));
+    a.quic.learn(host(2), b.quic.advertised());
+    let asking = endless(&a, &b).await;
+    a.quic.abandon(host(2));
+    let expected = CallError::Unknown("the connection was closed".to_owned());
+    assert_eq!(asking.await.unwrap(), Err(expected));
+    while let Err(error) = asked(&a, host(2)).await {
+        assert_eq!(error, CallError::NotSent("the host has been declared dead".to_owned()));
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// As behind a firewall that rejects only new flows.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_port_check_is_no_crash_while_the_connection_responds() {
+    let authority = authority(1);
+    let (a, b) = (side(1, &authority), side(2, &authority));
+    a.quic.learn(host(2), b.quic.advertised());
+    asked(&a, host(2)).await.unwrap();
+    // A connected socket takes no datagram from another address, so the kernel rejects them.
+    let rejecting = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    rejecting.connect(b.quic.advertised()).unwrap();
+    a.quic.learn(host(2), rejecting.local_addr().unwrap());
+    assert!(!a.quic.has_crashed(host(2)).await.unwrap());
+    assert_eq!(*b.heard.said.lock().unwrap(), []);
 }
 
 #[tokio::test]

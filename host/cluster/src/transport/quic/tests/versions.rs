@@ -7,7 +7,7 @@ use granary_protocol::release::ReleaseNumber;
 use super::*;
 use crate::wire::{frame, unframe};
 
-fn speaks(wire: WireVersion, n: u8, authority: &Authority) -> Side {
+pub(super) fn speaks(wire: WireVersion, n: u8, authority: &Authority) -> Side {
     let identity = Identity::of(authority, host(n), Origin::Founded).unwrap();
     speaking(wire, "127.0.0.1:0", identity, Some(authority.clone()), 1, 0)
 }
