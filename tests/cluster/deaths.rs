@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use granary_tests::seed::{self, Random};
-use granary_tests::{Cluster, Request, soak, wait};
+use granary_tests::{Cluster, Host, Request, soak, wait};
 use serde_json::{Value, json};
 
 use crate::writers::{self, Writers};
@@ -35,6 +35,36 @@ fn hosts_are_killed_in_turn_and_nothing_acknowledged_is_lost() {
     }
     writers.until_acknowledged(500);
     writers::check(&cluster, writers.stop());
+}
+
+const PORT_CLOSED: &str = "cluster port is closed";
+
+/// Waits until the first two hosts have declared the third one dead, and returns their logs.
+fn logs_after_the_third_death(cluster: &Cluster) -> String {
+    let survivors = &cluster.hosts[..2];
+    wait::until("the third host is declared dead", || {
+        let is_informed = |host: &Host| host.metric("granary_cluster_other_hosts") == Some(1.0);
+        survivors.iter().all(is_informed).then_some(())
+    });
+    survivors.iter().map(Host::log).collect()
+}
+
+#[test]
+fn a_killed_host_is_known_by_its_closed_port() {
+    let mut cluster = Cluster::start(3);
+    cluster.hosts[2].kill();
+    wait::until("a peer has found the port closed", || {
+        logs_after_the_third_death(&cluster).contains(PORT_CLOSED).then_some(())
+    });
+}
+
+#[test]
+fn a_paused_host_is_not_taken_for_a_crashed_one() {
+    let cluster = Cluster::start(3);
+    cluster.freeze(2, true);
+    let logs = logs_after_the_third_death(&cluster);
+    cluster.freeze(2, false);
+    assert!(logs.contains("Suspect") && !logs.contains(PORT_CLOSED), "{logs}");
 }
 
 #[test]

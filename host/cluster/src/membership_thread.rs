@@ -236,6 +236,7 @@ impl MembershipThread {
     }
 
     fn port_closed(&mut self, host: HostId) {
+        tracing::info!(%host, "a silent host's cluster port is closed, so its process has ended");
         self.step(Input::PortClosed(host));
         if self.machine.view().status(host) == Some(MemberStatus::Down) {
             self.transport.abandon(host);

@@ -19,9 +19,9 @@ use tokio::runtime::Handle;
 /// The longest delay, apart from the timer's resolution.
 const MAX_DELAY: Duration = Duration::from_millis(2);
 /// So many wake-ups within [`MAX_DELAY`] count as load.
-const FREQUENT: u32 = 16;
+const FREQUENT: u32 = 8;
 /// After so many periods of the timer, load has to show again. A single busy client would otherwise keep it running.
-const PERIODS: u32 = 50;
+const PERIODS: u32 = 500;
 
 thread_local! {
     static IS_NETWORK_THREAD: Cell<bool> = const { Cell::new(false) };

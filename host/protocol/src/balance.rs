@@ -298,24 +298,39 @@ impl Balancer {
         if *ticks < self.settings.sustained_seconds {
             return;
         }
-        let Some(to) = self.receiver(resource, mean) else {
-            return;
-        };
-        let excess = self.loads.amount(self.me, resource, own - mean);
-        let below = self.loads.share(to, resource).map_or(0.0, |share| mean - share);
-        let room = self.loads.amount(to, resource, below);
-        let amount = (excess.min(room) as f64 * self.settings.part) as Amount;
-        if amount > 0 {
-            out.push(Output::Ask { to, resource, amount });
+        let level = self.level(resource, mean);
+        let is_urgent = own >= SATURATED && level > mean;
+        let receivers = if is_urgent { SATURATED_RECEIVERS } else { 1 };
+        let (mut excess, mut asked) = (self.loads.amount(self.me, resource, own - mean), Vec::new());
+        while asked.len() < receivers
+            && let Some(to) = self.receiver(resource, mean, &asked)
+        {
+            let below = self.loads.share(to, resource).map_or(0.0, |share| level - share);
+            let fitting = excess.min(self.loads.amount(to, resource, below));
+            let amount = (fitting as f64 * self.settings.part) as Amount;
+            if amount > 0 {
+                out.push(Output::Ask { to, resource, amount });
+            }
+            excess -= fitting;
+            asked.push(to);
         }
     }
 
+    /// The share up to which a host takes grains. That is the mean, unless a host is saturated: its queue hides part of
+    /// the demand, so the mean is too low, and the last grains that would relieve it would fit nowhere.
+    fn level(&self, resource: Resource, mean: f64) -> f64 {
+        let is_saturated = |host: HostId| self.loads.share(host, resource) >= Some(SATURATED);
+        let is_raised =
+            resource == Resource::Cpu && mean <= HIGHEST_RAISED_MEAN && self.loads.hosts().any(is_saturated);
+        if is_raised { mean + RAISE } else { mean }
+    }
+
     /// The better of two random hosts that are below the mean.
-    fn receiver(&mut self, resource: Resource, mean: f64) -> Option<HostId> {
+    fn receiver(&mut self, resource: Resource, mean: f64, asked: &[HostId]) -> Option<HostId> {
         let below: Vec<HostId> = self
             .loads
             .hosts()
-            .filter(|host| self.takes(*host, resource, mean))
+            .filter(|host| self.takes(*host, resource, mean) && !asked.contains(host))
             .collect();
         let pair = [self.rng.choose(&below)?, self.rng.choose(&below)?];
         let share = |host: &HostId| self.loads.share(*host, resource).unwrap_or(1.0);
@@ -329,7 +344,7 @@ impl Balancer {
         host != self.me && !self.loads.is_full(host) && self.loads.share(host, resource).is_some_and(is_below)
     }
 
-    /// How much this host has room for: up to the mean, without what it has reserved.
+    /// How much this host has room for: up to the [level](Self::level), without what it has reserved.
     fn room(&mut self, now: Time, resource: Resource) -> Amount {
         let (Some(own), Some(mean)) = (self.loads.newest(self.me, resource), self.loads.mean(resource)) else {
             return 0;
@@ -337,7 +352,7 @@ impl Balancer {
         if self.loads.is_full(self.me) {
             return 0;
         }
-        let room = self.loads.amount(self.me, resource, mean - own);
+        let room = self.loads.amount(self.me, resource, self.level(resource, mean) - own);
         room.saturating_sub(self.reserved.taken(now, resource))
     }
 
@@ -451,5 +466,13 @@ impl Balancer {
     }
 }
 
+/// The share of its CPU time from which a host counts as saturated.
+const SATURATED: f64 = 0.95;
+/// How far above the mean the others then take grains. With more, one of them is saturated next.
+const RAISE: f64 = 0.05;
+/// Above this mean they have no room for that.
+const HIGHEST_RAISED_MEAN: f64 = 0.85;
+/// How many hosts a saturated one asks at a time.
+const SATURATED_RECEIVERS: usize = 4;
 /// The most grains that are remembered as having just migrated.
 const RESTING_MOST: usize = 65_536;

@@ -35,6 +35,8 @@ const EXCHANGE_TICKS: u64 = 10;
 const LEAVING_MOST: usize = 64;
 /// How many grains leave at a time: with more, callers of each would wait for all.
 const PARALLEL: usize = 16;
+/// How many grains are measured before other tasks get the thread.
+const GRAINS_PER_YIELD: usize = 16 << 10;
 
 /// This host's part in balancing load.
 #[derive(Debug)]
@@ -172,12 +174,17 @@ impl BalanceService {
 
     /// What the grains that are called take of this host.
     async fn measure(&self) -> Vec<GrainWork> {
-        let mut work = Vec::new();
+        let (mut work, mut visited) = (Vec::new(), 0);
         for shard in 0..self.host.catalog.shard_count() {
             let drivers = self.host.catalog.shard_activations(shard);
             work.extend(drivers.iter().filter_map(|driver| driver.measured_work()));
-            // A host with very many grains has other things to do meanwhile.
-            tokio::task::yield_now().await;
+            visited += drivers.len();
+            // A host with very many grains has other things to do meanwhile. On a saturated one each yield waits for all
+            // queued turns, so yielding after every shard would take many seconds.
+            if visited >= GRAINS_PER_YIELD {
+                visited = 0;
+                tokio::task::yield_now().await;
+            }
         }
         work
     }

@@ -9,12 +9,15 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::host::Server;
+use crate::join::wait_until_replicated;
 use crate::load::{self, Call, Load, Until};
 use crate::{Outcome, cpu_time};
 
 pub(crate) const KEYS: usize = 200;
 /// How long a cluster may take to come together.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// The time in which a change of a host's health reaches the others.
+const HEALTH_REPORTS: Duration = Duration::from_secs(2);
 /// How long hosts are watched while nobody calls.
 const IDLE: Duration = Duration::from_secs(5);
 
@@ -143,6 +146,22 @@ pub(crate) fn cluster_of(count: usize, start: impl Fn(usize, &[&str]) -> Outcome
         std::thread::sleep(Duration::from_millis(50));
     }
     Ok(hosts)
+}
+
+/// Calls each key once, when all hosts take grains. One that has just joined gets none until it has reported good health.
+pub(crate) fn spread(hosts: &[Server], call: &Call, keys: usize) -> Outcome<()> {
+    if hosts.len() > 1 {
+        wait_until_replicated(hosts)?;
+        std::thread::sleep(HEALTH_REPORTS);
+    }
+    load::touch(hosts[0].address(), call, keys)?;
+    for host in hosts {
+        let grains = host.metric("granary_activations")?;
+        if grains < (keys / hosts.len() / 2) as f64 {
+            return Err(format!("a host has only {grains} of {keys} grains").into());
+        }
+    }
+    Ok(())
 }
 
 fn is_settled(host: &Server, count: usize) -> Outcome<bool> {

@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::Outcome;
-use crate::cluster::{KEYS, cluster};
-use crate::join::{call, wait_until_replicated};
-use crate::load::{self, Call};
+use crate::cluster::{KEYS, cluster, spread};
+use crate::join::call;
+use crate::load::Call;
 use crate::table::median;
 
 const CLIENTS: u64 = 16;
-const ROUNDS: u32 = 7;
+const ROUNDS: u32 = 5;
 
 /// Prints the longest call of each round, and fails if a call has failed.
 pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
@@ -27,8 +27,7 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
 
 fn longest_call(kill_after: Duration) -> Outcome<f64> {
     let mut hosts = cluster(3)?;
-    load::touch(hosts[0].address(), &Call::add("counter", "key-"), KEYS)?;
-    wait_until_replicated(&hosts)?;
+    spread(&hosts, &Call::add("counter", "key-"), KEYS)?;
     let (survivors, is_done) = ([hosts[0].address(), hosts[1].address()], &AtomicBool::new(false));
     std::thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS)

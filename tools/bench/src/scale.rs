@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::Outcome;
 use crate::cases::BASELINE_VARIABLE;
-use crate::cluster::{cluster_of, processor_us};
+use crate::cluster::{cluster_of, processor_us, spread};
 use crate::cpu_share::CpuShare;
 use crate::cpu_time::threads_us;
 use crate::host::{Server, binary};
@@ -120,7 +120,7 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
     let mut systems = Vec::new();
     for (name, binary, count) in baseline.chain([1, 3, 6].map(|count: usize| (count.to_string(), &own, count))) {
         let system = Limited::start(binary, count, "counter")?;
-        load::touch(system.hosts[0].address(), &write, KEYS)?;
+        spread(&system.hosts, &write, KEYS)?;
         // Fills the routing caches.
         run(&system.hosts, &write, time / 2)?;
         systems.push((name, system));

@@ -93,6 +93,89 @@ fn grains_that_call_others_everywhere_soon_rest() {
     }
 }
 
+/// Callers wait for their replies, so the fullest host sets the pace, and its utilization never shows its whole demand.
+#[test]
+fn a_saturated_host_is_relieved_although_its_callers_slow_down() {
+    let hosts = [1, 2, 3, 4].map(host);
+    let config = simulation::config(&hosts, None);
+    let mut balancers = hosts.map(|me| Balancer::new(me, Settings::default(), 1));
+    let mut grains: [Vec<GrainId>; 4] = Default::default();
+    grains[0] = (0..48).map(|number| GrainId([number; 16])).collect();
+    let mut settled = None;
+    for second in 0..120 {
+        let (now, most) = (Time(second * 1_000_000_000), grains.iter().map(Vec::len).max().unwrap());
+        let report = |at: usize| (hosts[at], load_report((990 * grains[at].len() / most) as u16, 0));
+        let load_reports = Vec::from_iter((0..4).map(report));
+        let mut tell = |at: usize, input| {
+            let mut out = Vec::new();
+            balancers[at].handle(now, input, &mut out);
+            out
+        };
+        let tick = || Input::Tick {
+            load_reports: load_reports.clone(),
+            config: config.clone(),
+        };
+        let asks = [0, 1, 2, 3].map(|at| tell(at, tick()));
+        for (at, ask) in (0..4)
+            .zip(asks)
+            .flat_map(|(at, asks)| asks.into_iter().map(move |ask| (at, ask)))
+        {
+            let Output::Ask {
+                to: by,
+                resource,
+                amount,
+            } = ask
+            else {
+                continue;
+            };
+            let to = hosts.iter().position(|host| *host == by).unwrap();
+            let [Output::Grant(amount)] = tell(to, Input::Asked { resource, amount })[..] else {
+                continue;
+            };
+            let (turns, micros, memory) = (1.0, 0.0, 0);
+            let work = grains[at]
+                .iter()
+                .map(|&grain| GrainWork {
+                    grain,
+                    turns,
+                    micros,
+                    memory,
+                })
+                .collect();
+            for chosen in tell(
+                at,
+                Input::Granted {
+                    by,
+                    resource,
+                    amount,
+                    work,
+                },
+            ) {
+                let Output::Migrate { grain, .. } = chosen else {
+                    continue;
+                };
+                grains[at].retain(|other| *other != grain);
+                grains[to].push(grain);
+                tell(to, Input::Arrived(grain));
+            }
+        }
+        if second == 15 {
+            assert!(
+                grains.iter().all(|grains| grains.len() <= 14),
+                "{:?}",
+                grains.each_ref().map(Vec::len)
+            );
+        }
+        if second >= 30 {
+            assert_eq!(
+                *settled.get_or_insert_with(|| grains.clone()),
+                grains,
+                "second {second}"
+            );
+        }
+    }
+}
+
 /// A host of three with one CPU each, and 1 GiB of memory; the others have work for half of theirs.
 struct World {
     balancer: Balancer,

@@ -20,6 +20,7 @@ const ONLY: &[(&str, &[&str])] = &[
             "foca",
             "granary-core",
             "serde",
+            "smallvec",
             "stateright",
             "thiserror",
             "tracing",

@@ -5,7 +5,7 @@
 //! tells a stopping host that its responses have arrived.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use super::allowance::SMALL;
 use super::events::{HandlerFuture, RpcOutcome};
 use super::link::Link;
 use super::message::{self, MESSAGE_MOST, Writer};
-use super::peer_connection::{PeerConnection, unanswered};
+use super::peer_connection::{Call, PeerConnection, unanswered};
 use crate::transport::CallError;
 use crate::wakeups::after_ready_tasks;
 use crate::wire::{self, Topic, WireVersion};
@@ -58,16 +58,6 @@ enum Response<'a> {
 /// Responses, each with its position in the batch.
 type Group<'a> = Vec<(u8, Response<'a>)>;
 
-struct Call {
-    request: Bytes,
-    timeout: Duration,
-    reply: oneshot::Sender<Result<Bytes, CallError>>,
-}
-
-/// The calls that wait for a connection's next batch.
-#[derive(Default)]
-pub(super) struct Outbox(Mutex<Vec<Call>>);
-
 /// Whether a request may go into a batch.
 pub(super) fn fits(request: &[u8]) -> bool {
     request.len() <= MAX_REQUEST_BYTES && request.first() == Some(&(Topic::Grains as u8))
@@ -83,7 +73,7 @@ impl PeerConnection {
     ) -> Result<Bytes, CallError> {
         let (reply, response) = oneshot::channel();
         let is_first = {
-            let mut calls = self.outbox.0.lock().expect("no panic under this lock");
+            let mut calls = self.outbox.lock().expect("no panic under this lock");
             calls.push(Call {
                 request,
                 timeout,
@@ -99,7 +89,7 @@ impl PeerConnection {
 
     async fn flush(self: Arc<Self>) {
         after_ready_tasks().await;
-        let mut calls = std::mem::take(&mut *self.outbox.0.lock().expect("no panic under this lock"));
+        let mut calls = std::mem::take(&mut *self.outbox.lock().expect("no panic under this lock"));
         loop {
             let rest = calls.split_off(batch_len(&calls));
             let batch = self.clone().send_until_timeout(calls);

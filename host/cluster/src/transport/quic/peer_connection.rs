@@ -8,16 +8,16 @@
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use granary_base::threads;
 use granary_core::id::HostId;
 use quinn::ConnectionError;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::Quic;
 use super::allowance::Allowance;
-use super::batch::Outbox;
 use super::dial::{Dialled, Dialler};
 use super::events::RpcOutcome;
 use super::lane::Lane;
@@ -41,7 +41,15 @@ pub(super) struct PeerConnection {
     shared: Arc<ConnectionShared>,
     /// Limits the bytes of answers that are held.
     pub(super) answers: Allowance,
-    pub(super) outbox: Outbox,
+    /// The calls that wait for the next batch.
+    pub(super) outbox: Mutex<Vec<Call>>,
+}
+
+/// A call in the outbox.
+pub(super) struct Call {
+    pub(super) request: Bytes,
+    pub(super) timeout: Duration,
+    pub(super) reply: oneshot::Sender<Result<Bytes, CallError>>,
 }
 
 /// Shared by a [`PeerConnection`] and the task that keeps the QUIC connection.
@@ -85,7 +93,7 @@ impl PeerConnection {
             wishes,
             shared,
             answers: quic.held().answers.clone(),
-            outbox: Outbox::default(),
+            outbox: Mutex::default(),
         })
     }
 

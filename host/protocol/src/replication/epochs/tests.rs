@@ -1,3 +1,5 @@
+//! One host's reads, and the responses of its three replicas.
+
 use super::*;
 use crate::replication::tests::{GRAIN, ballot, host};
 
