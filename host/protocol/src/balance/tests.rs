@@ -93,72 +93,77 @@ fn grains_that_call_others_everywhere_soon_rest() {
     }
 }
 
+/// One second of four hosts with equal grains.
 /// Callers wait for their replies, so the fullest host sets the pace, and its utilization never shows its whole demand.
-#[test]
-fn a_saturated_host_is_relieved_although_its_callers_slow_down() {
+fn balance_closed_loop(second: u64, balancers: &mut [Balancer; 4], grains: &mut [Vec<GrainId>; 4]) {
     let hosts = [1, 2, 3, 4].map(host);
     let config = simulation::config(&hosts, None);
-    let mut balancers = hosts.map(|me| Balancer::new(me, Settings::default(), 1));
+    let (now, most) = (Time(second * 1_000_000_000), grains.iter().map(Vec::len).max().unwrap());
+    let report = |at: usize| (hosts[at], load_report((990 * grains[at].len() / most) as u16, 0));
+    let load_reports = Vec::from_iter((0..4).map(report));
+    let mut tell = |at: usize, input| {
+        let mut out = Vec::new();
+        balancers[at].handle(now, input, &mut out);
+        out
+    };
+    let tick = || Input::Tick {
+        load_reports: load_reports.clone(),
+        config: config.clone(),
+    };
+    let asks = [0, 1, 2, 3].map(|at| tell(at, tick()));
+    for (at, ask) in (0..4)
+        .zip(asks)
+        .flat_map(|(at, asks)| asks.into_iter().map(move |ask| (at, ask)))
+    {
+        let Output::Ask {
+            to: by,
+            resource,
+            amount,
+        } = ask
+        else {
+            continue;
+        };
+        let to = hosts.iter().position(|host| *host == by).unwrap();
+        let [Output::Grant(amount)] = tell(to, Input::Asked { resource, amount })[..] else {
+            continue;
+        };
+        let (turns, micros, memory) = (1.0, 0.0, 0);
+        let work = grains[at]
+            .iter()
+            .map(|&grain| GrainWork {
+                grain,
+                turns,
+                micros,
+                memory,
+            })
+            .collect();
+        for chosen in tell(
+            at,
+            Input::Granted {
+                by,
+                resource,
+                amount,
+                work,
+            },
+        ) {
+            let Output::Migrate { grain, .. } = chosen else {
+                continue;
+            };
+            grains[at].retain(|other| *other != grain);
+            grains[to].push(grain);
+            tell(to, Input::Arrived(grain));
+        }
+    }
+}
+
+#[test]
+fn a_saturated_host_is_relieved_although_its_callers_slow_down() {
+    let mut balancers = [1, 2, 3, 4].map(|me| Balancer::new(host(me), Settings::default(), 1));
     let mut grains: [Vec<GrainId>; 4] = Default::default();
     grains[0] = (0..48).map(|number| GrainId([number; 16])).collect();
     let mut settled = None;
     for second in 0..120 {
-        let (now, most) = (Time(second * 1_000_000_000), grains.iter().map(Vec::len).max().unwrap());
-        let report = |at: usize| (hosts[at], load_report((990 * grains[at].len() / most) as u16, 0));
-        let load_reports = Vec::from_iter((0..4).map(report));
-        let mut tell = |at: usize, input| {
-            let mut out = Vec::new();
-            balancers[at].handle(now, input, &mut out);
-            out
-        };
-        let tick = || Input::Tick {
-            load_reports: load_reports.clone(),
-            config: config.clone(),
-        };
-        let asks = [0, 1, 2, 3].map(|at| tell(at, tick()));
-        for (at, ask) in (0..4)
-            .zip(asks)
-            .flat_map(|(at, asks)| asks.into_iter().map(move |ask| (at, ask)))
-        {
-            let Output::Ask {
-                to: by,
-                resource,
-                amount,
-            } = ask
-            else {
-                continue;
-            };
-            let to = hosts.iter().position(|host| *host == by).unwrap();
-            let [Output::Grant(amount)] = tell(to, Input::Asked { resource, amount })[..] else {
-                continue;
-            };
-            let (turns, micros, memory) = (1.0, 0.0, 0);
-            let work = grains[at]
-                .iter()
-                .map(|&grain| GrainWork {
-                    grain,
-                    turns,
-                    micros,
-                    memory,
-                })
-                .collect();
-            for chosen in tell(
-                at,
-                Input::Granted {
-                    by,
-                    resource,
-                    amount,
-                    work,
-                },
-            ) {
-                let Output::Migrate { grain, .. } = chosen else {
-                    continue;
-                };
-                grains[at].retain(|other| *other != grain);
-                grains[to].push(grain);
-                tell(to, Input::Arrived(grain));
-            }
-        }
+        balance_closed_loop(second, &mut balancers, &mut grains);
         if second == 15 {
             assert!(
                 grains.iter().all(|grains| grains.len() <= 14),

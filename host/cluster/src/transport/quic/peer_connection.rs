@@ -160,8 +160,15 @@ impl PeerConnection {
         }
     }
 
-    /// Notes that the host has dialled this one.
+    /// Notes that the host has dialled this one. It is back, so RPCs wait for the next dial instead of failing for the last.
     pub(super) fn is_there(&self) {
+        self.shared.state.send_if_modified(|state| {
+            let has_failed = matches!(state, ConnectionState::Failed(_));
+            if has_failed {
+                *state = ConnectionState::Idle;
+            }
+            has_failed
+        });
         self.shared.redial.is_there();
     }
 

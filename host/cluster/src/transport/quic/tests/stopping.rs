@@ -76,6 +76,16 @@ async fn an_abandoned_host_fails_its_rpcs_at_once_and_is_reached_again_later() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_rpc_to_a_host_that_has_come_back_does_not_fail_for_an_earlier_dial() {
+    let authority = authority(1);
+    let (a, b) = (side(1, &authority), side(2, &authority));
+    assert!(matches!(asked(&a, host(2)).await, Err(CallError::NotSent(_))));
+    b.quic.learn(host(1), a.quic.advertised());
+    asked(&b, host(1)).await.unwrap();
+    asked(&a, host(2)).await.unwrap();
+}
+
 /// As behind a firewall that rejects only new flows.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_port_check_is_no_crash_while_the_connection_responds() {
