@@ -135,8 +135,8 @@ fn a_host_that_cannot_start_on_its_directory_sets_it_aside_and_rejoins() {
             "nothing is deleted"
         );
         // A rolling update stops the next host as soon as this one is ready.
-        wait::until("the host is ready", || {
-            (host.client().fetch("/readyz").status == 200).then_some(())
+        wait::until_equal("the host is ready", "ready\n".to_owned(), || {
+            host.client().fetch("/readyz").text()
         });
         let members = host.view()["members"].take();
         let holds = |it: &Value| it["host"] == id && (it["slots"] != 0 || it["slots_handing_over"] != 0);

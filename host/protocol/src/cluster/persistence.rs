@@ -75,7 +75,7 @@ pub struct Persistence {
     leaving: BTreeMap<u64, Vec<Stored>>,
     /// Grains that may leave the log.
     gone: VecDeque<Stored>,
-    /// Counts `leaving` and `gone` in each slot.
+    /// Counts by slot `gone`, and those of `leaving` whose record the journal has been given.
     left: BTreeMap<Slot, usize>,
     rules: Rules,
 }
@@ -262,8 +262,8 @@ impl Persistence {
 
     /// Takes grains out of the log when the journal's record with this mark is durable.
     fn leave(&mut self, mark: u64, leaving: Vec<Stored>) {
-        self.count(&leaving);
         if self.rules.breaks(Mutation::TakenOutFirst) {
+            self.count(&leaving);
             self.gone.extend(leaving);
         } else {
             self.leaving.insert(mark, leaving);
@@ -295,7 +295,14 @@ impl Persistence {
                 return;
             }
             match self.held.pop_front().map(|held| held.what) {
-                Some(Order::Write(mark, record)) => files.journal(mark, &record),
+                Some(Order::Write(mark, record)) => {
+                    // Only now: a `Ready` that is ahead of this record would otherwise wait for it, and so for itself.
+                    if let Some(leaving) = self.leaving.remove(&mark) {
+                        self.count(&leaving);
+                        self.leaving.insert(mark, leaving);
+                    }
+                    files.journal(mark, &record);
+                }
                 Some(Order::Rewrite(records)) => files.rewrite(records),
                 None => {}
             }

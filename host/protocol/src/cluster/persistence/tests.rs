@@ -256,6 +256,10 @@ impl Life {
             self.takes_over_since = None;
         }
         if self.takes_over_since.is_some() {
+            // The next configuration may come before the takeover is durable.
+            if self.rng.below(12) == 0 {
+                return self.give_up();
+            }
             return self.take_over(&name, accepted);
         }
         match self.rng.below(20) {
@@ -346,7 +350,8 @@ impl Life {
 
     /// Gives the slot to other hosts; then it comes back.
     fn give_up(&mut self) {
-        (self.takes_over_since, self.ready) = (Some(self.truths.len()), 0);
+        self.takes_over_since.get_or_insert(self.truths.len());
+        self.ready = 0;
         self.n += 1;
         let known = self.known();
         self.write(
@@ -546,6 +551,22 @@ fn live(seed: u64, rules: Rules) {
 #[test]
 fn whatever_a_crash_leaves_of_two_files_a_host_remembers_what_it_has_acknowledged() {
     (0..SEEDS).for_each(|seed| live(seed, Rules::default()));
+}
+
+#[test]
+fn every_record_becomes_durable_in_the_end() {
+    for seed in 0..SEEDS {
+        let mut life = Life::new(seed, Rules::default());
+        for _ in 0..STEPS {
+            life.step();
+            if life.rng.below(3) == 0 {
+                life.sync();
+            }
+        }
+        (0..STEPS * 10).for_each(|_| life.sync());
+        let mut marks = life.truths.iter().skip(1).map(|(mark, _)| mark);
+        assert!(marks.all(|mark| life.told.contains(mark)), "seed {seed}");
+    }
 }
 
 #[test]
