@@ -57,6 +57,18 @@ macro_rules! revision {
                 Ok(reply.map_or_else(|error| error.code().to_owned(), |value| value.to_string()))
             }
 
+            /// Sends a message that only the new code takes, and then makes a call that waits behind it.
+            #[task]
+            pub async fn overtake(task: Task<Self>, key: String, pause: u32) -> Result<u32, CallError> {
+                task.sleep(SECOND).await?;
+                let message = Call::<u32>::new("clock", &key, "only_new", &[(); 0]);
+                task.send_call(message, std::time::Duration::ZERO).unwrap();
+                if pause > 0 {
+                    task.sleep(pause * SECOND).await?;
+                }
+                task.grain::<Self>(&key).version().await
+            }
+
             /// Marks the wait of this name as a restart point.
             #[task]
             pub async fn race(task: Task<Self>, mark: String) -> Result<u32, WaitError> {
@@ -190,6 +202,38 @@ fn a_call_that_would_wait_for_its_own_caller_fails() {
             "{method}"
         );
     }
+}
+
+#[test]
+fn a_message_that_holds_up_a_call_of_a_cycle_becomes_a_dead_letter() {
+    for (pairs, pause) in [
+        (&[("a", "a")][..], 0),
+        (&[("a", "a")], 1),
+        (&[("a", "b"), ("b", "a")], 1),
+    ] {
+        let host = Host::new().with::<Old>();
+        let start = |(key, to): &(&str, &str)| host.start(host.prepare::<Old>(*key).overtake((*to).into(), pause));
+        let tasks: Vec<_> = pairs.iter().map(|pair| start(pair).unwrap()).collect();
+        host.upgrade::<New>();
+        host.advance(2 * SECOND);
+        assert!(
+            tasks.iter().all(|task| matches!(task.result(), Some(Ok(_)))),
+            "{pairs:?}"
+        );
+        let codes: Vec<_> = host.dead_letters().into_iter().map(|letter| letter.code).collect();
+        assert_eq!(codes, ["deadlock"], "{pairs:?}");
+        assert_eq!(host.take_failures().len(), 1);
+    }
+}
+
+#[test]
+fn a_message_outside_a_cycle_waits_for_the_upgrade_with_the_call_behind_it() {
+    let host = Host::new().with::<Old>();
+    host.start(host.prepare::<Old>("b").nap()).unwrap();
+    let task = host.start(host.prepare::<Old>("a").overtake("b".into(), 1)).unwrap();
+    host.upgrade::<New>();
+    host.advance(10 * SECOND);
+    assert_eq!((task.result(), host.dead_letters()), (Some(Ok(2)), Vec::new()));
 }
 
 #[test]

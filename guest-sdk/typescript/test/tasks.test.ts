@@ -260,6 +260,26 @@ test('a cycle through several upgrades fails one call', async () => {
   }
 });
 
+test('a message that holds up a call of a cycle becomes a dead letter', async () => {
+  for (const pairs of [['aa'], ['ab', 'ba'], ['ab', 'bc']]) {
+    const { host } = start();
+    const tasks = [];
+    for (const [key = '', to = ''] of pairs)
+      tasks.push(await host.start<Worker>('worker', key).overtake(to, 'decline'));
+    host.deploy(second);
+    host.expectFailures();
+    for (const [key = ''] of pairs) await host.grain<Worker>('worker', key).approve('go');
+    host.advance(100_000);
+    for (const task of tasks) assert.equal(task.status().state, 'completed', `${pairs}`);
+    const letters = host.takeFailures().filter(({ outcome }) => outcome === 'dead_letter');
+    assert.deepEqual(
+      letters.map(({ code }) => code),
+      pairs.includes('bc') ? [] : ['deadlock'],
+      `${pairs}`,
+    );
+  }
+});
+
 test('a repeat of its first call attaches to a workflow, also after a restart and from tasks', async () => {
   const { host } = start();
   const begin = host.start<Flow>('flow', '1');

@@ -48,8 +48,8 @@ pub(in crate::testing) struct Agenda {
     pub(super) dead_letters: Vec<DeadLetter>,
     /// The items that wait for another attempt.
     pub(super) retries: BTreeMap<Rank, Retry>,
-    /// The items that wait for a grain's new code, with that grain and the task's wait that they would end.
-    pub(in crate::testing) held: BTreeMap<Rank, (GrainName, Option<WaitId>)>,
+    /// The items that wait for a grain's new code, with that grain.
+    pub(in crate::testing) held: BTreeMap<Rank, GrainName>,
     pub(in crate::testing) failures: Failures,
     pub(super) published: Published,
     /// Values by type and name.
@@ -140,7 +140,30 @@ impl Agenda {
         }
         let number = self.next_number();
         let queue = self.queues.entry((from.cloned(), to)).or_default();
+        if let Some((first, _)) = queue.first_key_value().filter(|_| call.reply_to.is_some()) {
+            // A held message now holds up a task too, so it has to be checked for a deadlock again.
+            self.held.remove(first);
+        }
         queue.insert((due_ms, number), call);
+    }
+
+    /// The tasks' calls that end no earlier than this item.
+    pub(super) fn waits_from(&self, due: &Due) -> impl Iterator<Item = WaitId> {
+        let queue = match due {
+            Due::Message(route) => self.queues.get(route),
+            Due::Schedule(..) | Due::Callback(..) => None,
+        };
+        queue
+            .into_iter()
+            .flat_map(BTreeMap::values)
+            .filter_map(|call| call.reply_to)
+    }
+
+    /// The tasks' calls that wait for a grain's new code, or behind a message that does.
+    pub(in crate::testing) fn held_waits(&self) -> impl Iterator<Item = (&GrainName, WaitId)> {
+        let is_held = |queue: &BTreeMap<Rank, _>| queue.keys().next().is_some_and(|rank| self.held.contains_key(rank));
+        let queues = self.queues.iter().filter(move |(_, queue)| is_held(queue));
+        queues.flat_map(|((_, to), queue)| queue.values().filter_map(move |call| Some((to, call.reply_to?))))
     }
 
     /// Everything due by this time, oldest first.

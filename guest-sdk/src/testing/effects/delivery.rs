@@ -191,7 +191,7 @@ impl Place {
                 .new_code_for(&item)
                 .is_some_and(|new| !self.is_new_task(&item, new))
             {
-                return self.hold(due, &item);
+                return self.hold(due, item);
             }
             let kind = self.catalog.kind(&item.grain);
             let is_reported = kind.is_some_and(|kind| kind.edition >= 2);
@@ -225,9 +225,7 @@ impl Place {
                     return self.fail_call(due, wait, failure);
                 }
                 report(DeliveryOutcome::DeadLetter, &cause, &failure.message);
-                let agenda = &mut self.catalog.known().agenda;
-                agenda.complete(due, now_ms);
-                return agenda.dead_letters.push(item.dead_letter(cause, failure.message));
+                return self.give_up(due, item.dead_letter(cause, failure.message));
             };
             if !is_injected {
                 report(DeliveryOutcome::Retried, &cause, &failure.message);
@@ -260,15 +258,28 @@ impl Place {
     }
 
     /// Keeps an item until its grain's upgrade, unless that would never come.
-    fn hold(&self, due: &Due, item: &Item) {
-        let (mut known, wait) = (self.catalog.known(), item.call.reply_to);
-        match wait.and_then(|wait| Some((wait, known.upgrade_deadlock(&item.grain, wait)?))) {
-            Some((wait, deadlock)) => {
-                drop(known);
-                self.fail_call(due, wait, deadlock);
+    fn hold(&self, due: &Due, item: Item) {
+        let mut known = self.catalog.known();
+        let deadlock = (known.agenda.waits_from(due)).find_map(|wait| known.upgrade_deadlock(&item.grain, wait));
+        let Some(deadlock) = deadlock else {
+            return drop(known.agenda.held.insert(item.rank, item.grain.clone()));
+        };
+        drop(known);
+        match item.call.reply_to {
+            Some(wait) => self.fail_call(due, wait, deadlock),
+            None => {
+                let failure = item.failure(DeliveryOutcome::DeadLetter, &deadlock.code, &deadlock.message);
+                self.catalog.known().agenda.failures.add(item.rank, failure);
+                self.give_up(due, item.dead_letter(deadlock.code, deadlock.message));
             }
-            None => drop(known.agenda.held.insert(item.rank, (item.grain.clone(), wait))),
         }
+    }
+
+    fn give_up(&self, due: &Due, letter: DeadLetter) {
+        let mut known = self.catalog.known();
+        let now_ms = known.now_ms();
+        known.agenda.complete(due, now_ms);
+        known.agenda.dead_letters.push(letter);
     }
 
     /// Ends a task's call that would otherwise become a dead letter.

@@ -69,7 +69,7 @@ impl Catalog {
 impl Known {
     /// Lets the messages and tasks run that have waited for a grain's new code.
     pub(super) fn release(&mut self, grain: &GrainName) {
-        self.agenda.held.retain(|_, (to, _)| to != grain);
+        self.agenda.held.retain(|_, to| to != grain);
         for task in self.tasks.running.values_mut().filter(|task| task.grain == *grain) {
             task.is_ready |= std::mem::take(&mut task.awaits_upgrade);
         }
@@ -91,7 +91,7 @@ impl Known {
             let is_pending = |(by, wait): &WaitId| *by == number && task.waits.contains_key(wait);
             let children = (self.tasks.running.iter()).filter(|(_, child)| child.parents.iter().any(is_pending));
             next.extend(children.map(|(number, _)| *number));
-            let held = (self.agenda.held.values()).filter(|(_, wait)| wait.as_ref().is_some_and(is_pending));
+            let held = self.agenda.held_waits().filter(|(_, wait)| is_pending(wait));
             let upgrades = held.map(|(to, _)| to).chain(task.awaits_upgrade.then_some(&task.grain));
             next.extend(upgrades.flat_map(pins));
         }

@@ -37,6 +37,8 @@ export interface Delivery {
   caller: Caller;
   /** The delivery that sent or scheduled it. */
   cause?: Link | undefined;
+  /** Set if it holds up a task that keeps its grain from the revision which it needs. */
+  deadlock?: Failure | undefined;
   /** For a task's call. Takes its value or its final error. */
   reply?(result: string | Failure): void;
   /** For a schedule or a callback, which its grain can cancel between attempts. */
@@ -55,6 +57,11 @@ interface Retry extends Delivery {
   backoffMs: number;
   attempts: number;
   traps: number;
+}
+
+/** Messages with the same sender and recipient keep their order. */
+export function routeOf({ call, caller }: Delivery): string {
+  return JSON.stringify([call.type, call.key, caller]);
 }
 
 export function durationMs(text: string, option: string): number {
@@ -84,20 +91,24 @@ export class Deliveries {
   /** The index of the next message. Those between the same grains wait behind a retry, or one that needs new code. */
   firstUnblocked(messages: Delivery[]): number {
     const { tasks } = this.world;
-    const pair = ({ call, caller }: Delivery) => JSON.stringify([call.type, call.key, caller]);
-    const blocked = new Set([...this.#retries].map(pair));
+    const blocked = new Set([...this.#retries].map(routeOf));
     return messages.findIndex((message) => {
-      const { call } = message;
-      // A new task is queued in its grain instead.
-      const waits = tasks.needsUpgrade(call) && !this.world.method(call)?.task && !tasks.upgradeDeadlock(call);
-      if (waits) blocked.add(pair(message));
-      return blocked.size === 0 || !blocked.has(pair(message));
+      if (blocked.size > 0 && blocked.has(routeOf(message))) return false;
+      const isHeld = tasks.holdsUpQueue(message.call);
+      message.deadlock = isHeld ? tasks.upgradeDeadlock(message.call) : undefined;
+      if (!isHeld || message.deadlock) return true;
+      blocked.add(routeOf(message));
+      return false;
     });
   }
 
   deliver(delivery: Delivery): void {
     const { world } = this;
-    const { call, source } = delivery;
+    const { call, source, deadlock } = delivery;
+    if (deadlock && !delivery.reply) {
+      this.report({ call, attempts: 1 }, deadlock, 'dead_letter');
+      return;
+    }
     if (this.#edition(call) > 1) {
       const times = { firstMs: world.now, dueMs: world.now, backoffMs: FIRST_BACKOFF_MS };
       this.#attempt({ ...delivery, ...times, record: new CallRecord(true), attempts: 0, traps: 0 });

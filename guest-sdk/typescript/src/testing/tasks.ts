@@ -96,9 +96,14 @@ export class Tasks {
     return !grain.revision.description.methods.some(({ name }) => names.includes(name));
   }
 
-  /** Fails a task's call that needs its callee's upgrade, if that upgrade is waiting for the task. */
+  /** Whether a message stays first in its queue until its grain's upgrade. A new task is queued in its grain instead. */
+  holdsUpQueue(call: Call): boolean {
+    return this.needsUpgrade(call) && !this.world.method(call)?.task;
+  }
+
+  /** Fails a message that needs its grain's upgrade, if that waits for a task whose call is this one or behind it. */
   upgradeDeadlock(call: Call): Failure | undefined {
-    if (!call.awaitedBy || !this.needsUpgrade(call)) return undefined;
+    if (!this.needsUpgrade(call)) return undefined;
     const pins = ({ type, key }: Omit<Call, 'args'>) => this.#pins(this.world.grain(type, key));
     // A set's iteration includes what is added meanwhile.
     const reached = new Set(pins(call));
@@ -106,12 +111,13 @@ export class Tasks {
       const held: Omit<Call, 'args'>[] = task.hasStarted ? [] : [task.call];
       for (const wait of task.waits.values()) {
         if (wait.kind !== 'call' || wait.ended) continue;
-        if (wait.call === call) {
+        const ahead = wait.child ? [] : this.world.queuedAheadOf(wait.call).filter((it) => this.holdsUpQueue(it));
+        if (wait.call === call || ahead.includes(call)) {
           const message = `the call needs the new revision of ${call.type}/${call.key}, whose upgrade waits for its task ${task.id}`;
           return { code: 'deadlock', message };
         }
         if (wait.child) reached.add(wait.child);
-        else held.push(wait);
+        else held.push(wait, ...ahead.slice(0, 1));
       }
       for (const pin of held.filter((it) => this.needsUpgrade(it)).flatMap(pins)) reached.add(pin);
     }

@@ -5,7 +5,7 @@ import type { Caller } from '../context.ts';
 import { ROLLED_BACK } from '../errors.ts';
 import type { Signatures } from '../schema.ts';
 import { Attempt, type CallRecord, PROPAGATED, type Verdict } from './attempt.ts';
-import { Deliveries, type Delivery } from './deliveries.ts';
+import { Deliveries, type Delivery, routeOf } from './deliveries.ts';
 import { CRASHED, Crash, type InjectedFault, REPLY_LOST, refusal, TRAPPED } from './faults.ts';
 import { answerImport } from './imports.ts';
 import { type Description, type Fault, Instance, Trap } from './instance.ts';
@@ -295,6 +295,14 @@ export class World {
 
   enqueue(message: Turn['messages'][0]): void {
     this.#messages.splice(this.#messages.findLastIndex(({ due }) => due <= message.due) + 1, 0, message);
+  }
+
+  /** The messages between the same grains that are delivered before this one. */
+  queuedAheadOf(call: Call | undefined): Call[] {
+    const index = this.#messages.findIndex((it) => it.call === call);
+    const own = this.#messages[index];
+    if (!own) return [];
+    return this.#messages.slice(0, index).flatMap((it) => (routeOf(it) === routeOf(own) ? it.call : []));
   }
 
   /** Leaves the grain with a copy of its memory, so that dropping the instance rolls the turn back. */

@@ -103,6 +103,15 @@ export class Worker {
     return await ctx.grain(Worker, other).relay_error(own, method);
   }
 
+  /** Sends a message, and then makes a call that waits behind it. */
+  @task
+  async overtake(key: string, method: string): Promise<string> {
+    await ctx.signal('approve');
+    ctx.send<Record<string, () => unknown>>('worker', key)[method]?.();
+    await ctx.sleep(1);
+    return await ctx.grain(Worker, key).relay_error('x', 'refuse');
+  }
+
   @task
   async child(key: string, ms: Uint): Promise<Int> {
     return await ctx.grain(Worker, key).nap(ms);
