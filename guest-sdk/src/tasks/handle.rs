@@ -292,7 +292,8 @@ impl<G: Grain> Task<G> {
         }
     }
 
-    /// Returns whether the task has ever been asked to cancel, even if no wait has failed yet.
+    /// Returns whether the task has ever been asked to cancel, even if no wait has failed yet. In that case the next
+    /// wait still fails, so one that compensates needs [`shield`](Self::shield).
     ///
     /// ```
     /// # use granary_sdk::{prelude::*, tasks::Task};

@@ -16,6 +16,8 @@ use crate::{Committed, Context};
 use super::protocol::{Kind, NewWait, Report, WaitResult};
 
 const WAS_CANCELLED: &str = "the task was cancelled";
+const SHIELD_ADVICE: &str =
+    "has read `is_cancelled`, but its next wait still fails. Use `task.shield` if it compensates.";
 
 /// Takes the grain's state.
 pub(super) type Condition = Rc<dyn Fn(&dyn Any) -> bool>;
@@ -33,6 +35,8 @@ pub(super) struct Scope {
     cancels: Cell<u64>,
     /// Whether the task has yet to see a cancellation.
     is_cancelling: Cell<bool>,
+    /// Whether `is_cancelled` has returned true, so that the next wait may be meant to compensate.
+    has_seen_flag: Cell<bool>,
     last_number: Cell<u64>,
     waits: RefCell<BTreeMap<u64, Entry>>,
     withdrawn: RefCell<Vec<u64>>,
@@ -76,6 +80,7 @@ impl Scope {
             is_shielded: Cell::new(false),
             cancels: Cell::new(0),
             is_cancelling: Cell::new(false),
+            has_seen_flag: Cell::new(false),
             last_number: Cell::new(0),
             waits: RefCell::default(),
             withdrawn: RefCell::default(),
@@ -94,7 +99,8 @@ impl Scope {
     }
 
     pub(super) fn is_cancelled(&self) -> bool {
-        self.cancels.get() > 0
+        self.has_seen_flag.set(self.cancels.get() > 0);
+        self.has_seen_flag.get()
     }
 
     /// Begins a wait and returns its number, unless it takes a pending cancellation.
@@ -107,6 +113,9 @@ impl Scope {
         let shielded = self.is_shielded.get();
         let is_call = matches!(kind, Kind::Call { .. });
         if !shielded && self.is_cancelling.take() {
+            if self.has_seen_flag.get() {
+                log::warn!("Task {} {SHIELD_ADVICE}", self.id);
+            }
             return Err(failure(CANCELLED, if is_call { NOT_SENT } else { WAS_CANCELLED }));
         }
         let wait = self.last_number.get() + 1;

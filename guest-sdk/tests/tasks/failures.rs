@@ -2,7 +2,7 @@
 
 use granary_sdk::prelude::*;
 use granary_sdk::tasks::Task;
-use granary_sdk::testing::{DeliveryOutcome, Host, Waiting};
+use granary_sdk::testing::{DeliveryOutcome, Host, Waiting, take_logs};
 
 use crate::grains::{Clerk, ClerkError, SECOND, clerk, host, total};
 
@@ -160,6 +160,30 @@ impl Room {
         task.with(|room| room.guests += 1);
         let _visit = Visit(task.clone(), panics);
         Ok(task.until(|_| false).await?)
+    }
+
+    #[task]
+    pub async fn wait(task: Task<Self>, is_shielded: bool) -> bool {
+        while !task.is_cancelled() {
+            task.shield(task.sleep(SECOND)).await.unwrap();
+        }
+        match is_shielded {
+            true => task.shield(task.sleep(SECOND)).await.is_ok(),
+            false => task.sleep(SECOND).await.is_ok(),
+        }
+    }
+}
+
+#[test]
+fn a_task_that_has_only_read_the_flag_is_told_to_shield_its_compensation() {
+    for is_shielded in [false, true] {
+        let host = Host::new().with::<Room>();
+        let task = host.start(host.prepare::<Room>("a").wait(is_shielded)).unwrap();
+        host.settle();
+        task.cancel();
+        host.advance(2 * SECOND);
+        let is_told = take_logs().iter().any(|(_, text)| text.contains("`task.shield`"));
+        assert_eq!((task.result(), is_told), (Some(Ok(is_shielded)), !is_shielded));
     }
 }
 

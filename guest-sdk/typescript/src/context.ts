@@ -43,7 +43,7 @@ export interface Schedule {
 /** The task whose code is running. */
 export interface RunningTask {
   readonly id: string;
-  /** Whether it has ever been asked to cancel. */
+  /** Whether it has ever been asked to cancel. If no wait has failed yet, the next one will, unless it is in `ctx.shield`. */
   readonly isCancelled: boolean;
 }
 
@@ -235,6 +235,7 @@ export const ctx = {
     return {
       id: task.id,
       get isCancelled() {
+        if (task.isCancelled) task.hasSeenFlag = true;
         return task.isCancelled === true;
       },
     };

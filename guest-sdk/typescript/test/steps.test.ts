@@ -505,8 +505,32 @@ test('a helper that only wakes the function has not passed the cancellation on',
   ]) {
     const guest = new Guest();
     assert.deepEqual(callsAfterCancelling(guest, `${code}; await ${CALL}.catch(() => ${UNDO})`), ['undo'], code);
-    assert.equal(guest.world.logs.filter((line) => line.includes('next wait fails too')).length, 1, code);
+    assert.equal(guest.world.logs.filter((line) => line.includes('next wait still fails')).length, 1, code);
   }
+});
+
+test('a function that knows of the cancellation only from a flag is told to shield its compensation', () => {
+  for (const code of [
+    `while (!ctx.task.isCancelled) await ${CALL}`,
+    `ctx.sleep(99).catch(() => {}); while (!ctx.task.isCancelled) await ${BY_HAND[0]}`,
+    `let failed; ctx.signal("word").catch((error) => { failed = error }); while (!failed) await ${BY_HAND[0]}`,
+  ]) {
+    const [plain, shielded] = [new Guest(), new Guest()];
+    const advice = (lines: unknown[]) => lines.filter((line) => `${line}`.includes('Use `ctx.shield`')).length;
+    assert.deepEqual(callsAfterCancelling(plain, `${code}; await ${UNDO}.catch((error) => note(error.message))`), []);
+    assert.deepEqual([advice(plain.notes), advice(plain.world.logs)], [1, 1], code);
+    assert.deepEqual(callsAfterCancelling(shielded, `${code}; await ctx.shield(() => ${UNDO})`), ['undo'], code);
+    assert.equal(advice(shielded.world.logs), 0, code);
+  }
+});
+
+test("a job that a queue starts after a cancelled helper's ends like a call that was under way", () => {
+  const queue =
+    'let tail; const add = (job) => new Promise((ok, no) => { tail = (tail?.then(job) ?? job()).then((it) => ok(it), no) })';
+  const rest = `await add(() => ${CALL}); note("sent"); await ${CALL}.catch(() => ${UNDO})`;
+  const guest = new Guest();
+  const calls = callsAfterCancelling(guest, `${queue}; add(() => ctx.sleep(99)).catch(() => {}); ${rest}`);
+  assert.deepEqual([calls, guest.notes], [['add', 'undo'], ['sent']]);
 });
 
 test("the value that a queue's job returns in place of the cancellation passes it on", () => {

@@ -11,7 +11,7 @@
 
 import { CancelledError } from '../errors.ts';
 import { drain } from './calls.ts';
-import { host, type JobWatcher, LOG_WARN } from './host.ts';
+import { host, type JobWatcher } from './host.ts';
 import { downstream } from './losers.ts';
 import type { Task } from './tasks.ts';
 
@@ -20,6 +20,9 @@ const SEARCHED_OBJECTS = 32;
 
 /** The promises of code that has handled a cancellation. */
 const informed = new WeakSet<Promise<unknown>>();
+
+/** The promises whose next job gets what such code returns. Later ones may be those of a queue's other jobs. */
+const afterHandlers = new WeakSet<Promise<unknown>>();
 
 /** Runs the task's jobs. */
 export function drainWatching(task: Task): void {
@@ -40,8 +43,11 @@ function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
     const isCancellation = isError && result instanceof CancelledError;
     if (isCancellation) host.setMark(true);
     if (!dependents.includes(task.promise)) {
-      if (isCancellation) for (const each of dependents) informed.add(each);
-      else if (promise && informed.has(promise) && result !== undefined) substitutes.add(result);
+      const followsHandler = promise !== null && afterHandlers.delete(promise);
+      if (isCancellation) {
+        for (const each of dependents) informed.add(each);
+        for (const next of promise ? host.dependents(promise, false) : []) if (next) afterHandlers.add(next);
+      } else if (followsHandler && result !== undefined) substitutes.add(result);
       task.isInBackground ||= task.receipt === 'repeated' && host.mark();
       return;
     }
@@ -52,16 +58,9 @@ function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
     } else {
       task.isInFunction = true;
       if (task.isCancelPending) return;
-      if (task.receipt === 'awaited' && host.mark()) warnOfRepetition(task);
       [task.receipt, task.isCancelPending] = ['repeated', true];
     }
   };
-}
-
-/** Nothing shows whether the function is about to compensate, for example because of a flag that the other code has set. */
-function warnOfRepetition(task: Task): void {
-  const what = `In task ${task.id}, other code has caught the cancellation and resumed the function without passing it on`;
-  host.log(LOG_WARN, `${what}, so the function's next wait fails too. Use \`ctx.shield\` if that wait compensates.`);
 }
 
 function holdsCancellation(result: unknown): boolean {

@@ -2,7 +2,7 @@
 
 import { CancelledError } from '../errors.ts';
 import type { Method } from './description.ts';
-import { host } from './host.ts';
+import { host, LOG_WARN } from './host.ts';
 
 /**
  * Code that outlives its task gets this many errors, which a library's retries need in order to give up. Later waits
@@ -82,6 +82,8 @@ export class Task {
   declare isCancelDeferred?: boolean;
   /** Set until the function itself has got the cancellation. */
   declare receipt?: 'awaited' | 'repeated' | undefined;
+  /** Whether `ctx.task.isCancelled` has been true. */
+  declare hasSeenFlag?: boolean;
   /** Whether the running code is the function's, and has yet to get the cancellation. */
   declare isInFunction?: boolean;
   /** Until then, the waits that the cancellation has caused. */
@@ -127,7 +129,7 @@ export class Task {
     if (this.hasEnded) {
       if (this.refuses()) wait.fail(endedError());
     } else if (this.takesCancellation && !wait.isShielded) {
-      this.interrupt(wait, new CancelledError());
+      this.interrupt(wait, this.refusal());
     } else {
       this.waits.set(++this.lastWait, wait);
       if (this.receipt && host.mark()) this.markedWaits = (this.markedWaits ?? new Set()).add(this.lastWait);
@@ -136,6 +138,18 @@ export class Task {
       return this.lastWait;
     }
     return undefined;
+  }
+
+  /**
+   * The error of a wait that begins while the cancellation is pending. The function may know of that from a flag, but
+   * nothing shows whether it is compensating, and a cancellation that a flag could consume would be easy to lose.
+   */
+  private refusal(): CancelledError {
+    if (!this.hasSeenFlag && this.receipt !== 'repeated') return new CancelledError();
+    const why = this.hasSeenFlag ? 'has read `isCancelled`' : 'has had its cancellation caught by other code';
+    const advice = `${why}, but its next wait still fails. Use \`ctx.shield\` if it compensates.`;
+    host.log(LOG_WARN, `Task ${this.id} ${advice}`);
+    return new CancelledError(`the task was cancelled. It ${advice}`);
   }
 
   /** Fails a wait because of the cancellation, which stays pending until somebody awaits such a wait. */
