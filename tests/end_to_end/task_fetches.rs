@@ -97,7 +97,7 @@ fn a_response_is_never_spliced(mut cluster: Cluster, server: &WebServer) {
     let is_sending = |host: &Host| host.metric("granary_outgoing_active") == Some(1.0);
     let sender = cluster.hosts.iter().position(is_sending).unwrap();
     cluster.hosts[sender].kill();
-    let failure = result(&cluster.hosts[(sender + 1) % 3], &task).problem(502, "bad_reply");
+    let failure = result(&cluster.hosts[(sender + 1) % 3], &task).problem(502, "request_failed");
     assert!(
         failure["detail"]
             .as_str()

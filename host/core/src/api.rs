@@ -195,6 +195,8 @@ codes! {
     NotImplemented = "not_implemented", 501, retry false;
     /// A called grain's reply doesn't fit the calling method, and the caller passes that on.
     BadReply = "bad_reply", 502, retry false;
+    /// A task has ended with the failure of an outgoing HTTP request, whose code begins the detail.
+    RequestFailed = "request_failed", 502, retry false;
     /// The host is at a limit, or stops.
     Overloaded = "overloaded", 503, retry true;
     /// Too few replicas can be reached.

@@ -299,6 +299,7 @@ fn title(code: Code) -> &'static str {
         Code::Internal => "Internal host error",
         Code::NotImplemented => "Not implemented",
         Code::BadReply => "Invalid reply from a called grain",
+        Code::RequestFailed => "Outgoing request failed",
         Code::Overloaded => "Host is overloaded",
         Code::NoQuorum => "No quorum of replicas",
         Code::Moved => "Grain moved to another host",

@@ -254,7 +254,7 @@ impl TaskError {
         let (code, detail) = match Code::from_word(&self.code) {
             Some(code) => (code, self.message.to_string()),
             // Such as `connect_failed`, from an HTTP request.
-            None => (Code::BadReply, format!("{}: {}", self.code, self.message)),
+            None => (Code::RequestFailed, format!("{}: {}", self.code, self.message)),
         };
         CallFailure {
             committed: Committed::Yes,
