@@ -2,7 +2,7 @@
 
 import Anthropic from '@anthropic-ai/sdk';
 import { ctx, grain, read, secret, signal, task } from 'granary-sdk';
-import { EncryptJWT, jwtVerify, SignJWT } from 'jose';
+import { EncryptJWT, importPKCS8, jwtVerify, SignJWT } from 'jose';
 import OpenAI from 'openai';
 import Stripe from 'stripe';
 import { plan } from './calendar.ts';
@@ -98,13 +98,7 @@ export class Libraries {
     const shared = new TextEncoder().encode(secret('shared'));
     const { payload } = await jwtVerify(token, shared);
     const key = await crypto.subtle.importKey('raw', shared, 'AES-GCM', false, ['encrypt']);
-    const own = await crypto.subtle.importKey(
-      'pkcs8',
-      new TextEncoder().encode(secret('own')),
-      { name: 'ECDSA', namedCurve: 'P-256' },
-      false,
-      ['sign'],
-    );
+    const own = await importPKCS8(secret('own', { pem: true }), 'ES256');
     return [
       await new SignJWT(payload).setProtectedHeader({ alg: 'ES256' }).sign(own),
       await new EncryptJWT(payload).setProtectedHeader({ alg: 'dir', enc: 'A256GCM' }).encrypt(key),

@@ -1,6 +1,7 @@
 // Placeholders for secrets, which libraries can take as their API keys.
 
 import { host } from './runtime/host.ts';
+import { encoded } from './web/encoding.ts';
 
 /** No placeholder is longer. */
 const KEY_BYTES = 1024;
@@ -17,15 +18,27 @@ const HEADERS = ['api-key', 'authorization', 'x-api-key', 'x-goog-api-key'];
  * A placeholder for the secret that `granary secret set` has stored under this name. It works in top-level code too.
  * When `fetch` sends it as an API key to the secret's origin, the host inserts the value, which the grain never sees.
  * Its UTF-8 bytes are a key for `crypto.subtle.importKey`, if the secret was set with `--crypto`.
+ * With `pem`, it has the form of a PKCS #8 key, for packages that decode one before they import it.
  */
-export function secret(name: string): string {
+export function secret(name: string, { pem = false }: { pem?: boolean } = {}): string {
   if (typeof name !== 'string' || !/^[\w.-]{1,128}$/.test(name)) {
     throw new TypeError("a secret's name must have 1 to 128 ASCII letters, digits, `_`, `-` or `.`");
   }
   if (!SALT) {
     throw new TypeError('`secret` needs `salt = "..."` in grain.toml, such as the output of `openssl rand -hex 12`');
   }
-  return `${MARK}${SALT}.${name}.placeholder`;
+  encoded.guard = guardBytes;
+  const placeholder = `${MARK}${SALT}.${name}.placeholder`;
+  return pem ? `-----BEGIN PRIVATE KEY-----\n${btoa(placeholder)}\n-----END PRIVATE KEY-----\n` : placeholder;
+}
+
+/** Code that computes with a key asks for its length or iterates over it. Code that passes it to `importKey` does not. */
+function guardBytes(text: string, bytes: Uint8Array): void {
+  if (!text.startsWith(MARK) || !secretIn(bytes)) return;
+  const get = () => {
+    throw new TypeError("a secret's bytes cannot be read: pass them to `crypto.subtle.importKey`");
+  };
+  Object.defineProperties(bytes, { length: { get }, [Symbol.iterator]: { get } });
 }
 
 export function hasPlaceholder(text: string): boolean {

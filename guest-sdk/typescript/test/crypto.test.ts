@@ -84,6 +84,22 @@ test("a placeholder without the project's salt is neither a key nor a credential
   }
 });
 
+test("code that computes with a placeholder's bytes fails", async () => {
+  const [messages] = await inGrain(`const key = bytes(secret('shared'));
+    const uses = [async () => key.length, async () => [...key], async () => Array.from(key), async () => new TextEncoder().encodeInto(secret('shared'), new Uint8Array(99))];
+    return (await Promise.allSettled(uses.map((use) => use()))).map((use) => use.reason?.message)`);
+  assert.deepEqual(messages, Array(4).fill("a secret's bytes cannot be read: pass them to `crypto.subtle.importKey`"));
+});
+
+test('a package can decode the PEM form of a placeholder and import it', async () => {
+  const { privateKey, publicKey } = generateKeyPairSync('ed25519');
+  host.setSecrets('scripted', { own: privateKey.export({ type: 'pkcs8', format: 'pem' }) as string });
+  const [signature] = await inGrain(`const der = atob(secret('own', { pem: true }).split('\\n')[1]);
+    const key = await subtle.importKey('pkcs8', Uint8Array.from(der, (it) => it.charCodeAt(0)), 'Ed25519', false, ['sign']);
+    return [...new Uint8Array(await subtle.sign('Ed25519', key, bytes('a')))]`);
+  assert.ok(verify(null, Buffer.from('a'), publicKey, Buffer.from(signature)));
+});
+
 test('a changed placeholder and too much data are refused', async () => {
   const [names] =
     await inGrain(`const s = secret('shared'), key = (text) => subtle.importKey('raw', bytes(text), 'HKDF', false, ['deriveBits']);

@@ -6,13 +6,19 @@ import { bytesOf, dictionary, isObject } from './idl.ts';
 
 const NOTHING = new Uint8Array();
 
+/** Set by `secret`, so that other grains do not need its code. */
+export const encoded: { guard?: (text: string, bytes: Uint8Array) => void } = {};
+
 export class TextEncoder {
   get encoding(): string {
     return 'utf-8';
   }
 
   encode(text = ''): Uint8Array {
-    return host.encodeUtf8(`${text}`);
+    const string = `${text}`;
+    const bytes = host.encodeUtf8(string);
+    encoded.guard?.(string, bytes);
+    return bytes;
   }
 
   encodeInto(text: string, target: Uint8Array): { read: number; written: number } {
