@@ -14,6 +14,8 @@ const PLACEHOLDER = new RegExp(`^(.*)granary-secret\\.${SALT || '(?!)'}\\.([\\w.
 /** A secret that was set without a place goes only at the end of these, so that a user's text cannot draw it into another. */
 const HEADERS = ['api-key', 'authorization', 'x-api-key', 'x-goog-api-key'];
 
+let encodedSalt: string | undefined;
+
 /**
  * A placeholder for the secret that `granary secret set` has stored under this name. It works in top-level code too.
  * When `fetch` sends it as an API key to the secret's origin, the host inserts the value, which the grain never sees.
@@ -54,7 +56,10 @@ export interface Placeholder {
 
 /** Users cannot type the salt, so text that has it comes from a placeholder, however that was cut or escaped. */
 function hasSalt(text: string): boolean {
-  return SALT !== '' && text.includes(SALT);
+  if (SALT === '') return false;
+  // In the PEM form. The last four characters depend on what follows the salt.
+  encodedSalt ??= btoa(MARK + SALT).slice(0, -4);
+  return text.includes(SALT) || text.includes(encodedSalt);
 }
 
 /** A placeholder that the host would not replace must not leave in place of the secret. */
@@ -122,7 +127,7 @@ export function secretIn(bytes: Uint8Array): string | undefined {
 /** A key made from a part of a placeholder would work, but everybody could know it. */
 export function refuseInKey(bytes: Uint8Array): void {
   const text = textOf(bytes);
-  if (text.includes(MARK) || (SALT && text.includes(SALT))) {
+  if (text.includes(MARK) || hasSalt(text)) {
     throw new TypeError("a secret must be all of a key's data, and come from this project's `secret`");
   }
 }

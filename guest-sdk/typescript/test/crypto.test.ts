@@ -100,6 +100,13 @@ test('a package can decode the PEM form of a placeholder and import it', async (
   assert.ok(verify(null, Buffer.from('a'), publicKey, Buffer.from(signature)));
 });
 
+test('the PEM form is refused in a request and as a raw key', async () => {
+  const [messages] = await inGrain(`const pem = secret('shared', { pem: true });
+    const uses = [fetch('https://a.test', { method: 'POST', body: JSON.stringify({ pem }) }), subtle.importKey('raw', bytes(pem), 'HKDF', false, ['deriveBits'])];
+    return (await Promise.allSettled(uses)).map((use) => use.reason?.message)`);
+  assert.match(messages.join('\n'), /cannot be sent.*\n.*all of a key's data/);
+});
+
 test('a changed placeholder and too much data are refused', async () => {
   const [names] =
     await inGrain(`const s = secret('shared'), key = (text) => subtle.importKey('raw', bytes(text), 'HKDF', false, ['deriveBits']);
