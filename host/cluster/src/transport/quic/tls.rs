@@ -52,6 +52,11 @@ const KEEP_ALIVE: Duration = Duration::from_millis(800);
 const UNACKNOWLEDGED_MOST: u32 = 8;
 /// How long a peer waits for so many: what a round trip costs while losses keep the congestion window below that.
 const ACK_DELAY: Duration = Duration::from_millis(10);
+/// A packet is lost once it is this many round trips old and a later one has arrived, or this many packets behind. With
+/// RFC 9002's 9/8 and 3, mere reordering shrinks the congestion window to its minimum, and quinn never undoes that. These
+/// are like the widest reordering window of TCP's RACK (RFC 8985).
+const LOSS_ROUND_TRIPS: f32 = 2.0;
+const LOSS_PACKETS: u32 = 1024;
 /// How many questions a peer may ask at once.
 const QUESTIONS_MOST: u32 = 1024;
 /// How many streams of frames a peer may have.
@@ -180,6 +185,8 @@ fn for_peers() -> TransportConfig {
     let mut transport = TransportConfig::default();
     transport
         .ack_frequency_config(Some(acks))
+        .time_threshold(LOSS_ROUND_TRIPS)
+        .packet_threshold(LOSS_PACKETS)
         .max_idle_timeout(IdleTimeout::try_from(IDLE).ok())
         .keep_alive_interval(Some(KEEP_ALIVE))
         .initial_rtt(Duration::from_millis(30))
