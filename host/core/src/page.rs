@@ -146,23 +146,28 @@ impl Patches {
     /// Adds the patch from `base` with `patch` laid over it to `after`. If they differ, returns the patch from `base` to
     /// `after`, as page 0. Only the lines in which either differs from the base are looked at twice.
     pub fn push_over_patch(&mut self, index: u32, (base, patch): (&Page, &Patches), after: &Page) -> Option<Patches> {
-        let lines = differing_lines(base, after);
-        let has_changed = if patch.is_empty() {
-            self.push_lines(index, Over::Previous, (base, after), lines)
+        let mut patched;
+        let (before, patched_lines) = if patch.is_empty() {
+            (base, 0)
         } else {
-            let (mut before, mut reader) = (*base, Reader::new(&patch.bytes));
+            patched = *base;
+            let mut reader = Reader::new(&patch.bytes);
             let (_, over) = read_header(&mut reader).expect("checked when it was made");
-            let patched_lines = lay(over, &mut reader, &mut before);
-            self.push_lines(index, Over::Previous, (&before, after), lines | patched_lines)
+            let lines = lay(over, &mut reader, &mut patched);
+            (&patched, lines)
         };
-        has_changed.then(|| {
-            // Made in the spare room here, so that the copy has its final size: it is kept while the grain is parked.
-            let start = self.bytes.len();
-            self.push_lines(0, Over::Previous, (base, after), lines);
-            let bytes = self.bytes[start..].to_vec();
-            self.bytes.truncate(start);
-            Patches { bytes }
-        })
+        // Most written pages are as they were, and `memcmp` may use wider instructions than this crate is compiled for.
+        if before == after {
+            return None;
+        }
+        let lines = differing_lines(base, after);
+        self.push_lines(index, Over::Previous, (before, after), lines | patched_lines);
+        // Made in the spare room here, so that the copy has its final size: it is kept while the grain is parked.
+        let start = self.bytes.len();
+        self.push_lines(0, Over::Previous, (base, after), lines);
+        let bytes = self.bytes[start..].to_vec();
+        self.bytes.truncate(start);
+        Some(Patches { bytes })
     }
 
     fn push(&mut self, index: u32, over: Over, before: &Page, after: &Page) -> bool {

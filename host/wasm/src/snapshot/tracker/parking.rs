@@ -16,6 +16,9 @@ use super::{Known, Tracker, Was, is_dead, page};
 use crate::snapshot::dirty::{Tracking, written_ever};
 use crate::snapshot::{BaseImage, Span};
 
+/// Copying a page takes about as long as decoding the runs in so many bytes of a patch.
+const REVERTED_BY_RUNS: usize = 96;
+
 /// The pages in which a memory differs from its base image.
 #[derive(Debug, Default)]
 pub(crate) struct ParkedPages {
@@ -81,8 +84,11 @@ impl ParkedPages {
     pub(crate) fn revert(&self, base: &BaseImage, memory: &mut [u8]) {
         let pages = memory.as_chunks_mut::<PAGE_SIZE>().0;
         for known in &self.known {
-            if let Was::Short(patch) = &known.was {
-                patch.revert(base.page(known.index), &mut pages[known.index as usize]);
+            let Was::Short(patch) = &known.was else { continue };
+            let (base, page) = (base.page(known.index), &mut pages[known.index as usize]);
+            match patch.as_bytes().len() {
+                ..=REVERTED_BY_RUNS => patch.revert(base, page),
+                _ => *page = *base,
             }
         }
     }
