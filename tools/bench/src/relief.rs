@@ -26,8 +26,12 @@ pub(crate) fn measure(_is_quick: bool) -> Outcome<()> {
     let first = &cluster.hosts[0];
     load::touch(first.address(), &call, GRAINS)?;
     let view: Value = serde_json::from_str(&first.request("GET", "/v1/cluster", b"")?)?;
-    for key in 0..GRAINS {
-        let request = json!({"type": "probe", "key": format!("key-{key}"), "host": view["members"][0]["host"]});
+    // Only a grain that has migrated has a minimum stay, so none may be on the last host already.
+    for (member, key) in [1, 0]
+        .into_iter()
+        .flat_map(|member| (0..GRAINS).map(move |key| (member, key)))
+    {
+        let request = json!({"type": "probe", "key": format!("key-{key}"), "host": view["members"][member]["host"]});
         first.send_as_owner("POST", "/v1/cluster/migrate", request.to_string().as_bytes())?;
     }
     let load = Load {
