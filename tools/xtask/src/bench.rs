@@ -10,9 +10,10 @@ use crate::workspace::{GUEST_TARGET, Workspace};
 use crate::{guests, host};
 
 /// The guests that the bench deploys.
-const GUESTS: [&str; 8] = [
+const GUESTS: [&str; 9] = [
     "counter",
     "courier",
+    "fetcher",
     "presence-player",
     "presence-session",
     "probe",
@@ -28,13 +29,7 @@ const WITH_TYPESCRIPT: [&str; 4] = ["typescript", "steps", "workerd", "restate"]
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     let workspace = Workspace::find()?;
     host::build_shipped(&workspace)?;
-    let modules = build_guests(&workspace)?;
-    if args.contains(&"density") {
-        build_density_guests(&workspace, &modules)?;
-    }
-    if args.iter().any(|arg| WITH_TYPESCRIPT.contains(arg)) || !args.contains(&"--only") {
-        build_script_guests(&workspace, &modules)?;
-    }
+    let modules = build_all_guests(&workspace, args)?;
     run_quietly(
         "bench",
         &mut workspace.cargo(&["build", "--profile=dist", "--locked", ANCHOR, "--package=bench"]),
@@ -46,6 +41,18 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
         .env("GRANARY_GUESTS", modules)
         .exec();
     Err(format!("the bench can't be started: {error}"))
+}
+
+/// Builds the guests that the bench needs for `args` with the `dist` binary, and returns their directory.
+pub(crate) fn build_all_guests(workspace: &Workspace, args: &[&str]) -> Result<PathBuf, String> {
+    let modules = build_guests(workspace)?;
+    if args.contains(&"density") {
+        build_density_guests(workspace, &modules)?;
+    }
+    if args.iter().any(|arg| WITH_TYPESCRIPT.contains(arg)) || !args.contains(&"--only") {
+        build_script_guests(workspace, &modules)?;
+    }
+    Ok(modules)
 }
 
 /// Builds guests as users do, by `granary build`, and returns the modules' folder. Those of tests stay as they are.

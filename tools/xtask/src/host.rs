@@ -136,10 +136,11 @@ pub(crate) fn build(workspace: &Workspace) -> Result<(), String> {
 
 /// Builds the host as it's shipped.
 pub(crate) fn build_shipped(workspace: &Workspace) -> Result<(), String> {
-    run_quietly(
-        "host, optimized as for packages",
-        &mut workspace.cargo(&["build", "--profile", "dist", "--locked", "--package", "granary"]),
-    )
+    run_quietly("host, optimized as for packages", &mut shipped_build(workspace))
+}
+
+pub(crate) fn shipped_build(workspace: &Workspace) -> Command {
+    workspace.cargo(&["build", "--profile", "dist", "--locked", "--package", "granary"])
 }
 
 /// A folder that is gone at the end.

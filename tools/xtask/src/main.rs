@@ -22,6 +22,7 @@ mod lint;
 mod npm;
 mod openapi;
 mod package;
+mod pgo;
 mod plugin;
 mod simulate;
 mod soak;
@@ -50,6 +51,7 @@ usage: cargo xtask COMMAND
   dashboard       test the dashboard in Chromium: --times N, --screenshots DIR
   browser         test the examples in Chromium while a host is killed: --screenshots DIR
   package         build the release packages into target/package: --out DIR, --binary FILE, --test
+  pgo             build target/pgo/granary with profile-guided optimization; needs llvm-profdata
   bench [ARGS]    run the benchmarks: --quick, --only CASE, --peers
 ";
 
@@ -78,6 +80,7 @@ fn main() -> ExitCode {
         ["dashboard", rest @ ..] => dashboard::run(rest),
         ["browser", rest @ ..] => browser::run(rest),
         ["package", rest @ ..] => package::run(rest),
+        ["pgo"] => pgo::run(),
         ["bench", rest @ ..] => bench::run(rest),
         ["help" | "--help" | "-h"] => {
             print!("{USAGE}");

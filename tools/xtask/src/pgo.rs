@@ -1,0 +1,99 @@
+//! `cargo xtask pgo`: the `dist` binary with profile-guided optimization.
+//!
+//! Only the workspace's crates are instrumented. They contain the generic code of tokio and hyper too, and the other
+//! dependencies need not be compiled twice more.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use crate::test::ANCHOR;
+use crate::work::run_quietly;
+use crate::workspace::{Workspace, printed};
+use crate::{bench, host};
+
+/// The benchmarks whose hosts record the profile. LLVM optimizes code that none of them runs for size.
+const TRAINING: [&str; 13] = [
+    "w1",
+    "w2",
+    "w3",
+    "state",
+    "typescript",
+    "upgrade",
+    "messages",
+    "steps",
+    "neighbours",
+    "room",
+    "pipelined",
+    "three",
+    "archive",
+];
+
+pub(crate) fn run() -> Result<(), String> {
+    let workspace = Workspace::find()?;
+    let profdata = find_profdata()?;
+    let directory = workspace.target.join("pgo");
+    let failed = |error| format!("{}: {error}", directory.display());
+    if directory.exists() {
+        fs::remove_dir_all(&directory).map_err(failed)?;
+    }
+    let (raw, merged) = (directory.join("raw"), directory.join("merged.profdata"));
+    fs::create_dir_all(&raw).map_err(failed)?;
+
+    // Runs of the command line, which builds the guests, record into a directory that is not merged.
+    let unused = directory.join("unused");
+    build(&workspace, "instrumented", "generate", &unused)?;
+    train(&workspace, &raw)?;
+    let mut merge = Command::new(profdata);
+    run_quietly("profile", merge.args(["merge", "--output"]).args([&merged, &raw]))?;
+    build(&workspace, "optimized for the profile", "use", &merged)?;
+    let binary = directory.join("granary");
+    fs::rename(workspace.shipped(), &binary).map_err(failed)?;
+    println!("  ✓ {}", workspace.shorten(&binary));
+    Ok(())
+}
+
+/// Fails before the long builds if there is no `llvm-profdata` that can read this compiler's profiles.
+fn find_profdata() -> Result<OsString, String> {
+    let rustc = printed("rustc -vV", Command::new("rustc").arg("-vV"))?;
+    let version = rustc.lines().find_map(|line| line.strip_prefix("LLVM version: "));
+    let (major, _) = (version.and_then(|it| it.split_once('.'))).ok_or("rustc does not name its LLVM version")?;
+    let tool = std::env::var_os("LLVM_PROFDATA").unwrap_or_else(|| "llvm-profdata".into());
+    let advice = format!("install the tools of LLVM {major}, and set LLVM_PROFDATA if they are not on the PATH");
+    let own = printed("llvm-profdata", Command::new(&tool).arg("--version"));
+    match own.map_err(|error| format!("{error}: {advice}"))? {
+        own if own.contains(&format!("version {major}.")) => Ok(tool),
+        _ => Err(format!("llvm-profdata does not match rustc: {advice}")),
+    }
+}
+
+fn build(workspace: &Workspace, what: &str, phase: &str, path: &Path) -> Result<(), String> {
+    // Cargo does not see the wrapper's flag, and would keep the other phase's crates.
+    let mut clean = workspace.cargo(&["clean", "--profile=dist", "--workspace"]);
+    printed("cargo clean", &mut clean)?;
+    let mut cargo = host::shipped_build(workspace);
+    cargo
+        .env(
+            "RUSTC_WORKSPACE_WRAPPER",
+            workspace.root.join("tools/packaging/rustc-pgo"),
+        )
+        .env("GRANARY_PGO_FLAG", format!("-Cprofile-{phase}={}", path.display()));
+    run_quietly(&format!("host, {what}"), &mut cargo)
+}
+
+fn train(workspace: &Workspace, raw: &Path) -> Result<(), String> {
+    let args: Vec<&str> = TRAINING.iter().flat_map(|case| ["--only", case]).collect();
+    let modules = bench::build_all_guests(workspace, &args)?;
+    // A `dist` build of the generator would replace the instrumented host.
+    let mut cargo = workspace.cargo(&["build", "--locked", ANCHOR, "--package=bench"]);
+    run_quietly("bench", &mut cargo)?;
+    let mut bench = Command::new(workspace.granary().with_file_name("bench"));
+    bench
+        .arg("--quick")
+        .args(args)
+        .env("GRANARY_BIN", workspace.shipped())
+        .env("GRANARY_GUESTS", modules)
+        .env("LLVM_PROFILE_FILE", raw.join("%m.profraw"));
+    run_quietly("training", &mut bench)
+}
