@@ -310,6 +310,10 @@ NATIVE(job_owners) { return granary_job_owners(ctx); }
 
 NATIVE(dependents) { return granary_dependents(ctx, argv[0], JS_ToBool(ctx, argv[1])); }
 
+NATIVE(reassign) { return granary_reassign(argv[0], integer(ctx, argv[1]), integer(ctx, argv[2])), JS_UNDEFINED; }
+
+NATIVE(resolvers) { return granary_resolvers(ctx, argv[0], argv[1], integer(ctx, argv[2]), JS_ToBool(ctx, argv[3])); }
+
 NATIVE(drop_jobs) { return granary_drop_jobs(ctx, integer(ctx, argv[0]), argv[1]), JS_UNDEFINED; }
 
 NATIVE(kind_of) {
@@ -377,6 +381,8 @@ static const struct {
     {"jobOwners", 0, job_owners},
     {"dropJobs", 2, drop_jobs},
     {"dependents", 2, dependents},
+    {"reassign", 3, reassign},
+    {"resolvers", 4, resolvers},
     {"kindOf", 1, kind_of},
     {"fieldInitializer", 1, field_initializer},
     {"saveState", 2, save_state},

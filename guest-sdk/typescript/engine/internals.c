@@ -174,3 +174,4 @@ static bool is_private_field(JSRuntime *rt, JSAtom atom) {
 
 #include "jobs.c"
 #include "objects.c"
+#include "resolvers.c"

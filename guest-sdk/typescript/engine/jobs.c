@@ -44,16 +44,30 @@ static JSValue yielded_by(JSValueConst handler) {
     return list_entry(generator->queue.next, JSAsyncGeneratorRequest, link)->promise;
 }
 
+enum { JOB_OTHER, JOB_RELAY, JOB_CALLBACK, JOB_CALLBACK_FOR_BOTH };
+
+static int kind_of_reaction(JSJobEntry *job) {
+    JSClassID kind = JS_GetClassID(job->argv[2]);
+    if (JS_IsUndefined(job->argv[2]) || kind == JS_CLASS_PROMISE_RESOLVE_FUNCTION || kind == JS_CLASS_PROMISE_REJECT_FUNCTION) {
+        return JOB_RELAY;
+    }
+    if (!js_class_has_bytecode(kind) && kind != JS_CLASS_BOUND_FUNCTION) return JOB_OTHER;
+    return job->is_for_both ? JOB_CALLBACK_FOR_BOTH : JOB_CALLBACK;
+}
+
 // False after an exception.
 static bool announce(JSContext *ctx, JSJobEntry *job, JSValueConst watcher) {
-    JSValueConst args[] = {JS_NULL, JS_UNDEFINED, JS_FALSE};
+    JSValueConst args[] = {JS_NULL, JS_UNDEFINED, JS_FALSE, js_int32(JOB_OTHER), JS_UNDEFINED, JS_NULL};
     if (job->job_func == promise_reaction_job) {
         args[0] = settled_by(job->argv[2], job->argv[0]);
         if (JS_IsNull(args[0])) args[0] = yielded_by(job->argv[2]);
         args[1] = job->argv[4];
         args[2] = job->argv[3];
+        args[3] = js_int32(kind_of_reaction(job));
+        args[4] = job->argv[2];
+        args[5] = promise_of(job->argv[0]);
     }
-    JSValue returned = JS_Call(ctx, watcher, JS_UNDEFINED, 3, args);
+    JSValue returned = JS_Call(ctx, watcher, JS_UNDEFINED, countof(args), args);
     JS_FreeValue(ctx, returned);
     return !JS_IsException(returned);
 }
@@ -102,10 +116,7 @@ static JSValue abandon(JSContext *ctx, JSJobEntry *job, JSValueConst reason) {
     if (job->job_func != promise_reaction_job) return JS_UNDEFINED;
     JSValueConst reject = job->argv[1], handler = job->argv[2];
     JSClassID kind = JS_GetClassID(handler);
-    // These only pass a result on.
-    if (JS_IsUndefined(handler) || kind == JS_CLASS_PROMISE_RESOLVE_FUNCTION || kind == JS_CLASS_PROMISE_REJECT_FUNCTION) {
-        return promise_reaction_job(ctx, job->argc, vc(job->argv));
-    }
+    if (kind_of_reaction(job) == JOB_RELAY) return promise_reaction_job(ctx, job->argc, vc(job->argv));
     if (kind == JS_CLASS_ASYNC_FUNCTION_RESOLVE || kind == JS_CLASS_ASYNC_FUNCTION_REJECT) {
         reject = JS_VALUE_GET_OBJ(handler)->u.async_function_data->resolving_funcs[1];
     }
@@ -144,4 +155,15 @@ JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catch
         JS_SetPropertyUint32(ctx, dependents, count++, js_dup(next));
     }
     return dependents;
+}
+
+void granary_reassign(JSValueConst promise, int64_t from, int64_t to) {
+    JSPromiseData *data = JS_GetOpaque(promise, JS_CLASS_PROMISE);
+    for (int is_error = 0; data && is_error < 2; is_error++) {
+        struct list_head *link;
+        list_for_each(link, &data->promise_reactions[is_error]) {
+            JSPromiseReactionData *reaction = list_entry(link, JSPromiseReactionData, link);
+            if ((reaction->owner & ~1) == (from & ~1)) reaction->owner = to | (reaction->owner & 1);
+        }
+    }
 }

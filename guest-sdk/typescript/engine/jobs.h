@@ -10,7 +10,7 @@ extern int64_t granary_owner;
 extern bool granary_mark;
 
 // Runs the jobs of the current owner and those without one, and sets the others aside. False after an exception.
-// Before each job a `watcher` gets the promise that it will settle, the result that it handles, and whether that is an error.
+// It calls a `watcher` before each job, as `JobWatcher` in src/runtime/host.ts describes.
 bool granary_run_jobs(JSContext *ctx, JSValueConst watcher);
 
 // An array with the task of each queued job that has one.
@@ -23,3 +23,13 @@ void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason);
 // A `catch` at the end of a chain does nothing with the value, and counts only `with_catches`. So does a generator,
 // whose later calls of `next` may still want the value.
 JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches);
+
+// Gives one task's reactions to a pending promise to another.
+void granary_reassign(JSValueConst promise, int64_t from, int64_t to);
+
+// The pending promises whose `resolve` or `reject` can be reached from the objects in the array `roots`, nearest first.
+// With `null` the roots are the running functions. In the returned array each is followed by the task that has created it.
+// A promise leads to its reactions only as a root.
+// The search passes through at most `hops` objects that are not code, through no object that is in the array `barriers` or
+// has its prototype there, and if it `is_local`, through nothing that top-level code has made.
+JSValue granary_resolvers(JSContext *ctx, JSValueConst roots, JSValueConst barriers, uint32_t hops, bool is_local);

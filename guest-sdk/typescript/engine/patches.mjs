@@ -63,21 +63,42 @@ const ATOMS = [
   ],
 ];
 
-/** Promise reactions and jobs remember their owner, and jobs their mark. */
+const LAST_JOB = 'list_entry(ctx->rt->job_list.prev, JSJobEntry, link)';
+
+/**
+ * Promise reactions and jobs remember their owner and whether one callback handles both outcomes. Jobs also remember their
+ * mark, and resolving functions their creator.
+ */
 const OWNERS = [
   [
     'JSJobFunc *job_func;\n    int argc;',
-    'JSJobFunc *job_func;\n    int argc;\n    bool is_marked;\n    int64_t owner;',
+    'JSJobFunc *job_func;\n    int argc;\n    bool is_marked, is_for_both;\n    int64_t owner;',
   ],
-  ['e->job_func = job_func;', 'e->job_func = job_func; e->owner = granary_owner; e->is_marked = granary_mark;'],
-  ['} JSPromiseReactionData;', 'int64_t owner; } JSPromiseReactionData;'],
-  ['rd->handler = js_dup(handler);', 'rd->handler = js_dup(handler); rd->owner = granary_owner;'],
+  [
+    'e->job_func = job_func;',
+    'e->job_func = job_func; e->owner = granary_owner; e->is_marked = granary_mark; e->is_for_both = false;',
+  ],
+  ['} JSPromiseReactionData;', 'int64_t owner : 63; uint64_t is_for_both : 1; } JSPromiseReactionData;'],
+  [
+    'rd->handler = js_dup(handler);',
+    `rd->handler = js_dup(handler); rd->owner = granary_owner;
+        rd->is_for_both = resolve_reject[0] == resolve_reject[1];`,
+  ],
   [
     'args[4] = value;\n        JS_EnqueueJob(ctx, promise_reaction_job, 5, args);',
     `args[4] = value;
-        if (!JS_EnqueueJob(ctx, promise_reaction_job, 5, args))
-            list_entry(ctx->rt->job_list.prev, JSJobEntry, link)->owner = rd->owner;`,
+        if (!JS_EnqueueJob(ctx, promise_reaction_job, 5, args)) {
+            ${LAST_JOB}->owner = rd->owner;
+            ${LAST_JOB}->is_for_both = rd->is_for_both;
+        }`,
   ],
+  [
+    'args[4] = s->promise_result;\n        JS_EnqueueJob(ctx, promise_reaction_job, 5, args);',
+    `args[4] = s->promise_result;
+        if (!JS_EnqueueJob(ctx, promise_reaction_job, 5, args)) ${LAST_JOB}->is_for_both = rd->is_for_both;`,
+  ],
+  ['} JSPromiseFunctionDataResolved;', 'int64_t creator; } JSPromiseFunctionDataResolved;'],
+  ['sr->already_resolved = false;', 'sr->already_resolved = false; sr->creator = granary_owner;'],
 ];
 
 /** Each text, which must occur exactly once, and its replacement. */

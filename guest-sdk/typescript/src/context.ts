@@ -9,7 +9,8 @@ import { writeArguments } from './output.ts';
 import { call, parameterNames } from './runtime/calls.ts';
 import { decodeArguments } from './runtime/description.ts';
 import { host } from './runtime/host.ts';
-import { currentTask, requireTask, runAs } from './runtime/tasks.ts';
+import { currentTask, isLeftoverCode, requireTask, runAs } from './runtime/tasks.ts';
+import { isRunningForOther } from './runtime/waiters.ts';
 import { awaitCall, awaitCondition, awaitResponse, awaitSignal, awaitTime } from './runtime/waits.ts';
 
 /** An end user with a verified token. */
@@ -152,6 +153,11 @@ export const ctx = {
 
   /** Who made the call or sent the message. */
   get caller(): Caller {
+    if (isLeftoverCode() || isRunningForOther()) {
+      throw new Error(
+        "this code is running in another task's step: read `ctx.caller` or `ctx.user` before queueing it",
+      );
+    }
     return JSON.parse(host.caller());
   },
 

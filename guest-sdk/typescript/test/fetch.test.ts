@@ -282,13 +282,13 @@ test('a long-lived signal does not keep the signals that were combined with it',
   assert.deepEqual(await (await start(code)).task.result(), [true, false, 1]);
 });
 
-test("a task that awaits another's timer is named when that one ends", async () => {
-  const { host, task } = await start(
-    'shared.timer = new Promise((resolve) => setTimeout(resolve, 1000)); await ctx.sleep(1)',
+test("a task that awaits another's timer gets it when that one ends", async () => {
+  const { host } = await start(
+    'shared.timer = new Promise((resolve) => setTimeout(resolve, 1000, 7)); await ctx.sleep(1)',
   );
-  await host.start<Scripted>('scripted', 'a').run('await shared.timer');
-  await task.result();
-  assert.match(JSON.stringify(host.logs), /perhaps a timer that has ended/);
+  const { now } = host;
+  assert.equal(await (await host.start<Scripted>('scripted', 'a').run('return await shared.timer')).result(), 7);
+  assert.deepEqual([host.now - now, host.logs], [1000, []]);
 });
 
 const LOCKED = `const locked = (run) => new Promise((resolve, reject) => {

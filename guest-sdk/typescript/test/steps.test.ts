@@ -524,13 +524,22 @@ test('a function that knows of the cancellation only from a flag is told to shie
   }
 });
 
-test("a job that a queue starts after a cancelled helper's ends like a call that was under way", () => {
-  const queue =
-    'let tail; const add = (job) => new Promise((ok, no) => { tail = (tail?.then(job) ?? job()).then((it) => ok(it), no) })';
-  const rest = `await add(() => ${CALL}); note("sent"); await ${CALL}.catch(() => ${UNDO})`;
-  const guest = new Guest();
-  const calls = callsAfterCancelling(guest, `${queue}; add(() => ctx.sleep(99)).catch(() => {}); ${rest}`);
-  assert.deepEqual([calls, guest.notes], [['add', 'undo'], ['sent']]);
+test("the function's job that a queue starts after a cancelled helper's gets the cancellation", () => {
+  for (const add of [
+    'new Promise((ok, no) => { tail = tail.then(job).then((it) => ok(it), no) })',
+    'new Promise((ok, no) => { tail = tail.then(job).then((it) => ok(it), (error) => no(error)) })',
+    '(tail = tail.catch(() => {}).then(job))',
+    '(tail = tail.then(job, job))',
+    '{ const run = tail.then(job); tail = run.catch(() => {}); return run }',
+  ]) {
+    const queue = `let tail = Promise.resolve(); const add = (job) => ${add}`;
+    for (const between of ['', `await ${BY_HAND[0]};`]) {
+      const rest = `try { await add(() => ${CALL}) } catch (error) { note(error.code); await ${UNDO} }`;
+      const code = `${queue}; add(() => ctx.sleep(99)).catch(() => {}); ${between} ${rest}`;
+      const guest = new Guest();
+      assert.deepEqual([callsAfterCancelling(guest, code), guest.notes], [['undo'], ['cancelled']], code);
+    }
+  }
 });
 
 test("the value that a queue's job returns in place of the cancellation passes it on", () => {

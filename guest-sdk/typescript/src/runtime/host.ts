@@ -19,8 +19,23 @@ export const LOG_ERROR = 4;
 
 export type Failure = [code: string, message: string, error?: string];
 
-/** Gets the promise that the next job will settle, if that is known, and the result that it handles. */
-export type JobWatcher = (promise: Promise<unknown> | null, result: unknown, isError: boolean) => void;
+// A job passes a result on unchanged, or calls a callback of `then` or `catch`, which may be the same for both outcomes.
+export const JOB_RELAY = 1;
+export const JOB_CALLBACK = 2;
+export const JOB_CALLBACK_FOR_BOTH = 3;
+/** Zero is any other job, such as the code after an `await`. */
+export type JobKind = 0 | typeof JOB_RELAY | typeof JOB_CALLBACK | typeof JOB_CALLBACK_FOR_BOTH;
+
+export type JobWatcher = (
+  /** What the next job will settle, if that is known. */
+  promise: Promise<unknown> | null,
+  result: unknown,
+  isError: boolean,
+  kind: JobKind,
+  handler: object | undefined,
+  /** What `then` has returned. It is not `promise` if the handler is another promise's `resolve` or `reject`. */
+  derived: Promise<unknown> | null,
+) => void;
 
 /** The address of a plan in engine/decoder.c. */
 export type Plan = number & { readonly isPlan: true };
@@ -108,6 +123,10 @@ interface Host {
   dropJobs(task: number, reason: unknown): void;
   /** The promises that the reactions to a pending one will settle, or `null` where that is unknown. */
   dependents(promise: Promise<unknown>, withCatches: boolean): (Promise<unknown> | null)[];
+  /** Gives one task's reactions to a pending promise to another. */
+  reassign(promise: Promise<unknown>, from: number, to: number): void;
+  /** The promises that code can settle by hand, each followed by its creator: see engine/jobs.h. */
+  resolvers(roots: object[] | null, barriers: object[], hops: number, isLocal: boolean): (Promise<unknown> | number)[];
   /** The built-in class of an object, such as `Map`, whatever its prototype. */
   kindOf(object: object): string;
   fieldInitializer(type: Class): (() => void) | undefined;

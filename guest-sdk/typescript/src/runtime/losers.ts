@@ -75,7 +75,7 @@ export function downstream(promise: Pending): Set<Pending> | undefined {
   return found;
 }
 
-function dependentsOf(promise: Pending, withCatches: boolean): (Pending | null)[] {
+export function dependentsOf(promise: Pending, withCatches: boolean): (Pending | null)[] {
   return host.dependents(promise, withCatches).flatMap((next) => {
     const races = next && relays.get(next);
     return races ? Array.from(races, ({ race }) => race) : [next];

@@ -11,9 +11,10 @@
 
 import { CancelledError } from '../errors.ts';
 import { drain } from './calls.ts';
-import { host, type JobWatcher } from './host.ts';
-import { downstream } from './losers.ts';
-import type { Task } from './tasks.ts';
+import { host, JOB_CALLBACK, JOB_CALLBACK_FOR_BOTH, JOB_RELAY, type JobWatcher } from './host.ts';
+import { downstream, type Pending } from './losers.ts';
+import type { Task, Wait } from './tasks.ts';
+import { findWaiter, OWN_JOB } from './waiters.ts';
 
 /** Objects that are searched for the error. A stream's event has it at the fourth. */
 const SEARCHED_OBJECTS = 32;
@@ -34,26 +35,39 @@ export function drainWatching(task: Task): void {
 }
 
 function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
-  // Only those of this step: a job that the queue starts next may later return an equal value.
-  const substitutes = new Set<unknown>();
-  return (promise, result, isError) => {
+  // A job that the queue starts next may later return an equal value, so these last until the next wait at most.
+  const substitutes = task.substitutes ?? new Set<unknown>();
+  const swallowed = new Set<Pending>();
+  return (promise, result, isError, kind, handler, derived) => {
     [task.isInBackground, task.isInFunction] = [isInBackground, false];
-    if (!task.receipt) return;
-    const dependents = [...((promise && downstream(promise)) ?? [])];
+    if (!task.receipt && swallowed.size === 0) return;
     const isCancellation = isError && result instanceof CancelledError;
+    // `tail.then(job, job)` and `tail.catch(() => {}).then(job)` are queues that ignore how the previous job has ended, so
+    // the cancellation has not reached whoever awaits this one.
+    const followsCatch = promise !== null && swallowed.delete(promise) && result === undefined;
+    const isNextJob = isCancellation ? kind === JOB_CALLBACK_FOR_BOTH : followsCatch && kind >= JOB_CALLBACK;
+    const emptied = isCancellation ? handler && !isNextJob && derived : followsCatch && kind === JOB_RELAY && promise;
+    for (const next of emptied ? host.dependents(emptied, true) : []) if (next) swallowed.add(next);
+    if (!task.receipt && !isNextJob) return;
+    const dependents = [...((promise && downstream(promise)) ?? [])];
     if (isCancellation) host.setMark(true);
+    if (isNextJob) {
+      for (const each of dependents) informed.delete(each);
+      task.hasToldOwnJob = false;
+    }
     if (!dependents.includes(task.promise)) {
       const followsHandler = promise !== null && afterHandlers.delete(promise);
-      if (isCancellation) {
-        for (const each of dependents) informed.add(each);
-        for (const next of promise ? host.dependents(promise, false) : []) if (next) afterHandlers.add(next);
-      } else if (followsHandler && result !== undefined) substitutes.add(result);
+      if (isCancellation && !isNextJob) noteHandler(task, promise, handler, dependents);
+      else if (followsHandler && result !== undefined) {
+        substitutes.add(result);
+        if (task.hasToldOwnJob) task.substitutes = substitutes;
+      }
       task.isInBackground ||= task.receipt === 'repeated' && host.mark();
       return;
     }
     const isToldOfIt = () =>
       isError || substitutes.has(result) || dependents.some((each) => informed.has(each)) || holdsCancellation(result);
-    if (host.mark() && isToldOfIt()) {
+    if (host.mark() && !isNextJob && isToldOfIt()) {
       if (!task.isCancelPending || task.receipt === 'repeated') task.receiveCancellation();
     } else {
       task.isInFunction = true;
@@ -61,6 +75,20 @@ function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
       [task.receipt, task.isCancelPending] = ['repeated', true];
     }
   };
+}
+
+/** For code that gets the cancellation and is not known to be the function's. */
+function noteHandler(task: Task, promise: Pending | null, handler: object | undefined, dependents: Pending[]): void {
+  for (const each of dependents) informed.add(each);
+  if (!promise) return;
+  for (const next of host.dependents(promise, false)) if (next) afterHandlers.add(next);
+  task.hasToldOwnJob ||= findWaiter(handler ? [promise, handler] : [promise], OWN_JOB, task)?.task === task;
+}
+
+/** Whether a wait is no part of the compensation of code that has got the cancellation. */
+export function isOfQueuedJob({ promise }: Wait): boolean {
+  const dependents = promise && downstream(promise);
+  return dependents !== undefined && ![...dependents].some((each) => informed.has(each));
 }
 
 function holdsCancellation(result: unknown): boolean {

@@ -4,7 +4,7 @@ import { CancelledError, outcomeOf } from '../errors.ts';
 import { abort, describeThrown } from './abort.ts';
 import { host, LOG_ERROR, LOG_INFO, LOG_WARN } from './host.ts';
 import { asOutcome } from './library-errors.ts';
-import { currentTask, step, type Task, tasks, trackCancellation } from './tasks.ts';
+import { currentTask, isLeftoverCode, step, type Task, tasks, trackCancellation } from './tasks.ts';
 
 /** An endless task that ignores its failures would otherwise fill the memory with them. */
 const KEPT = 256;
@@ -24,7 +24,8 @@ export function trackRejection(promise: unknown, reason: unknown, isHandled: boo
   if (reason instanceof CancelledError && (tasks.size > 0 || host.owner() !== 0)) return;
   const task = currentTask();
   if (host.owner() !== 0 && (!task || task.hasEnded)) return;
-  if (!task || (task === step.task && !outcomeOf(asOutcome(task, reason)))) {
+  // A bug in the code of an ended task must not pause the one that happens to run it.
+  if (!task || (task === step.task && !isLeftoverCode() && !outcomeOf(asOutcome(task, reason)))) {
     ofTurn ??= new Map();
     ofTurn.set(promise, reason);
     return;

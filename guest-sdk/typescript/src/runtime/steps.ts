@@ -7,11 +7,12 @@ import { writeOutput } from '../output.ts';
 import type { Signatures } from '../schema.ts';
 import { abort } from './abort.ts';
 import { bystandersOf, hasOwnWait, isBlocked, isCompensating, isInterruptible, watchBystanders } from './bystanders.ts';
-import { drain } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
 import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
+import { handOverJobs, handOverRest, holdsRequestOfOther, isJobOfOther, reviewWaits } from './handover.ts';
 import { host, LOG_WARN } from './host.ts';
+import { placeLeftoverJobs, rememberKill, resumeTimers, runLeftoverJobs, suspendTimers } from './leftovers.ts';
 import { asOutcome } from './library-errors.ts';
 import { warnIfAbandoned, yieldSignals } from './losers.ts';
 import { replaceRaces } from './races.ts';
@@ -19,6 +20,7 @@ import { drainWatching, passMark } from './receipt.ts';
 import { abortIfRejected, logRejections, warnOfRejections } from './rejections.ts';
 import { noteLeftover, warnIfStuck } from './stuck.ts';
 import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
+import { current } from './waiters.ts';
 import { signalDecoders } from './waits.ts';
 
 export type Grain = Record<string, (...args: unknown[]) => unknown>;
@@ -56,6 +58,7 @@ export function prepareTasks(prototype: Grain, { methods }: Signatures, prepared
 
 export function stepOrPoll(grain: Grain, json: string): string | Fault {
   const request: Request = JSON.parse(json)[0];
+  current.grain = grain;
   let task = forgetOthers(request);
   if (!request.task) return JSON.stringify({ ready: findReady() });
   let args: unknown[] | string | undefined;
@@ -69,15 +72,17 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   if (!task) return host.abort(`Uncaught Error: the task ${request.task} is not in this grain's memory`);
   step.task = task;
   host.setOwner(task.owner);
-  if (request.cancels && !task.isCancelled) {
+  if (request.cancels && !task.isCancelled && !task.heldOutcome) {
     task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
     [task.receipt, task.isInFunction] = ['awaited', args !== undefined];
   }
   if (args) start(task, grain, args as unknown[]);
   if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results ?? []);
   else advance(task, request.results ?? []);
+  if (tasks.size > 1 || task.heldOutcome) shareWaits(task, request.results ?? []);
   // Already here, so that a step which traps logs nothing about the task's end.
   abortIfRejected();
+  if (!task.outcome) resumeTimers(task);
   const waits = takeNewWaits(task);
   if (task.outcome) end(task);
   else warnOfRejections(task);
@@ -86,8 +91,9 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   abortIfRejected();
   const { withdrawn = '', outcome } = task;
   task.withdrawn = undefined;
-  if (task.isReady || task.hasHeardServer) task.isReady = task.hasHeardServer = false;
   const ready = findReady(task);
+  if (task.isReady || task.hasHeardServer) task.isReady = task.hasHeardServer = false;
+  if (task.refusals) task.refusals = 0;
   if (!outcome) warnIfStuck(task);
   const rest = outcome ? `,"outcome":${JSON.stringify(outcome)}` : '';
   return `{"ready":${ready.length > 0 ? JSON.stringify(ready) : '[]'},"waits":[${waits}],"withdrawn":[${withdrawn}]${rest}}`;
@@ -108,7 +114,8 @@ function forgetOthers({ live = [], task: id }: Request): Task | undefined {
   }
   if (gone) {
     // This rejects the promises that other tasks share with it, so those are not stuck.
-    while (dropOrphanedJobs());
+    placeLeftoverJobs();
+    resumeTimers();
     noteLeftover(`that of task ${gone.id}, which was killed`);
   }
   return found;
@@ -116,6 +123,8 @@ function forgetOthers({ live = [], task: id }: Request): Task | undefined {
 
 function forget(task: Task): void {
   tasks.delete(task.owner);
+  rememberKill(task);
+  suspendTimers(task, true);
   runAs(task.owner, () => failAll(task));
 }
 
@@ -169,6 +178,18 @@ function advance(task: Task, results: Result[]): void {
   }
 }
 
+/** Passes on the waits that other tasks need. For a request that is under way, the task holds its outcome back instead. */
+function shareWaits(task: Task, results: Result[]): void {
+  if (task.outcome && holdsRequestOfOther(task)) {
+    [task.heldOutcome, task.outcome, task.isCancelDeferred] = [task.outcome, undefined, false];
+    task.receiveCancellation();
+    advance(task, results);
+  }
+  handOverJobs(task);
+  if (task.heldOutcome && !holdsRequestOfOther(task)) task.outcome = task.heldOutcome;
+  if (task.outcome || task.heldOutcome) handOverRest(task);
+}
+
 /** Like `advance`, and delivers the cancellation unless the function has to go on waiting. */
 function advanceCancelled(task: Task, results: Result[]): void {
   // Later waits are those of the compensation, since the cancellation has been delivered if there is any.
@@ -199,6 +220,7 @@ function cancel(task: Task, lastEarlier: number): void {
   task.failSuspended(() => new CancelledError());
   for (const [number, wait] of [...task.waits]) {
     if (number > lastEarlier || !isInterruptible(task, number, wait) || isCompensating(task, number, wait)) continue;
+    if (isJobOfOther(task, wait)) continue;
     task.withdraw(number);
     task.interrupt(wait, new CancelledError());
   }
@@ -235,17 +257,7 @@ function failCall(task: Task, wait: Wait, cause: CallError): void {
 
 function runUntilIdle(task: Task): void {
   do drainWatching(task);
-  while (!task.outcome && (dropOrphanedJobs() || endCondition(task) || yieldSignals(task)));
-}
-
-/** Returns whether there were any jobs of tasks that have ended or been forgotten. */
-function dropOrphanedJobs(): boolean {
-  const owners = host.jobOwners();
-  if (owners.length === 0) return false;
-  const orphaned = owners.filter((owner) => !tasks.has(owner));
-  if (orphaned.length === 0) return false;
-  for (const owner of new Set(orphaned)) host.dropJobs(owner, endedError());
-  return true;
+  while (runLeftoverJobs(task) || reviewWaits(task) || (!task.outcome && (endCondition(task) || yieldSignals(task))));
 }
 
 /** Ends one condition at most, since the code that it wakes may make the next one false. */
@@ -304,33 +316,24 @@ function end(task: Task): void {
     logRejections(task);
     task.hasEnded = true;
     tasks.delete(task.owner);
+    resumeTimers();
     return;
   }
-  const awaited = [...task.waits.values()].filter(({ isTimer }) => !isTimer);
-  if (awaited.length > 0 && task.outcome && 'value' in task.outcome) {
-    const kinds = [...new Set(awaited.map(({ request }) => request.kind))].join(', ');
+  suspendTimers(task, false);
+  if (task.waits.size > 0 && task.outcome && 'value' in task.outcome) {
+    const kinds = [...new Set(Array.from(task.waits.values(), ({ request }) => request.kind))].join(', ');
     host.log(LOG_WARN, `Task ${task.id} has returned with pending waits (${kinds}). The code after them does not run.`);
   }
-  const hasTimers = awaited.length < task.waits.size;
   failAll(task);
-  drainLeftovers();
+  runUntilIdle(task);
   tasks.delete(task.owner);
-  if (hasTimers) noteLeftover(`a timer that has ended with task ${task.id}`);
-}
-
-/** A timer throws after its task's end, which in a callback of `queueMicrotask` nothing would catch. */
-function drainLeftovers(): void {
-  try {
-    drain();
-  } catch (error) {
-    if (!(error instanceof CancelledError)) throw error;
-    drainLeftovers();
-  }
+  resumeTimers();
 }
 
 function failAll(task: Task): void {
   logRejections(task);
   task.hasEnded = true;
+  if (task.isCancelled) task.receiveCancellation();
   for (const [number, wait] of task.waits) {
     // A signal that this step has brought stays in the queue only if its wait is withdrawn.
     if (!outlivesTask(wait.request)) task.withdraw(number);
@@ -342,13 +345,15 @@ function failAll(task: Task): void {
 
 /** `stepped` has just run, and is idle. */
 function findReady(stepped?: Task): string[] {
-  while (dropOrphanedJobs());
+  placeLeftoverJobs();
   if (tasks.size === (stepped && !stepped.hasEnded ? 1 : 0)) return [];
   const woken = new Set(host.jobOwners());
   const ready: string[] = [];
   for (const task of tasks.values()) {
     if (task === stepped) continue;
     task.isReady ||= woken.has(task.owner);
+    // A job's error about a response may be what has woken it.
+    if (stepped?.hasHeardServer && woken.has(task.owner)) task.hasHeardServer = true;
     for (const condition of task.conditions?.values() ?? []) task.isReady ||= Boolean(evaluate(task, condition));
     if (task.isReady) ready.push(task.id);
   }

@@ -1,14 +1,12 @@
-// Warns of tasks that may wait for code of an ended task, which will never run.
-//
-// A shared queue, batcher or rate limiter runs its timer or its bookkeeping in whichever task has used it.
+// Warns of tasks that may wait for code which will never run: that of a killed task, or a timer that was not kept.
 
 import { host, LOG_WARN } from './host.ts';
 import { type Task, tasks } from './tasks.ts';
 
-/** What the last such task has left behind. */
+/** What was lost last. */
 let leftover: string | undefined;
 
-/** For a task that has ended with timers, or has been killed. Names a task that is waiting already. */
+/** Names a task that is waiting already. */
 export function noteLeftover(what: string): void {
   leftover = what;
   const woken = new Set(host.jobOwners());
@@ -16,7 +14,7 @@ export function noteLeftover(what: string): void {
   if (stuck) warn(stuck);
 }
 
-/** After a step. Packages often leave timers behind, so this warns only if no other task could wake this one. */
+/** After a step. Most lost code is not needed, so this warns only if no other task could wake this one. */
 export function warnIfStuck(task: Task): void {
   if (leftover === undefined || task.waits.size > 0) return;
   for (const other of tasks.values()) if (other.waits.size > 0 || other.isReady) return;

@@ -5,10 +5,10 @@ import type { Method } from './description.ts';
 import { host, LOG_WARN } from './host.ts';
 
 /**
- * Code that outlives its task gets this many errors, which a library's retries need in order to give up. Later waits
- * never end, or a loop that catches every error would spin forever.
+ * In one step, code that has outlived its task gets this many errors, so that its retries give up and its jobs leave their
+ * queue. Later waits never end, or a loop that catches every error would spin forever.
  */
-const REFUSALS_AFTER_END = 32;
+const REFUSALS_AFTER_END = 256;
 
 /** A wait as docs/reference/task-protocol.md describes it, without its number. */
 export type WaitRequest = { restart?: string | undefined } & (
@@ -23,6 +23,8 @@ export type WaitRequest = { restart?: string | undefined } & (
 export interface Wait {
   request: WaitRequest;
   isShielded: boolean;
+  /** Whether a pending cancellation fails it before it is sent, if that does not follow from `isShielded`. */
+  readonly isRefusable?: boolean;
   condition?: (() => unknown) | undefined;
   signal?: SignalWait | undefined;
   /** Libraries leave timers behind, so those deserve no warning. */
@@ -31,6 +33,10 @@ export interface Wait {
   progress?: { isAwaited: boolean };
   /** What code awaits, if it is known. */
   readonly promise?: Promise<unknown> | undefined;
+  /** What its end calls instead. */
+  readonly callback?: (() => unknown) | undefined;
+  /** Begins it again with `Task.inherit`, once it has been withdrawn. */
+  moveTo?(task: Task): void;
   /** Takes the JSON of the result. */
   succeed(value: string): void;
   fail(error: unknown): void;
@@ -86,6 +92,10 @@ export class Task {
   declare hasSeenFlag?: boolean;
   /** Whether the running code is the function's, and has yet to get the cancellation. */
   declare isInFunction?: boolean;
+  /** Whether a queue's job that the function awaits has got it. */
+  declare hasToldOwnJob?: boolean;
+  /** What that job has returned instead, while the queue may still be passing it on. */
+  declare substitutes?: Set<unknown> | undefined;
   /** Until then, the waits that the cancellation has caused. */
   declare markedWaits?: Set<number>;
   /** Whether the running code is not the function's own, and must leave a pending cancellation to that. */
@@ -95,6 +105,10 @@ export class Task {
   /** Whether it needs a step even if it has no jobs. */
   declare isReady?: boolean;
   declare hasEnded?: boolean;
+  /** The function's outcome, while the task stays for a request that another task needs. */
+  declare heldOutcome?: object;
+  /** The new waits that handover.ts has yet to admit, each with its code's owner if that has ended, or else zero. */
+  declare doubtful?: Map<number, number> | undefined;
   /** Whether one of its races has left code behind that may still be waiting. */
   declare hasLosers?: boolean;
   /** Whether this step has got a result of `fetch`, which another attempt would get too. */
@@ -113,9 +127,12 @@ export class Task {
     tasks.set(this.owner, this);
   }
 
-  /** Whether a wait that begins now has to fail. In the function that also holds after a helper's wait has failed. */
+  /**
+   * Whether a wait that begins now has to fail. In the function that also holds after a helper's wait has failed. Other code
+   * may be the job of another task, if there is one, which shows only later.
+   */
   get takesCancellation(): boolean {
-    return (this.isCancelPending === true || this.isInFunction === true) && !this.isInBackground;
+    return (this.isInFunction === true || (this.isCancelPending === true && tasks.size === 1)) && !this.isInBackground;
   }
 
   /** Whether code that has outlived the task gets another error. */
@@ -126,25 +143,39 @@ export class Task {
 
   /** Returns the wait's number, unless it has failed at once. */
   begin(wait: Wait): number | undefined {
-    if (this.hasEnded) {
-      if (this.refuses()) wait.fail(endedError());
-    } else if (this.takesCancellation && !wait.isShielded) {
+    if (this.takesCancellation && !wait.isShielded && !this.hasEnded) {
       this.interrupt(wait, this.refusal());
-    } else {
-      this.waits.set(++this.lastWait, wait);
-      if (this.receipt && host.mark()) this.markedWaits = (this.markedWaits ?? new Set()).add(this.lastWait);
-      if (wait.condition) this.conditions = (this.conditions ?? new Map()).set(this.lastWait, wait.condition);
-      if (wait.signal) this.signals = (this.signals ?? new Map()).set(this.lastWait, wait.signal);
-      return this.lastWait;
+      return undefined;
     }
-    return undefined;
+    const number = this.add(wait);
+    if (this.receipt && host.mark()) this.markedWaits = (this.markedWaits ?? new Set()).add(number);
+    if (wait.isTimer) return number;
+    if (this.substitutes) this.substitutes = undefined;
+    // A response's body belongs to a request that has been admitted.
+    const isLeftover = this.hasEnded === true || (isLeftoverCode() && wait.request.kind !== 'body');
+    if (isLeftover || (this.isCancelPending && !this.isInBackground))
+      this.doubtful = (this.doubtful ?? new Map()).set(number, isLeftover ? host.owner() || this.owner : 0);
+    return number;
+  }
+
+  /** Takes a wait that has begun in another task. Only a step of its own can tell the host. */
+  inherit(wait: Wait): number {
+    if (step.task !== this) this.isReady = true;
+    return this.add(wait);
+  }
+
+  private add(wait: Wait): number {
+    this.waits.set(++this.lastWait, wait);
+    if (wait.condition) this.conditions = (this.conditions ?? new Map()).set(this.lastWait, wait.condition);
+    if (wait.signal) this.signals = (this.signals ?? new Map()).set(this.lastWait, wait.signal);
+    return this.lastWait;
   }
 
   /**
    * The error of a wait that begins while the cancellation is pending. The function may know of that from a flag, but
    * nothing shows whether it is compensating, and a cancellation that a flag could consume would be easy to lose.
    */
-  private refusal(): CancelledError {
+  refusal(): CancelledError {
     if (!this.hasSeenFlag && this.receipt !== 'repeated') return new CancelledError();
     const why = this.hasSeenFlag ? 'has read `isCancelled`' : 'has had its cancellation caught by other code';
     const advice = `${why}, but its next wait still fails. Use \`ctx.shield\` if it compensates.`;
@@ -162,7 +193,7 @@ export class Task {
   }
 
   receiveCancellation(): void {
-    [this.isCancelPending, this.isInFunction, this.receipt] = [false, false, undefined];
+    [this.isCancelPending, this.isInFunction, this.receipt, this.substitutes] = [false, false, undefined, undefined];
   }
 
   failSuspended(error: () => CancelledError): void {
@@ -200,11 +231,17 @@ export function endedError(): CancelledError {
   return new CancelledError('the task that began this wait has ended');
 }
 
-/** The task that owns the running code. */
+/** The task that owns the running code, or in whose step the code of an ended task is running. */
 export function currentTask(): Task | undefined {
   if (tasks.size === 0) return undefined;
   const owner = host.owner();
-  return tasks.get(owner - (owner % 2));
+  return owner === 0 ? undefined : (tasks.get(owner - (owner % 2)) ?? step.task);
+}
+
+/** Whether the running code has outlived its task. */
+export function isLeftoverCode(): boolean {
+  const owner = host.owner();
+  return owner !== 0 && !tasks.has(owner - (owner % 2));
 }
 
 export function isShielded(): boolean {

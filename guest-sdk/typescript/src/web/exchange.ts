@@ -5,7 +5,7 @@
 import { CancelledError, EffectError } from '../errors.ts';
 import { host } from '../runtime/host.ts';
 import { causedByServer } from '../runtime/library-errors.ts';
-import { isShielded, requireTask, type Task, type Wait, type WaitRequest } from '../runtime/tasks.ts';
+import { isShielded, requireTask, step, type Task, tasks, type Wait, type WaitRequest } from '../runtime/tasks.ts';
 import { type AbortSignal, onAbort } from './abort.ts';
 
 /** Requests whose retries a cancelled task refuses. */
@@ -35,7 +35,7 @@ export class Exchange {
 
   /** `target` is the same for a request and its retries. */
   constructor(
-    readonly task: Task,
+    public task: Task,
     readonly target: string,
     readonly signal: AbortSignal | undefined,
     readonly wasShielded: boolean,
@@ -76,9 +76,9 @@ export class Exchange {
   /** Asks for the next part of the body. */
   read(take: (part: Part) => void, fail: (error: unknown) => void): void {
     try {
-      if (requireTask("a response's body") !== this.task) {
-        throw new TypeError('only the task that has made a request can read its response');
-      }
+      requireTask("a response's body");
+      if (!tasks.has(this.task.owner))
+        throw new TypeError('the response has ended with the task that has requested it');
     } catch (error) {
       fail(error);
       return;
@@ -124,6 +124,7 @@ export class Exchange {
       const isTransient = cause.code === 'connect_failed' || cause.code === 'timeout';
       return causedByServer(new TypeError(isTransient ? ofNetwork : `fetch failed: ${cause.message}`), cause);
     }
+    if (!task.isCancelled) return cause;
     // Libraries take a cancellation for a network error, and their retry would get past it.
     task.refusedRequests ??= new Set();
     if (task.refusedRequests.size < REFUSED_LIMIT) task.refusedRequests.add(this.target);
@@ -144,7 +145,8 @@ export class Exchange {
   }
 
   #begin(wait: PartWait): void {
-    const number = this.task.begin(wait);
+    // The host brings a response's parts to the task that has made the request, whoever reads them.
+    const number = step.task === this.task ? this.task.begin(wait) : this.task.inherit(wait);
     if (number === undefined) return;
     wait.number = number;
     this.#pending = wait;
@@ -163,6 +165,19 @@ class PartWait implements Wait {
     readonly reject: (error: unknown) => void,
     readonly promise?: Promise<Part>,
   ) {}
+
+  get isRefusable(): boolean {
+    return this.request.kind === 'body' ? !this.isShielded : !this.exchange.wasShielded;
+  }
+
+  get callback(): () => unknown {
+    return this.resolve as () => unknown;
+  }
+
+  moveTo(task: Task): void {
+    this.exchange.task = task;
+    this.number = task.inherit(this);
+  }
 
   succeed(json: string): void {
     const { Ok: part, Err: error }: { Ok: Part; Err?: { code: string; message: string } } = JSON.parse(json);

@@ -49,7 +49,7 @@ export function fetch(input: unknown, init?: Init): Promise<Response> {
 }
 
 async function fetchInTask(input: unknown, init?: Init): Promise<Response> {
-  const task = requireTask('`fetch`', '`ctx.fetch` with a `@callback` method');
+  requireTask('`fetch`', '`ctx.fetch` with a `@callback` method');
   const request = new Request(input, init);
   const [signal, content, wasShielded] = [sourceSignal(request), contentIn(request), isShielded()];
   signal?.throwIfAborted();
@@ -65,7 +65,7 @@ async function fetchInTask(input: unknown, init?: Init): Promise<Response> {
   };
   for (let redirects = 0; ; redirects++) {
     next.url.hash = '';
-    const exchange = new Exchange(task, fingerprint(next), signal, wasShielded);
+    const exchange = new Exchange(requireTask('`fetch`'), fingerprint(next), signal, wasShielded);
     const part = await exchange.send(encodeHead(next, isForm(request.headers)), next.body ? toBase64(next.body) : '');
     const received = frozenHeaders(part.headers);
     const location = REDIRECTS.includes(part.status) && request.redirect !== 'manual' && received.get('location');

@@ -1,31 +1,77 @@
 // `setTimeout` and `setInterval`, as sleeps of the running task. One that is cleared within its step never reaches the host.
 
-import { endedError, isShielded, requireTask, runAs, type Task, type Wait } from '../runtime/tasks.ts';
+import { host } from '../runtime/host.ts';
+import { forgetTimer, suspendTimer, type TimerWait } from '../runtime/leftovers.ts';
+import { isLeftoverCode, requireTask, runAs, type Task, type Wait } from '../runtime/tasks.ts';
+import { barriers } from '../runtime/waiters.ts';
 import { reportError } from './events.ts';
 
 /** Node.js's. Otherwise a loop of intervals could take no time at all. */
 const SHORTEST_INTERVAL_MS = 1;
 
-/** By their IDs, each with the number of its current wait. */
-const timers = new Map<number, { task: Task; wait: number }>();
+const timers = new Map<number, Timer>();
+barriers.push(timers);
 let lastId = 0;
 
-class Timer implements Wait {
+class Timer implements TimerWait {
+  // A timer cannot fail, so a cancellation has to wait for something that can.
   readonly isShielded = true;
   readonly isTimer = true;
+  readonly id = ++lastId;
+  readonly owner = host.owner();
+  declare request: Wait['request'];
+  /** Unset while it is suspended. */
+  declare task: Task | undefined;
+  declare number: number;
 
   constructor(
-    readonly request: Wait['request'],
     readonly callback: () => unknown,
-    readonly succeed: () => void,
-    readonly fail: () => void,
+    readonly given: () => unknown,
+    readonly delayMs: number,
+    readonly repeats: boolean,
   ) {}
+
+  get rank(): number {
+    return this.repeats ? 0 : this.delayMs;
+  }
 
   /** Only a cancellation asks. If the callback resolves a promise, as in `setTimeout(resolve)`, this leads to that. */
   get promise(): Promise<unknown> {
     const never = new Promise<void>(() => {});
-    never.then(this.callback);
+    never.then(this.given);
     return never;
+  }
+
+  arm(task: Task | undefined): void {
+    this.request = { kind: 'sleep', until_ms: Math.min(Date.now() + this.delayMs, Number.MAX_SAFE_INTEGER) };
+    if (!task || task.hasEnded) this.suspend();
+    else [this.task, this.number] = [task, task.begin(this) as number];
+  }
+
+  suspend(): void {
+    this.task = undefined;
+    suspendTimer(this);
+  }
+
+  moveTo(task: Task): void {
+    [this.task, this.number] = [task, task.inherit(this)];
+  }
+
+  succeed(): void {
+    runAs(this.owner, () => {
+      // An ended task's interval goes on only for as long as somebody needs it.
+      if (this.repeats) this.arm(isLeftoverCode() ? undefined : this.task);
+      else timers.delete(this.id);
+      try {
+        this.callback();
+      } catch (error) {
+        reportError(error);
+      }
+    });
+  }
+
+  fail(): void {
+    timers.delete(this.id);
   }
 }
 
@@ -37,26 +83,10 @@ export function startTimer(
   given: () => unknown = callback,
 ): number {
   const task = requireTask(what, '`ctx.schedule`');
-  // It would never fire. An error lets a package's retry end, and so release its place in a shared queue.
-  if (task.hasEnded && task.refuses()) throw endedError();
-  const [id, owner] = [++lastId, task.owner + Number(isShielded())];
-  const arm = () => {
-    const request = { kind: 'sleep', until_ms: Math.min(Date.now() + delayMs, Number.MAX_SAFE_INTEGER) } as const;
-    // A timer cannot fail, so a cancellation has to wait for something that can.
-    const wait = task.begin(new Timer(request, given, succeed, () => timers.delete(id)));
-    if (wait !== undefined) timers.set(id, { task, wait });
-  };
-  const succeed = () => {
-    if (repeats) arm();
-    else timers.delete(id);
-    try {
-      runAs(owner, callback);
-    } catch (error) {
-      reportError(error);
-    }
-  };
-  arm();
-  return id;
+  const timer = new Timer(callback, given, delayMs, repeats);
+  timers.set(timer.id, timer);
+  timer.arm(task);
+  return timer.id;
 }
 
 function start(what: string, callback: unknown, delay: unknown, args: unknown[], repeats: boolean): number {
@@ -78,5 +108,6 @@ export function clearTimer(id?: unknown): void {
   const timer = timers.get(Number(id));
   if (!timer) return;
   timers.delete(Number(id));
-  timer.task.withdraw(timer.wait);
+  if (timer.task) timer.task.withdraw(timer.number);
+  else forgetTimer(timer);
 }

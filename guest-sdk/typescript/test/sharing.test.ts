@@ -1,0 +1,285 @@
+// Queues, rate limiters and batchers that the tasks of a grain share, with the real packages.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { TestHost } from 'granary-sdk/testing';
+import type { Scripted } from './guests/scripted.ts';
+import { build, seeded, source } from './project.ts';
+
+/** Each runs one job at a time, or one in a second. */
+const LIMITERS: Record<string, string> = {
+  'p-queue by count': '((queue) => (job) => queue.add(job))(new PQueue({ concurrency: 1, timeout: 1e9 }))',
+  'p-queue by time': '((queue) => (job) => queue.add(job))(new PQueue({ interval: 1000, intervalCap: 1 }))',
+  'p-limit': 'pLimit(1)',
+  bottleneck: '((it) => (job) => it.schedule(job))(new Bottleneck({ minTime: 1000, maxConcurrent: 1 }))',
+};
+const PRELUDE = `// @ts-nocheck
+import Bottleneck from 'bottleneck/light.js';
+import pLimit from 'p-limit';
+import PQueue from 'p-queue';
+const makers = { ${Object.entries(LIMITERS).map(([name, code]) => `'${name}': () => ${code}`)} };
+const atTopLevel = Object.fromEntries(Object.entries(makers).map(([name, make]) => [name, make()]));
+`;
+const script = source('test/guests/scripted.ts').replace('...sdk,', '...sdk, makers, atTopLevel, Bottleneck,');
+const modules = build({ 'scripted.ts': PRELUDE + script }, '2');
+
+const DAY = 86_400_000;
+const FETCH = 'fetch("https://a.test/" + me).then((response) => response.text())';
+const STREAM = `async () => { let all = ''; const { body } = await fetch("https://a.test/" + me);
+  for await (const text of body.pipeThrough(new TextDecoderStream())) all += text; return all }`;
+
+class Scene {
+  readonly host = new TestHost(modules);
+  readonly #start = this.host.now;
+  #count = 0;
+
+  constructor(readonly add = 'undefined') {}
+
+  /** In the code, `me` is the task's number, and `now()` the time since the test's start. */
+  run(code: string) {
+    const names = `const me = ${this.#count++}, now = () => Date.now() - ${this.#start}, add = ${this.add};`;
+    return this.host.start<Scripted>('scripted', 'a').run(names + code);
+  }
+
+  async many(count: number, code: string) {
+    const started = [];
+    while (started.length < count) started.push(await this.run(code));
+    return started;
+  }
+
+  /** Lets time pass, and answers each request with its path. */
+  serve(ms: number): string[] {
+    const paths: string[] = [];
+    for (let passed = 0; passed < ms; passed += 250) {
+      this.host.advance(250);
+      for (const request of this.host.requests()) {
+        const path = new URL(request.url).pathname.slice(1);
+        paths.push(path);
+        request.respond({ body: path });
+      }
+    }
+    return paths;
+  }
+
+  notes(): Promise<unknown> {
+    return this.host.grain<Scripted>('scripted', 'a').look('return this.notes');
+  }
+}
+
+type Handle = Awaited<ReturnType<Scene['run']>>;
+
+/** Results and error codes, without letting time pass. */
+function outcomes(handles: Handle[]): Promise<unknown[]> {
+  const outcome = (handle: Handle) =>
+    handle.status().state === 'waiting' ? 'waiting' : handle.result().catch((error) => error.code);
+  return Promise.all(handles.map(outcome));
+}
+
+function withEachLimiter(title: string, run: (scene: Scene, name: string) => Promise<void>): void {
+  for (const name of Object.keys(LIMITERS)) {
+    test(`${name}: ${title}`, async () => {
+      for (const add of [`atTopLevel["${name}"]`, `(shared.add ??= makers["${name}"]())`]) {
+        await run(new Scene(add), name).catch((error) => assert.fail(`${add}: ${error.stack}`));
+      }
+    });
+  }
+}
+
+withEachLimiter('tasks that end at once all get their turn, also with crashes', async (scene, name) => {
+  scene.host.crashAtEveryAwait();
+  const handles = await scene.many(6, 'return await add(async () => now())');
+  scene.host.advance(20_000);
+  const times = (await outcomes(handles)) as number[];
+  assert.deepEqual(
+    times,
+    times.toSorted((a, b) => a - b),
+  );
+  // On a clock that is exact, p-queue starts two jobs at the end of its first interval.
+  const lastSecond = { 'p-queue by time': 4, bottleneck: 5 }[name] ?? 0;
+  assert.equal(Math.round((times[5] as number) / 1000), lastSecond);
+  assert.deepEqual(scene.host.logs, []);
+});
+
+withEachLimiter('a job outlasts the task that has started it, and goes on as its own task', async (scene) => {
+  for (const rest of ['', 'await ctx.sleep(10);']) {
+    const job = `async () => { await ctx.sleep(1500); return [await ${FETCH}, ctx.task.id === id, ctx.caller.kind] }`;
+    const code = `const { id } = ctx.task; const { kind } = ctx.caller; const [text, isOwn, seen] = await add(${job});
+      ${rest} return isOwn && seen === kind && Number(text) === me`;
+    const handles = await scene.many(4, code);
+    scene.serve(20_000);
+    assert.deepEqual(await outcomes(handles), [true, true, true, true]);
+  }
+});
+
+withEachLimiter("a job that starts in another task's step cannot read that one's caller", async (scene) => {
+  const job = 'async () => { const seen = [ctx.task.id === id, ctx.user]; await ctx.sleep(100); return seen[0] }';
+  const code = `const { id } = ctx.task; const isOwn = await add(${job}).catch((error) => error.message);
+    await ctx.sleep(9000); return isOwn`;
+  const handles = await scene.many(3, code);
+  scene.host.advance(20_000);
+  const [first, ...rest] = await outcomes(handles);
+  assert.equal(first, true);
+  for (const outcome of rest) assert.match(`${outcome}`, /^true$|before queueing it$/);
+});
+
+withEachLimiter("a task does not wait for the next task's request", async (scene) => {
+  const handles = await scene.many(2, `const text = await add(() => ${FETCH}); await ctx.sleep(2000); return text`);
+  scene.host.advance(10);
+  scene.host.requests()[0]?.respond({ body: 'first' });
+  scene.host.advance(5000);
+  assert.deepEqual(await outcomes(handles), ['first', 'waiting']);
+  scene.serve(5000);
+  assert.deepEqual(await outcomes(handles), ['first', '1']);
+});
+
+withEachLimiter('streamed responses reach their tasks', async (scene) => {
+  const handles = await scene.many(3, `const text = await add(${STREAM}); await ctx.sleep(10); return text`);
+  for (const index of handles.keys()) {
+    scene.host.advance(1100);
+    const body = scene.host.requests()[0]?.stream();
+    for (const part of ['part ', `${index}`]) {
+      scene.host.advance(100);
+      body?.write(part);
+    }
+    body?.end();
+  }
+  scene.host.advance(100);
+  assert.deepEqual(await outcomes(handles), ['part 0', 'part 1', 'part 2']);
+});
+
+withEachLimiter('a timeout beside the queue neither stops it nor is delayed by it', async (scene) => {
+  await scene.run('setTimeout(() => note("stale"), 600_000)');
+  const raced = (ms: number) => `return await Promise.race([add(() => ${FETCH}), ctx.sleep(${ms}).then(() => 'late')])`;
+  const handles = [await scene.run(raced(100)), ...(await scene.many(3, raced(30_000)))];
+  scene.host.advance(100);
+  assert.deepEqual((await outcomes(handles))[0], 'late');
+  scene.serve(10_000);
+  assert.deepEqual(await outcomes(handles), ['late', '2', '3', '4']);
+  scene.host.advance(DAY);
+  assert.deepEqual(await scene.notes(), []);
+});
+
+withEachLimiter("a cancellation reaches its task's job and no other", async (scene) => {
+  for (const cancelled of [0, 1, 2]) {
+    const handles = await scene.many(3, 'await add(() => ctx.sleep(5000)); await ctx.sleep(1); return "done"');
+    scene.host.advance(cancelled === 1 ? 5500 : 500);
+    await handles[cancelled]?.cancel();
+    scene.host.advance(30_000);
+    const expected = handles.map((_, index) => (index === cancelled ? 'cancelled' : 'done'));
+    assert.deepEqual(await outcomes(handles), expected);
+  }
+});
+
+withEachLimiter("a cancellation that waits for a response leaves the next task's job alone", async (scene) => {
+  const handles = await scene.many(3, `const text = await add(() => ${FETCH}); await ctx.sleep(1); return text`);
+  scene.host.advance(10);
+  await handles[0]?.cancel();
+  assert.deepEqual(scene.serve(10_000), ['0', '1', '2']);
+  assert.deepEqual(await outcomes(handles), ['cancelled', '1', '2']);
+});
+
+withEachLimiter("a cancelled helper's place in the queue does not go to its function's request", async (scene) => {
+  const hold = 'add(() => ctx.sleep(DAY)).catch(() => {})';
+  const rest = `try { await add(() => ${FETCH}) } catch (error) { note(error.code); await ctx.sleep(1); note('undone') }`;
+  const handle = await scene.run(`const DAY = ${DAY}; ${hold}; ${rest}`);
+  scene.host.advance(500);
+  await handle.cancel();
+  assert.deepEqual(scene.serve(5000), []);
+  assert.deepEqual(await scene.notes(), ['cancelled', 'undone']);
+});
+
+withEachLimiter('the value that a job returns in place of the cancellation passes it on', async (scene) => {
+  const jobs = [
+    'async () => { try { await ctx.sleep(9999) } catch { return "none" } }',
+    '() => ctx.sleep(9999).catch(() => "none")',
+  ];
+  for (const job of jobs) {
+    const handle = await scene.run(`const value = await add(${job}); await ctx.sleep(5); return value`);
+    scene.host.advance(2000);
+    await handle.cancel();
+    scene.host.advance(2000);
+    assert.deepEqual(await outcomes([handle]), ['none'], job);
+  }
+});
+
+withEachLimiter('random tasks, timeouts and cancellations leave no task waiting', async (scene) => {
+  const { below, pick } = seeded();
+  const jobs = ['async () => me', `() => ${FETCH}`, '() => ctx.sleep(700).then(() => me)', STREAM];
+  for (let round = 0; round < 6; round++) {
+    const started: [Handle, isCancelled: boolean][] = [];
+    for (let count = 2 + below(5); count > 0; count--) {
+      const added = `add(${pick(jobs)})`;
+      const awaited = below(3) ? added : `Promise.race([${added}, ctx.sleep(${below(2000)}).then(() => me)])`;
+      const code = `const value = await ${awaited}; ${pick(['', 'await ctx.sleep(300);'])} return Number(value) === me`;
+      started.push([await scene.run(code), false]);
+      scene.serve(pick([0, 0, 250, 1000]));
+      const victim = below(4) === 0 && pick(started);
+      if (victim) victim[1] = (await victim[0].cancel()) !== null;
+    }
+    scene.serve(15_000);
+    for (const [index, outcome] of (await outcomes(started.map(([handle]) => handle))).entries()) {
+      assert.ok(outcome === true || (outcome === 'cancelled' && started[index]?.[1]), `${round}/${index}: ${outcome}`);
+    }
+  }
+});
+
+test('a task holds its result back for a request that only another task awaits', async () => {
+  const scene = new Scene();
+  const first = await scene.run(`shared.token = ${FETCH}; await ctx.sleep(100); return 'first'`);
+  const second = await scene.run('return await shared.token');
+  scene.host.advance(200);
+  assert.deepEqual(await outcomes([first, second]), ['waiting', 'waiting']);
+  await first.cancel();
+  scene.serve(250);
+  assert.deepEqual(await outcomes([first, second]), ['first', '0']);
+});
+
+test("a batcher in the grain's fields still fires when the task that has set its timer is gone", async () => {
+  const code = `const reply = new Promise((resolve) => (this.batch ??= []).push(resolve));
+    if (this.batch.length === 1) setTimeout(() => { for (const resolve of this.batch.splice(0)) resolve(now()) }, 1000);`;
+  const scene = new Scene();
+  const handles = [await scene.run(code), await scene.run(`${code} return await reply`)];
+  scene.host.advance(2000);
+  assert.deepEqual(await outcomes(handles), [null, 1000]);
+});
+
+test('timers that can wake no task never run, and do not push out one that can', async () => {
+  const scene = new Scene('atTopLevel["p-limit"]');
+  await scene.run('shared.timer = new Promise((resolve) => setTimeout(resolve, 1000, 7))');
+  await scene.run('setInterval(() => note("tick"), 100); setTimeout(() => { throw new Error("watchdog") }, 10)');
+  await scene.many(80, 'setTimeout(() => note("stale"), 5000)');
+  const handles = await scene.many(2, 'await add(() => ctx.sleep(100)); return await shared.timer');
+  scene.host.advance(DAY);
+  assert.deepEqual([await outcomes(handles), await scene.notes()], [[7, 7], []]);
+});
+
+test("an ended task's interval stops once nobody needs it", async () => {
+  const options = '{ reservoir: 1, reservoirRefreshAmount: 1, reservoirRefreshInterval: 1000 }';
+  const scene = new Scene(`(job) => (shared.limiter ??= new Bottleneck(${options})).schedule(job)`);
+  await (await scene.run('await add(async () => {})')).result();
+  const handle = await scene.run(`await add(async () => {}); note(now()); await ctx.sleep(${DAY})`);
+  scene.host.advance(5000);
+  assert.equal(((await scene.notes()) as number[]).length, 1);
+  assert.equal(handle.status().waits.length, 1);
+});
+
+test("an ended task's code neither pauses the task that runs it, nor acts for that one's caller", async () => {
+  for (const bug of ['null.field', 'ctx.user', 'queueMicrotask(() => null.field)']) {
+    const scene = new Scene();
+    await scene.run(`shared.timer = new Promise((resolve) => setTimeout(() => { resolve(7); note(${bug}) }, 1000))`);
+    assert.equal(await (await scene.run('return await shared.timer')).result(), 7);
+    assert.match(JSON.stringify(scene.host.logs), /field|in another task's step/);
+  }
+});
+
+test("an ended task's queued job leaves the queue without sending its request", async () => {
+  for (const name of ['p-limit', 'bottleneck']) {
+    const scene = new Scene(`atTopLevel["${name}"]`);
+    const holder = await scene.run('await add(() => ctx.sleep(1000))');
+    const late = await scene.run(`await Promise.race([add(() => ${FETCH}), ctx.sleep(10)])`);
+    scene.host.advance(DAY);
+    const next = await scene.run(`return await add(() => ${FETCH})`);
+    assert.deepEqual(scene.serve(5000), ['2'], name);
+    assert.deepEqual(await outcomes([holder, late, next]), [null, null, '2']);
+  }
+});
