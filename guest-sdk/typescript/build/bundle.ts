@@ -18,7 +18,7 @@ const CONDITIONS = ['granary', 'worker', 'module'];
 const EDGE_CONDITIONS = ['edge-light', 'workerd', 'edge'];
 const ALTERNATIVES: Record<string, string> = {
   buffer: 'use `Uint8Array`, or install the npm package `buffer`',
-  crypto: 'use the global `crypto` for random values, and a pure JavaScript package for hashes',
+  crypto: 'use the global `crypto`, whose `subtle` has hashes and signatures',
   events: 'install the npm package `events`, or use a `topic` for clients',
   fs: 'keep data in fields, which are durable',
   http: 'use `fetch` in a task',
@@ -29,6 +29,12 @@ const ALTERNATIVES: Record<string, string> = {
   url: 'use the global `URL`',
   util: 'use the globals `TextEncoder`, `TextDecoder` and `structuredClone`',
 };
+
+/** They read a string's characters themselves, so nothing at run time can tell that it is a secret's placeholder. */
+const HASH_PACKAGES = [
+  ...['@aws-crypto/sha256-js', 'blueimp-md5', 'create-hmac', 'hash.js', 'js-md5', 'js-sha1', 'js-sha256', 'js-sha3'],
+  ...['js-sha512', 'jsrsasign', 'jssha', 'node-forge', 'sha.js', 'sjcl'],
+];
 
 export interface Bundle {
   text: string;
@@ -55,10 +61,19 @@ export async function bundler(
   const streams = isInstalled(runtime, STREAMS_PACKAGE) ? 'web/streams.ts' : 'web/no-streams.ts';
   const preludes = ['web/globals.ts', ...urlPrelude(runtime), streams];
   let intl: Plugin | undefined;
+  const warned = new Set<string>();
   return async (selection) => {
     // A bundle without exports only looks for errors, which need not wait for locale data.
     if (locales && selection.exports.length > 0) intl ??= intlPlugin(locales, runtime);
     const { text, map } = await run(typescript, script, runtime, preludes, selection, intl);
+    const usesSecrets = map.sources.some((file) => path.resolve(file) === path.join(runtime, 'secret.ts'));
+    for (const name of usesSecrets ? HASH_PACKAGES : []) {
+      if (warned.has(name) || !map.sources.some((file) => file.includes(`node_modules/${name}/`))) continue;
+      warned.add(name);
+      console.error(
+        `warning: \`${name}\` hashes in JavaScript, and would sign with the placeholder of a \`secret\`: use \`crypto.subtle\``,
+      );
+    }
     const sources = map.sources.map((file) =>
       isRuntime(file) || file === '<stdin>' || file.startsWith('intl:') ? '' : file,
     );

@@ -26,3 +26,6 @@ JSValue granary_json_string(JSContext *ctx, const uint8_t **position);
 // Defines a property of a new plain object, like `JS_DefinePropertyValue`. Faster for many similar objects.
 // The caller must hold a reference to `key`.
 int granary_define(JSContext *ctx, JSValueConst target, JSAtom key, JSValue value);
+
+// Calls the method `granary.onCopy` of a typed array, if it has one, with a new copy. Returns -1 after an exception.
+int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy);

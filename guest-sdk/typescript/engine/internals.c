@@ -127,6 +127,15 @@ void granary_release_shapes(JSRuntime *rt) {
     cache.definitions = 0;
 }
 
+int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy) {
+    if (granary_key_count(original) == 0) return 0;
+    JSValue method = JS_GetPropertyStr(ctx, original, "granary.onCopy");
+    JSValue result = JS_IsFunction(ctx, method) ? JS_Call(ctx, method, original, 1, &copy) : js_dup(method);
+    JS_FreeValue(ctx, method);
+    JS_FreeValue(ctx, result);
+    return JS_IsException(result) ? -1 : 0;
+}
+
 size_t granary_allocated(JSRuntime *rt) { return rt->malloc_state.malloc_size; }
 
 bool granary_is_freeing(JSRuntime *rt) { return rt->gc_phase != JS_GC_PHASE_NONE; }

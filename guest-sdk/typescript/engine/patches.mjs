@@ -108,6 +108,10 @@ export const PATCHES = [
   ...ATOMS,
   ...OWNERS,
   [
+    'memcpy(abuf->data, src_abuf->data + ta->offset, abuf->byte_length);',
+    'memcpy(abuf->data, src_abuf->data + ta->offset, abuf->byte_length); if (granary_copied(ctx, src_obj, obj)) goto fail;',
+  ],
+  [
     'for (pos = 0; pos < len; pos++) {\n            count += src[pos] >> 7;',
     `if (len >= 64) count = granary_utf8_length(granary_units(val)) - len;
         else for (pos = 0; pos < len; pos++) {

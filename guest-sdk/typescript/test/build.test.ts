@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { test } from 'node:test';
 import { TestHost } from 'granary-sdk/testing';
-import { build } from './project.ts';
+import { build, buildWithOutput } from './project.ts';
 
 const PLAIN = `export default class ShoppingCart {
   constructor() { this.items = []; }
@@ -38,6 +38,21 @@ test("a package's edge build is used only if the bundle needs Node.js otherwise"
       'src/node_modules/both/plain.d.ts': 'export const kind: string;',
     });
     assert.equal(await new TestHost(modules).grain<{ kind(): string }>('a', 'a').kind(), expected);
+  }
+});
+
+test('a package that hashes strings gets a warning if the script has secrets', () => {
+  for (const [key, count] of [
+    ["secret('key')", 1],
+    ["'key'", 0],
+  ] as const) {
+    const { output } = buildWithOutput({
+      'src/a.js': `import { secret } from 'granary-sdk'; import { hmac } from 'js-sha256';
+        export default class A { sign() { return hmac(${key}); } }`,
+      'src/node_modules/js-sha256/index.js': 'export const hmac = (key) => key.charCodeAt(0);',
+      'src/node_modules/js-sha256/index.d.ts': 'export function hmac(key: string): number;',
+    });
+    assert.equal(output.split('`js-sha256` hashes in JavaScript').length - 1, count, output);
   }
 });
 

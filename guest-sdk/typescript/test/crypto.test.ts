@@ -86,9 +86,17 @@ test("a placeholder without the project's salt is neither a key nor a credential
 
 test("code that computes with a placeholder's bytes fails", async () => {
   const [messages] = await inGrain(`const key = bytes(secret('shared'));
-    const uses = [async () => key.length, async () => [...key], async () => Array.from(key), async () => new TextEncoder().encodeInto(secret('shared'), new Uint8Array(99))];
+    const uses = [async () => key.length, async () => [...key], async () => Array.from(key), async () => new TextEncoder().encodeInto(secret('shared'), new Uint8Array(99)),
+      async () => new Uint8Array(new Uint8Array(key)).length, async () => bytes('AWS4' + secret('shared')).length, async () => unescape(encodeURIComponent(secret('shared')))];
     return (await Promise.allSettled(uses.map((use) => use()))).map((use) => use.reason?.message)`);
-  assert.deepEqual(messages, Array(4).fill("a secret's bytes cannot be read: pass them to `crypto.subtle.importKey`"));
+  assert.deepEqual(messages, Array(7).fill("a secret's bytes cannot be read: pass them to `crypto.subtle.importKey`"));
+});
+
+test('a copy of those bytes is still a key, and credentials can still be encoded', async () => {
+  const code = `const key = await subtle.importKey('raw', new Uint8Array(bytes(secret('shared'))), 'HKDF', false, ['deriveBits']);
+    const pair = 'user:' + secret('shared');
+    return [key.type, unescape(encodeURIComponent(pair)) === pair, bytes(pair).length === pair.length]`;
+  assert.deepEqual((await inGrain(code))[0], ['secret', true, true]);
 });
 
 test('a package can decode the PEM form of a placeholder and import it', async () => {

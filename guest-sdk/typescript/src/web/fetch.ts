@@ -6,6 +6,11 @@ import { EffectError } from '../errors.ts';
 import { fromBase64, toBase64 } from '../json.ts';
 import { host } from '../runtime/host.ts';
 import { isShielded, requireTask } from '../runtime/tasks.ts';
+import { Content, contentIn, isForm } from './body.ts';
+import { bodyStream } from './body-stream.ts';
+import { dataResponse } from './data-urls.ts';
+import { Exchange, type Part } from './exchange.ts';
+import { frozenHeaders } from './headers.ts';
 import {
   encodeHeader,
   hasPlaceholder,
@@ -13,12 +18,7 @@ import {
   placeholdersInFields,
   refusePlaceholder,
   restorePlaceholders,
-} from '../secret.ts';
-import { Content, contentIn, isForm } from './body.ts';
-import { bodyStream } from './body-stream.ts';
-import { dataResponse } from './data-urls.ts';
-import { Exchange, type Part } from './exchange.ts';
-import { frozenHeaders } from './headers.ts';
+} from './placeholders.ts';
 import { type Init, Request, sourceSignal } from './request.ts';
 import { REDIRECTS, type Response, responseOf, WITHOUT_BODY } from './response.ts';
 

@@ -2,8 +2,8 @@
 
 import { fromBase64, toBase64 } from '../../json.ts';
 import { host } from '../../runtime/host.ts';
-import { refuseInKey, secretIn } from '../../secret.ts';
 import { isObject } from '../idl.ts';
+import { refuseInKey, secretIn } from '../placeholders.ts';
 import {
   ALGORITHMS,
   bytes,

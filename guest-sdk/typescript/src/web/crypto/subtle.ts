@@ -2,8 +2,8 @@
 
 import { fromBase64, toBase64 } from '../../json.ts';
 import { host } from '../../runtime/host.ts';
-import { refuseInData } from '../../secret.ts';
 import { oneOf } from '../idl.ts';
+import { refuseInData } from '../placeholders.ts';
 import {
   ALGORITHMS,
   bytes,
