@@ -191,7 +191,7 @@ impl Cluster {
             && let Some(name) = self.persistence.name_of(*grain)
         {
             out.push(Output::Repair {
-                name: name.clone(),
+                name,
                 state: body.clone(),
             });
         }
@@ -268,7 +268,7 @@ impl Cluster {
             return self.loaded(grain, Some(state));
         }
         match self.persistence.name_of(grain) {
-            Some(name) => out.push(Output::Load { name: name.clone() }),
+            Some(name) => out.push(Output::Load { name }),
             None => self.loaded(grain, None),
         }
     }

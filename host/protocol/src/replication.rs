@@ -45,6 +45,7 @@ pub mod proposer;
 pub mod proposers;
 pub mod record;
 mod register;
+mod registers;
 mod renewal;
 pub mod replica;
 pub mod replica_set;

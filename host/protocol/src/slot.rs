@@ -7,6 +7,7 @@
 //! **Not here:** who holds a slot ([`crate::assignment`] proposes, [`crate::configuration`] decides).
 
 mod maps;
+mod packed;
 
 use std::fmt;
 
@@ -14,6 +15,7 @@ use granary_core::id::GrainId;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::maps::{GrainMap, SlotMap};
+pub(crate) use self::packed::{Pack, PackedMap, Packer, Unpacker};
 
 /// How many slots there are. Part of the wire and disk formats: it never changes.
 pub const SLOTS: u16 = 4096;

@@ -34,6 +34,7 @@ mod restart;
 mod scale;
 mod snapshot;
 mod sockets;
+mod stored;
 mod table;
 
 use std::process::ExitCode;
@@ -60,6 +61,7 @@ const DETAILS: &[Detail] = &[
     ("balance", balance::measure),
     ("relief", relief::measure),
     ("scale", scale::measure),
+    ("stored", stored::measure),
     ("failover", failover::measure),
     ("passed-on", passed_on::measure),
     ("query", query::measure),

@@ -32,9 +32,9 @@ impl persistence::Files for Files {
         self.journal.append(mark, &wire::encode(record));
     }
 
-    fn rewrite(&mut self, records: Vec<ClusterRecord>) {
+    fn rewrite(&mut self, records: persistence::Snapshot) {
         self.journal
-            .rewrite(records.into_iter().map(|record| wire::encode(&record).to_vec()));
+            .rewrite(records.map(|record| wire::encode(&record).to_vec()));
     }
 }
 

@@ -20,7 +20,7 @@
 //! **Not here:** what the records say (`granary_protocol::cluster`).
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -38,11 +38,14 @@ pub(crate) const NAME: &str = "journal";
 const FIRST_LINE: &[u8] = b"granary cluster journal 2\n";
 /// First line of files in which each record has a sum of its own.
 const FIRST_LINE_OF_1: &[u8] = b"granary cluster journal 1\n";
+const LINE_LIMIT: u64 = 256;
 const HEADER: usize = 12;
 /// Bytes of the length before each record of a group.
 const LENGTH: usize = 4;
 /// Bytes of records that go into one group, unless one record is longer.
 const GROUP_WANTED: usize = 16 << 20;
+/// The same for a rewrite, which has a record for every grain and must not need memory for all of them.
+const REWRITTEN_GROUP: usize = 256 << 10;
 /// A group of more bytes is damage: the longest record is a configuration of a thousand hosts.
 const GROUP_MOST: usize = 128 << 20;
 /// Bytes up to which a file isn't written anew.
@@ -82,9 +85,7 @@ impl Journal {
         let path = dir.join(NAME);
         let opened = OpenOptions::new().read(true).append(true).create(true).open(&path);
         let mut file = opened.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
-        let base = match replay(&path, &bytes, visit)? {
+        let base = match replay(&path, &file, visit)? {
             Found::Nothing => {
                 file.set_len(0)?;
                 file.write_all(FIRST_LINE)?;
@@ -95,9 +96,8 @@ impl Journal {
                 end
             }
             Found::OfForm1(records) => {
-                let anew = grouped(records.into_iter());
-                file = replace(dir, &anew)?;
-                anew.len()
+                file = replace(dir, records.into_iter())?;
+                file.metadata()?.len() as usize
             }
         } as u64;
         file.sync_all()?;
@@ -175,8 +175,8 @@ impl Drop for Journal {
 /// [`Journal::open`] to report.
 pub(crate) fn check_format(dir: &Path) -> Result<(), StorageError> {
     let path = dir.join(NAME);
-    let bytes = std::fs::read(&path).unwrap_or_default();
-    match replay(&path, &bytes, &mut |record| decode(dir, record).map(drop)) {
+    let Ok(file) = File::open(&path) else { return Ok(()) };
+    match replay(&path, &file, &mut |record| decode(dir, record).map(drop)) {
         Err(newer @ StorageError::NewerRelease(_)) => Err(newer),
         _ => Ok(()),
     }
@@ -186,9 +186,11 @@ pub(crate) fn check_format(dir: &Path) -> Result<(), StorageError> {
 pub(crate) fn is_damaged(dir: &Path) -> bool {
     let path = dir.join(NAME);
     let sound_end = || {
-        let bytes = std::fs::read(&path).ok()?;
-        match replay(&path, &bytes, &mut |_| Ok(())) {
-            Ok(Found::Sound(end)) => Some((end, bytes.len())),
+        let file = File::open(&path).ok()?;
+        // A group that is appended meanwhile would make the torn one before it look like damage.
+        let len = file.metadata().ok()?.len();
+        match replay(&path, file.take(len), &mut |_| Ok(())) {
+            Ok(Found::Sound(end)) => Some((end, len as usize)),
             _ => None,
         }
     };
@@ -225,24 +227,6 @@ fn group(records: &[Vec<u8>]) -> Vec<u8> {
     }
     let sum = sum(&bytes[HEADER..]);
     bytes[LENGTH..HEADER].copy_from_slice(&sum);
-    bytes
-}
-
-/// Encodes records as a whole file.
-fn grouped(records: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
-    let mut bytes = FIRST_LINE.to_vec();
-    let (mut some, mut length) = (Vec::new(), 0);
-    for record in records {
-        length += record.len();
-        some.push(record);
-        if length >= GROUP_WANTED {
-            bytes.extend(group(&std::mem::take(&mut some)));
-            length = 0;
-        }
-    }
-    if !some.is_empty() {
-        bytes.extend(group(&some));
-    }
     bytes
 }
 
@@ -284,27 +268,29 @@ fn records(mut body: &[u8]) -> Option<Vec<&[u8]>> {
 /// Hands all records of a file to `visit`.
 fn replay(
     path: &Path,
-    bytes: &[u8],
+    file: impl Read,
     visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>,
 ) -> Result<Found, StorageError> {
-    if let Some(rest) = bytes.strip_prefix(FIRST_LINE_OF_1) {
+    let (mut file, mut bytes) = (BufReader::new(file), Vec::new());
+    (&mut file).take(LINE_LIMIT).read_until(b'\n', &mut bytes)?;
+    if bytes == FIRST_LINE_OF_1 {
         let mut all = Vec::new();
-        each_sound(path, rest, &mut |record| {
+        each_sound(path, file, &mut |record| {
             all.push(record.to_vec());
             visit(record)
         })?;
         return Ok(Found::OfForm1(all));
     }
-    let Some(rest) = bytes.strip_prefix(FIRST_LINE) else {
-        if FIRST_LINE.starts_with(bytes) {
+    if bytes != FIRST_LINE {
+        if FIRST_LINE.starts_with(&bytes) {
             return Ok(Found::Nothing);
         }
-        if let Some(newer) = NewerFormat::in_first_line("cluster journal", bytes, FIRST_LINE) {
+        if let Some(newer) = NewerFormat::in_first_line("cluster journal", &bytes, FIRST_LINE) {
             return Err(newer.error(path));
         }
         return Err(damaged(path, "invalid header line"));
-    };
-    let end = each_sound(path, rest, &mut |body| {
+    }
+    let end = each_sound(path, file, &mut |body| {
         let records = records(body).ok_or_else(|| damaged(path, "invalid record lengths in a group"))?;
         records.into_iter().try_for_each(&mut *visit)
     })?;
@@ -314,21 +300,24 @@ fn replay(
 /// Hands sound bodies to `visit`, and returns where they end.
 fn each_sound(
     path: &Path,
-    bytes: &[u8],
+    mut file: impl Read,
     visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>,
 ) -> Result<usize, StorageError> {
-    let mut rest = bytes;
-    while !rest.is_empty() {
-        let Some(body) = sound(rest) else {
-            if (1..rest.len()).any(|at| sound(&rest[at..]).is_some()) {
-                return Err(damaged(path, "checksum mismatch before the end of the journal"));
-            }
-            break;
-        };
+    let (mut end, mut bytes) = (0, Vec::new());
+    loop {
+        bytes.clear();
+        (&mut file).take(HEADER as u64).read_to_end(&mut bytes)?;
+        let length = bytes.first_chunk().map_or(0, |length| u32::from_le_bytes(*length));
+        (&mut file).take(length.into()).read_to_end(&mut bytes)?;
+        let Some(body) = sound(&bytes) else { break };
         visit(body)?;
-        rest = &rest[HEADER + body.len()..];
+        end += bytes.len();
     }
-    Ok(bytes.len() - rest.len())
+    file.read_to_end(&mut bytes)?;
+    if (1..bytes.len()).any(|at| sound(&bytes[at..]).is_some()) {
+        return Err(damaged(path, "checksum mismatch before the end of the journal"));
+    }
+    Ok(end)
 }
 
 fn damaged(path: &Path, what: &str) -> StorageError {
@@ -360,9 +349,8 @@ fn write(
                 Order::Rewrite(all) => {
                     // These records stand for all before, written or not.
                     records.clear();
-                    let bytes = grouped(all);
-                    base.store(bytes.len() as u64, Ordering::Relaxed);
-                    file = replace(dir, &bytes)?;
+                    file = replace(dir, all)?;
+                    base.store(file.metadata()?.len(), Ordering::Relaxed);
                 }
             }
             next = if length < GROUP_WANTED {
@@ -391,10 +379,19 @@ fn write(
     Ok(())
 }
 
-fn replace(dir: &Path, records: &[u8]) -> io::Result<File> {
+fn replace(dir: &Path, records: impl Iterator<Item = Vec<u8>>) -> io::Result<File> {
     let path: PathBuf = dir.join(format!("{NAME}.new"));
     let mut file = File::create(&path)?;
-    file.write_all(records)?;
+    file.write_all(FIRST_LINE)?;
+    let (mut records, mut some, mut length) = (records.peekable(), Vec::new(), 0);
+    while let Some(record) = records.next() {
+        length += record.len();
+        some.push(record);
+        if length >= REWRITTEN_GROUP || records.peek().is_none() {
+            file.write_all(&group(&std::mem::take(&mut some)))?;
+            length = 0;
+        }
+    }
     file.sync_all()?;
     std::fs::rename(&path, dir.join(NAME))?;
     File::open(dir)?.sync_all()?;
@@ -553,6 +550,15 @@ mod tests {
         let waiting = journal.waiting.clone();
         drop(journal);
         assert_eq!(waiting.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_rewrite_of_several_groups_is_read_whole() {
+        let dir = tempfile::tempdir().unwrap();
+        let records: Vec<Vec<u8>> = (0..10).map(|nth| vec![nth; REWRITTEN_GROUP / 3]).collect();
+        open(dir.path()).unwrap().0.rewrite(records.clone().into_iter());
+        assert_eq!(written(dir.path()), records);
+        assert!(!is_damaged(dir.path()));
     }
 
     #[test]

@@ -20,6 +20,7 @@
 //! **Not here:** how files are written (the driver), what the records mean (the other machines), the start
 //! ([`recovery`](super::recovery)).
 
+mod known;
 #[cfg(test)]
 mod large;
 #[cfg(test)]
@@ -31,12 +32,13 @@ use std::collections::{BTreeMap, VecDeque};
 use granary_core::commit::{Commit, CommitChange, NOTHING};
 use granary_core::id::{Ballot, GrainId, GrainName, Lsn, Seq};
 
+use self::known::{KnownGrains, Stored};
 use super::event::ClusterRecord;
 use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, CommitHash, GrainState, Payload, Proposal};
 use crate::replication::mutation::{Mutation, Rules};
 use crate::replication::record;
-use crate::slot::{GrainMap, Slot};
+use crate::slot::Slot;
 
 /// The first byte of a table. Commits begin with their format number, which differs from it.
 pub const TABLE: u8 = b'T';
@@ -55,14 +57,30 @@ pub trait Files {
     /// Appends a record to the journal. Give its mark to [`Persistence::journaled`] when the record is durable.
     fn journal(&mut self, mark: u64, record: &ClusterRecord);
     /// Replaces all records of the journal by these.
-    fn rewrite(&mut self, records: Vec<ClusterRecord>);
+    fn rewrite(&mut self, records: Snapshot);
+}
+
+/// Records that stand for a whole journal. There is one for every grain, so they are decoded only as they are read.
+pub struct Snapshot(Box<dyn Iterator<Item = ClusterRecord> + Send>);
+
+impl Iterator for Snapshot {
+    type Item = ClusterRecord;
+
+    fn next(&mut self) -> Option<ClusterRecord> {
+        self.0.next()
+    }
+}
+
+impl std::fmt::Debug for Snapshot {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Snapshot")
+    }
 }
 
 /// Decides which record goes into the commit log or the journal, and in which order.
 #[derive(Debug)]
 pub struct Persistence {
-    /// The grains in the log with their names: an id can't be turned back into a name.
-    grains: GrainMap<Known>,
+    grains: KnownGrains,
     tables: BTreeMap<GrainId, GrainState>,
     /// The place of the last commit given out; `durable`: the place up to which the log is durable.
     appended: Lsn,
@@ -80,22 +98,6 @@ pub struct Persistence {
     rules: Rules,
 }
 
-/// A grain's name, and its last record in the log.
-#[derive(Clone, Debug)]
-struct Known {
-    name: GrainName,
-    stored: Stored,
-}
-
-/// The last record of a grain in the log. The place tells this record from all others of the grain, even from one that
-/// says the same.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stored {
-    grain: GrainId,
-    accepted: Accepted,
-    at: Lsn,
-}
-
 #[derive(Debug)]
 struct PendingRecord {
     /// The log has to be durable up to this place first.
@@ -108,7 +110,7 @@ struct PendingRecord {
 #[derive(Debug)]
 enum Order {
     Write(u64, ClusterRecord),
-    Rewrite(Vec<ClusterRecord>),
+    Rewrite(Snapshot),
 }
 
 /// The file that a record goes into.
@@ -124,7 +126,7 @@ impl Persistence {
     pub fn new(durable: Lsn, rules: Rules) -> Persistence {
         Persistence {
             rules,
-            grains: GrainMap::default(),
+            grains: KnownGrains::new(),
             tables: BTreeMap::new(),
             appended: durable,
             durable,
@@ -137,8 +139,8 @@ impl Persistence {
     }
 
     /// The name of a grain that is stored.
-    pub fn name_of(&self, grain: GrainId) -> Option<&GrainName> {
-        self.grains.get(grain).map(|known| &known.name)
+    pub fn name_of(&self, grain: GrainId) -> Option<GrainName> {
+        self.grains.name(grain)
     }
 
     /// The last state of a grain that is stored here, counting all that was given out.
@@ -151,11 +153,7 @@ impl Persistence {
                 deleted: table.deleted,
             });
         }
-        self.record_of(grain).map(|stored| stored.accepted)
-    }
-
-    fn record_of(&self, grain: GrainId) -> Option<Stored> {
-        self.grains.get(grain).map(|known| known.stored)
+        self.grains.record(grain).map(|stored| stored.accepted)
     }
 
     /// A table's state.
@@ -163,16 +161,15 @@ impl Persistence {
         self.tables.get(&grain)
     }
 
-    /// Grains whose states or deletions are stored.
-    pub(super) fn all_stored(&self) -> impl Iterator<Item = (GrainId, Accepted)> {
-        let stored = self.grains.iter().map(|(_, known)| known.stored);
-        stored.map(|stored| (stored.grain, stored.accepted))
+    /// The grains of a slot whose states or deletions are stored.
+    pub(super) fn stored_in(&self, slot: Slot) -> impl Iterator<Item = (GrainId, Accepted)> {
+        self.grains.records(slot).map(|stored| (stored.grain, stored.accepted))
     }
 
     /// At a start: notes a grain's last record in the log.
     pub(super) fn found(&mut self, name: &GrainName, accepted: Accepted) {
         let (grain, at) = (name.id(), self.durable);
-        self.note_stored(name, Stored { grain, accepted, at });
+        self.grains.insert(name.clone(), Stored { grain, accepted, at });
     }
 
     /// At a start: takes in a journal record.
@@ -184,8 +181,8 @@ impl Persistence {
 
     /// At a start: has a grain taken out of the log, as the journal says.
     pub(super) fn takes_out(&mut self, grain: GrainId) {
-        let leaving = self.record_of(grain);
-        self.count(&leaving);
+        let leaving = self.grains.record(grain);
+        count(&mut self.left, &leaving);
         self.gone.extend(leaving);
     }
 
@@ -199,9 +196,9 @@ impl Persistence {
         for _ in 0..REMOVED_AT_ONCE {
             let Some(stored) = self.gone.pop_front() else { break };
             if self.is_last(&stored)
-                && let Some(known) = self.grains.remove(stored.grain)
+                && let Some(name) = self.grains.remove(stored.grain)
             {
-                self.appended = self.appended.max(files.append(&Commit::absence(known.name)));
+                self.appended = self.appended.max(files.append(&Commit::absence(name)));
             }
             if let Entry::Occupied(mut left) = self.left.entry(Slot::of(stored.grain)) {
                 *left.get_mut() -= 1;
@@ -211,12 +208,6 @@ impl Persistence {
             }
         }
         self.release(files);
-    }
-
-    fn count<'a>(&mut self, leaving: impl IntoIterator<Item = &'a Stored>) {
-        for stored in leaving {
-            *self.left.entry(Slot::of(stored.grain)).or_default() += 1;
-        }
     }
 
     /// Writes a record. Its mark is returned by [`Persistence::log_durable`] or comes by [`Persistence::journaled`]
@@ -244,12 +235,12 @@ impl Persistence {
                 body,
             } => self.install(grain, promised, accepted, body, files),
             record::ReplicaRecord::Discard => {
-                let here = self.grains.slot(slot).values().map(|known| known.stored).collect();
+                let here = self.grains.records(slot).collect();
                 self.leave(mark, here);
                 Place::Journal(record)
             }
             record::ReplicaRecord::Forget { grain, .. } => {
-                self.leave(mark, self.record_of(grain).into_iter().collect());
+                self.leave(mark, self.grains.record(grain).into_iter().collect());
                 Place::Journal(record)
             }
             other => Place::Journal(other),
@@ -263,7 +254,7 @@ impl Persistence {
     /// Takes grains out of the log when the journal's record with this mark is durable.
     fn leave(&mut self, mark: u64, leaving: Vec<Stored>) {
         if self.rules.breaks(Mutation::TakenOutFirst) {
-            self.count(&leaving);
+            count(&mut self.left, &leaving);
             self.gone.extend(leaving);
         } else {
             self.leaving.insert(mark, leaving);
@@ -297,10 +288,7 @@ impl Persistence {
             match self.held.pop_front().map(|held| held.what) {
                 Some(Order::Write(mark, record)) => {
                     // Only now: a `Ready` that is ahead of this record would otherwise wait for it, and so for itself.
-                    if let Some(leaving) = self.leaving.remove(&mark) {
-                        self.count(&leaving);
-                        self.leaving.insert(mark, leaving);
-                    }
+                    count(&mut self.left, self.leaving.get(&mark).into_iter().flatten());
                     files.journal(mark, &record);
                 }
                 Some(Order::Rewrite(records)) => files.rewrite(records),
@@ -318,19 +306,21 @@ impl Persistence {
     }
 
     /// Rewrites the journal: `snapshot` stands for all its records.
-    pub fn compact(&mut self, snapshot: impl Iterator<Item = ClusterRecord>, files: &mut dyn Files) {
+    pub fn compact(&mut self, snapshot: impl Iterator<Item = ClusterRecord> + Send + 'static, files: &mut dyn Files) {
         // First come deletions that the journal has forgotten and the log hasn't yet: the same grain may have a promise
         // since.
         let leaving = self.leaving.values().flatten().chain(&self.gone);
         let forgotten = leaving.filter(|stored| stored.accepted.deleted && self.is_last(stored));
-        let mut records: Vec<ClusterRecord> = forgotten
+        let records: Vec<ClusterRecord> = forgotten
             .map(|stored| {
                 let (grain, floor) = (stored.grain, stored.accepted.ballot);
                 ClusterRecord::Replica(Slot::of(grain), record::ReplicaRecord::Forget { grain, floor })
             })
             .collect();
-        records.extend(snapshot.map(|record| self.with_table(record)));
-        self.hold(None, Order::Rewrite(records), files);
+        let tables = self.tables.clone();
+        let rest = snapshot.map(move |record| with_table(&tables, record));
+        let all = Snapshot(Box::new(records.into_iter().chain(rest)));
+        self.hold(None, Order::Rewrite(all), files);
     }
 
     /// Whether the journal waits to be rewritten.
@@ -394,13 +384,12 @@ impl Persistence {
     /// delete.
     fn store(&mut self, grain: GrainId, accepted: Accepted, body: &Body, files: &mut dyn Files) -> Option<Lsn> {
         let commit = if body.is_empty() {
-            let known = self.grains.get(grain)?;
-            deletion(known.name.clone(), &accepted)
+            deletion(self.grains.name(grain)?, &accepted)
         } else {
             let commit = Commit::decode(body.as_bytes());
             commit.unwrap_or_else(|error| panic!("an accepted commit of {grain} can't be read: {error}"))
         };
-        let before = self.record_of(grain).map(|stored| stored.accepted);
+        let before = self.grains.record(grain).map(|stored| stored.accepted);
         let author = commit.ballot;
         let mut commit = as_stored(commit, &accepted, before);
         if self.rules.breaks(Mutation::AuthorsBallot) {
@@ -414,13 +403,13 @@ impl Persistence {
             }
         };
         self.appended = self.appended.max(at);
-        self.note_stored(&commit.grain, Stored { grain, accepted, at });
+        self.grains.insert(commit.grain, Stored { grain, accepted, at });
         Some(at)
     }
 
     /// Whether this is still the grain's last record.
     fn is_last(&self, stored: &Stored) -> bool {
-        self.record_of(stored.grain).as_ref() == Some(stored)
+        self.grains.record(stored.grain).as_ref() == Some(stored)
     }
 
     /// Gives the journal a record as soon as rules 2 and 3 let it. Records keep their order, so the durable ones are
@@ -439,16 +428,6 @@ impl Persistence {
         let after = if is_ahead { self.durable } else { self.appended };
         self.held.push_back(PendingRecord { after, without, what });
         self.release(files);
-    }
-
-    fn note_stored(&mut self, name: &GrainName, stored: Stored) {
-        match self.grains.get_mut(stored.grain) {
-            Some(known) => known.stored = stored,
-            None => {
-                let name = name.clone();
-                self.grains.insert(stored.grain, Known { name, stored });
-            }
-        }
     }
 
     /// Keeps a table that a record brings, or drops the tables of a given-up slot.
@@ -478,31 +457,21 @@ impl Persistence {
             self.tables.insert(grain, state);
         }
     }
+}
 
-    fn with_table(&self, record: ClusterRecord) -> ClusterRecord {
-        match record {
-            ClusterRecord::Replica(
-                slot,
-                record::ReplicaRecord::Install {
-                    grain,
-                    promised,
-                    accepted,
-                    body,
-                },
-            ) => {
-                let table = self.tables.get(&grain).map(|table| table.body.clone());
-                let body = body.or(table);
-                let install = record::ReplicaRecord::Install {
-                    grain,
-                    promised,
-                    accepted,
-                    body,
-                };
-                ClusterRecord::Replica(slot, install)
-            }
-            other => other,
-        }
+fn count<'a>(left: &mut BTreeMap<Slot, usize>, leaving: impl IntoIterator<Item = &'a Stored>) {
+    for stored in leaving {
+        *left.entry(Slot::of(stored.grain)).or_default() += 1;
     }
+}
+
+fn with_table(tables: &BTreeMap<GrainId, GrainState>, mut record: ClusterRecord) -> ClusterRecord {
+    if let ClusterRecord::Replica(_, record::ReplicaRecord::Install { grain, body, .. }) = &mut record {
+        *body = body
+            .take()
+            .or_else(|| tables.get(grain).map(|table| table.body.clone()));
+    }
+    record
 }
 
 /// Whether a body is a table's.

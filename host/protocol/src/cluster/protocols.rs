@@ -177,13 +177,13 @@ impl Protocols {
 
     /// Records that replace all earlier ones: replayed, they rebuild this host's part. The states that they name are in
     /// storage.
-    pub fn snapshot(&self) -> impl Iterator<Item = ClusterRecord> {
+    pub fn snapshot(&self) -> impl Iterator<Item = ClusterRecord> + Send + use<> {
         let chain = self.chain.snapshot().into_iter().map(ClusterRecord::Chain);
-        let replicas = self.replicas.iter().flat_map(|(slot, replica)| {
-            let records = replica.snapshot().into_iter();
+        let replicas = self.replicas.iter().map(|(slot, replica)| {
+            let records = replica.snapshot();
             records.map(move |record| ClusterRecord::Replica(slot, record))
         });
-        chain.chain(replicas)
+        chain.chain(replicas.collect::<Vec<_>>().into_iter().flatten())
     }
 
     /// Takes one input and appends the resulting outputs to `out`, in order. No message can make this panic.

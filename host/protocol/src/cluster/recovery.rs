@@ -103,26 +103,24 @@ impl Recovery {
             rules,
             ..
         } = self;
-        // Sorted by slot.
-        let stored: Vec<(GrainId, Accepted)> = persistence.all_stored().collect();
         let mut told = Vec::new();
         if founds {
-            let mut slots: Vec<Slot> = stored.iter().map(|(grain, _)| Slot::of(*grain)).collect();
-            slots.dedup();
-            told.extend(slots.into_iter().map(ready));
+            let slots = Slot::all().filter(|slot| persistence.stored_in(*slot).next().is_some());
+            told.extend(slots.map(ready));
             told.iter().for_each(|record| protocols.replay(now, record.clone()));
         }
-        for (grain, accepted) in stored {
-            let slot = Slot::of(grain);
-            let replica = protocols.replicas().replica(slot);
-            let (promised, known) = replica.map_or((None, None), |replica| replica.register(grain));
-            let is_ours = replica.is_some_and(|replica| replica.was_ready()) || promised.is_some();
-            let floor = forgotten.get(&grain).filter(|_| accepted.deleted && known.is_none());
-            let is_left = !is_ours || floor.is_some_and(|floor| accepted.ballot <= *floor);
-            if is_left && !rules.breaks(Mutation::LeftInTheLog) {
-                persistence.takes_out(grain);
-            } else if known.is_none_or(|known| !known.same_state(&accepted) || known.ballot < accepted.ballot) {
-                protocols.replay(now, ClusterRecord::Replica(slot, accept(grain, &accepted)));
+        for slot in Slot::all() {
+            for (grain, accepted) in persistence.stored_in(slot).collect::<Vec<_>>() {
+                let replica = protocols.replicas().replica(slot);
+                let (promised, known) = replica.map_or((None, None), |replica| replica.register(grain));
+                let is_ours = replica.is_some_and(|replica| replica.was_ready()) || promised.is_some();
+                let floor = forgotten.get(&grain).filter(|_| accepted.deleted && known.is_none());
+                let is_left = !is_ours || floor.is_some_and(|floor| accepted.ballot <= *floor);
+                if is_left && !rules.breaks(Mutation::LeftInTheLog) {
+                    persistence.takes_out(grain);
+                } else if known.is_none_or(|known| !known.same_state(&accepted) || known.ballot < accepted.ballot) {
+                    protocols.replay(now, ClusterRecord::Replica(slot, accept(grain, &accepted)));
+                }
             }
         }
         if let Some(missing) = missing(&protocols, &persistence) {

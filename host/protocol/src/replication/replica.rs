@@ -32,6 +32,7 @@ mod repair;
 mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 
 use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::time::Time;
@@ -45,6 +46,7 @@ use super::messages::{Accepted, GrainState, Message, NackReason};
 use super::mutation::{Mutation, Rules};
 use super::record::ReplicaRecord;
 use super::register::Register;
+use super::registers::Registers;
 use super::replica_set::Assignment;
 use super::requests::Requests;
 use crate::configuration::config::ConfigNumber;
@@ -186,7 +188,7 @@ pub struct Replica {
     /// Durable: the highest promise of a forgotten grain.
     pub(super) floor: Option<Ballot>,
     /// Only `write`, `remove` and `empty` change this, and keep `groups` and `digest` right.
-    pub(super) grains: BTreeMap<GrainId, Register>,
+    pub(super) grains: Registers,
     /// By host, the activations that it renews together.
     groups: BTreeMap<HostId, Group>,
     /// The sum of the grains' digests, for anti-entropy.
@@ -217,7 +219,7 @@ impl Replica {
             sealed: ConfigNumber(0),
             discarded: None,
             floor: None,
-            grains: BTreeMap::new(),
+            grains: Registers::default(),
             groups: BTreeMap::new(),
             digest: 0,
             install: None,
@@ -281,7 +283,7 @@ impl Replica {
 
     /// Records that stand for all before: replayed, they rebuild this replica. The states that they name are in
     /// storage.
-    pub fn snapshot(&self) -> Vec<ReplicaRecord> {
+    pub fn snapshot(&self) -> impl Iterator<Item = ReplicaRecord> + Send + use<> {
         let mut records = Vec::new();
         if let Some(n) = self.discarded {
             records.extend([ReplicaRecord::Seal { n }, ReplicaRecord::Discard]);
@@ -289,13 +291,13 @@ impl Replica {
         records.push(ReplicaRecord::Seal { n: self.sealed });
         let floor = self.floor;
         records.extend(self.ready.map(|n| ReplicaRecord::Ready { n, floor }));
-        records.extend(self.grains.iter().map(|(grain, register)| ReplicaRecord::Install {
-            grain: *grain,
+        let installs = self.grains.snapshot().map(|(grain, register)| ReplicaRecord::Install {
+            grain,
             promised: register.promised,
             accepted: register.accepted,
             body: None,
-        }));
-        records
+        });
+        records.into_iter().chain(installs)
     }
 
     /// Takes one input and appends what is to be done, in order. No message can make it panic. Returns whose ballots
@@ -371,8 +373,8 @@ impl Replica {
     /// The last accepted commits of all grains.
     pub fn accepted(&self) -> impl Iterator<Item = (GrainId, Accepted)> {
         self.grains
-            .iter()
-            .filter_map(|(grain, register)| Some((*grain, register.accepted?)))
+            .iter_from(Bound::Unbounded)
+            .filter_map(|(grain, register)| Some((grain, register.accepted?)))
     }
 
     /// Whether the slot is being taken over.
@@ -382,7 +384,7 @@ impl Replica {
 
     /// A grain's promise and last accepted commit. For status pages, listings and checkers.
     pub fn register(&self, grain: GrainId) -> (Option<Ballot>, Option<Accepted>) {
-        let register = self.grains.get(&grain);
+        let register = self.grains.get(grain);
         register.map_or((None, None), |register| (register.promised, register.accepted))
     }
 
@@ -394,8 +396,8 @@ impl Replica {
 
     /// Grains whose last commit deletes them: tombstones that wait until all replicas have them.
     pub fn tombstones(&self) -> impl Iterator<Item = GrainId> {
-        let deleted = self.grains.iter().filter(|(_, register)| register.is_deleted());
-        deleted.map(|(grain, _)| *grain)
+        let deleted = self.grains.stateless().filter(|(_, register)| register.is_deleted());
+        deleted.map(|(grain, _)| grain)
     }
 
     /// Tombstones that no activation is about to end, while the slot is served.
@@ -459,7 +461,7 @@ impl Replica {
 
     /// Forgets all grains, but not for which configuration the replica is sealed.
     pub(super) fn empty(&mut self) {
-        self.grains.clear();
+        self.grains = Registers::default();
         self.groups.clear();
         self.digest = 0;
         self.ready = None;

@@ -99,9 +99,9 @@ impl Files for Disk {
         self.journal.push(Written::Record(mark, record.clone()));
     }
 
-    fn rewrite(&mut self, records: Vec<ClusterRecord>) {
+    fn rewrite(&mut self, records: granary_protocol::cluster::persistence::Snapshot) {
         self.noted.push(Noted::Record("rewrite"));
-        self.journal.push(Written::Rewrite(records));
+        self.journal.push(Written::Rewrite(records.collect()));
     }
 }
 

@@ -21,7 +21,7 @@ impl Files for Counting {
         self.journaled.push(mark);
     }
 
-    fn rewrite(&mut self, _: Vec<ClusterRecord>) {}
+    fn rewrite(&mut self, _: Snapshot) {}
 }
 
 /// Giving up a thousand slots touches only the grains in those slots, however many names the host knows. The grains are
@@ -60,5 +60,6 @@ fn slots_are_given_up_in_small_steps_however_many_names_are_known() {
     }
     assert_eq!(files.appended, leaving);
     assert_eq!(steps, leaving.div_ceil(REMOVED_AT_ONCE as u64));
-    assert_eq!(persistence.all_stored().count() as u64, NAMES as u64 - leaving);
+    let stored = Slot::all().flat_map(|slot| persistence.stored_in(slot));
+    assert_eq!(stored.count() as u64, NAMES as u64 - leaving);
 }

@@ -47,8 +47,8 @@ impl Files for Disk {
         self.journal.push(Written::Record(mark, record.clone()));
     }
 
-    fn rewrite(&mut self, records: Vec<ClusterRecord>) {
-        self.journal.push(Written::Rewrite(records));
+    fn rewrite(&mut self, records: Snapshot) {
+        self.journal.push(Written::Rewrite(records.collect()));
     }
 }
 

@@ -149,7 +149,7 @@ impl Replica {
     ) {
         let Some(register) = self
             .grains
-            .get(&grain)
+            .get(grain)
             .filter(|register| register.promised == Some(ballot))
         else {
             return;
@@ -234,7 +234,7 @@ impl Replica {
 
     /// Forgets a deleted grain, and leaves its promise to the floor.
     fn forget(&mut self, grain: GrainId, ballot: Ballot, hash: CommitHash, out: &mut Vec<Output>) {
-        let register = self.grains.get(&grain);
+        let register = self.grains.get(grain);
         if register.is_some_and(|register| register.forgets(ballot, hash)) {
             self.drop_register(grain, out);
         }
@@ -256,8 +256,9 @@ impl Replica {
         }
         let unused_nanos = self.limits.unused_nanos;
         let unused = self
-            .read_all(..)
-            .filter(|(_, register)| register.is_unused(now, unused_nanos));
+            .grains
+            .stateless()
+            .filter(|(_, register)| self.as_renewed(*register).is_unused(now, unused_nanos));
         let unused: Vec<GrainId> = unused.map(|(grain, _)| grain).collect();
         unused.into_iter().for_each(|grain| self.drop_register(grain, out));
     }
@@ -287,7 +288,7 @@ impl Replica {
 
     /// Whether there's room for one more grain, and for one more response that waits.
     fn check_room(&self, grain: GrainId) -> Result<(), NackReason> {
-        let is_full = self.grains.len() >= self.limits.grains && !self.grains.contains_key(&grain);
+        let is_full = self.grains.len() >= self.limits.grains && self.grains.get(grain).is_none();
         if is_full || self.waiting.len() >= self.limits.waiting {
             return Err(NackReason::Full);
         }
@@ -363,7 +364,7 @@ impl Replica {
         (accepted, state): (Accepted, &GrainState),
         out: &mut Vec<Output>,
     ) {
-        let Some(register) = self.grains.get(&grain) else {
+        let Some(register) = self.grains.get(grain) else {
             return;
         };
         let (slot, body) = (self.slot, state.body.clone());

@@ -8,7 +8,7 @@
 //!
 //! **Not here:** which activations are in a group ([`renewal`](crate::replication::renewal)).
 
-use std::ops::RangeBounds;
+use std::ops::Bound;
 
 use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::time::Time;
@@ -62,7 +62,7 @@ impl Replica {
                     }
                 }
                 let is_held = |(grain, ballot): &(GrainId, Ballot)| {
-                    let holder = self.grains.get(grain).and_then(|register| register.holder);
+                    let holder = self.grains.get(*grain).and_then(|register| register.holder);
                     holder.is_some_and(|holder| (holder.host, holder.ballot) == (from, *ballot))
                 };
                 if let Some(number) = group.filter(|_| good.len() == asked && good.iter().all(is_held)) {
@@ -110,7 +110,7 @@ impl Replica {
     /// therefore stays good. So does its epoch.
     pub(super) fn keeping_group(&mut self, grain: GrainId, ballot: Ballot, end: impl FnOnce(&mut Replica)) {
         // A late request may remove the holder of a later activation, which the host does count on.
-        let holder = self.grains.get(&grain).and_then(|register| register.holder);
+        let holder = self.grains.get(grain).and_then(|register| register.holder);
         if holder.is_some_and(|holder| holder.ballot != ballot) {
             return end(self);
         }
@@ -122,19 +122,19 @@ impl Replica {
 
     /// A grain's register. Its holder's time is what renewals have made of it.
     pub(super) fn read(&self, grain: GrainId) -> Option<Register> {
-        self.grains.get(&grain).map(|register| self.as_renewed(register))
+        self.grains.get(grain).map(|register| self.as_renewed(register))
     }
 
-    /// The registers of these grains, in order.
-    pub(super) fn read_all(&self, grains: impl RangeBounds<GrainId>) -> impl Iterator<Item = (GrainId, Register)> {
-        let registers = self.grains.range(grains);
-        registers.map(|(grain, register)| (*grain, self.as_renewed(register)))
+    /// The registers from this grain on, in order.
+    pub(super) fn read_from(&self, first: Bound<GrainId>) -> impl Iterator<Item = (GrainId, Register)> {
+        let registers = self.grains.iter_from(first);
+        registers.map(|(grain, register)| (grain, self.as_renewed(register)))
     }
 
-    fn as_renewed(&self, register: &Register) -> Register {
+    pub(super) fn as_renewed(&self, register: Register) -> Register {
         Register {
             holder: register.holder.map(|holder| self.renewed(holder)),
-            ..*register
+            ..register
         }
     }
 
@@ -169,7 +169,7 @@ impl Replica {
 
     /// Takes a grain's register away.
     pub(super) fn remove(&mut self, grain: GrainId) -> Option<Register> {
-        let register = self.grains.remove(&grain)?;
+        let register = self.grains.remove(grain)?;
         self.changed(register.holder, None);
         self.digest = self.digest.wrapping_sub(digest(grain, register.accepted));
         Some(register)

@@ -193,11 +193,11 @@ impl Replica {
         let Some(install) = &mut self.install else { return };
         install.floor = install.floor.max(floor);
         for head in heads {
-            let is_known = |own: &Register| {
+            let is_known = |own: Register| {
                 let knows_holder = own.holder.is_some() || head.holder.is_none();
                 own.promised >= head.promised && own.accepted >= head.accepted && knows_holder
             };
-            if !self.grains.get(&head.grain).is_some_and(is_known) {
+            if !self.grains.get(head.grain).is_some_and(is_known) {
                 install.hear(from, head, now);
             }
         }
@@ -247,7 +247,7 @@ impl Replica {
         let first = after.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
         // Grains from before the sources are left over: deleted ones would come back.
         let is_stale = self.ready.is_none_or(|ready| ready < oldest);
-        let mut rest = self.read_all((first, std::ops::Bound::Unbounded)).filter(|_| !is_stale);
+        let mut rest = self.read_from(first).filter(|_| !is_stale);
         let heads: Vec<_> = rest
             .by_ref()
             .take(self.limits.page)
@@ -279,7 +279,7 @@ impl Replica {
             let mut missing = BTreeMap::new();
             let mut known = Vec::new();
             for (grain, found) in &install.found {
-                let own = self.grains.get(grain).and_then(|register| register.accepted);
+                let own = self.grains.get(*grain).and_then(|register| register.accepted);
                 let is_here =
                     |last: Accepted| last.deleted || own.is_some_and(|own| own >= last || own.same_state(&last));
                 if found.accepted.is_none_or(is_here) {

@@ -96,7 +96,7 @@ impl Replica {
     pub(super) fn repair_listed(&mut self, now: Time, from: HostId, heads: &[GrainHead], out: &mut Vec<Output>) {
         let Some(repair) = &mut self.repair else { return };
         for head in heads {
-            let own = self.grains.get(&head.grain).and_then(|register| register.accepted);
+            let own = self.grains.get(head.grain).and_then(|register| register.accepted);
             if let Some(theirs) = head.accepted.filter(|theirs| is_behind(own, *theirs)) {
                 let ahead = repair.ahead.entry(head.grain).or_default();
                 ahead.peers.push((from, theirs));

@@ -232,10 +232,10 @@ fn a_snapshot_stands_for_all_records_before() {
         },
         &[],
     );
-    let snapshot = world.replica.snapshot();
+    let snapshot: Vec<_> = world.replica.snapshot().collect();
     let mut again = Replica::new(host(1), Slot::of(GRAIN), Limits::default(), Rules::default());
     snapshot.iter().for_each(|record| again.replay(Time(0), record));
-    assert_eq!(again.snapshot(), snapshot);
+    assert_eq!(again.snapshot().collect::<Vec<_>>(), snapshot);
     assert_eq!((again.floor, again.serves()), (Some(ballot(3)), Some(ConfigNumber(1))));
 }
 
