@@ -308,7 +308,9 @@ NATIVE(set_mark) { return granary_mark = JS_ToBool(ctx, argv[0]), JS_UNDEFINED; 
 
 NATIVE(job_owners) { return granary_job_owners(ctx); }
 
-NATIVE(dependents) { return granary_dependents(ctx, argv[0], JS_ToBool(ctx, argv[1])); }
+NATIVE(dependents) { return granary_dependents(ctx, argv[0], JS_ToBool(ctx, argv[1]), JS_ToBool(ctx, argv[2])); }
+
+NATIVE(runs_code_of) { return JS_NewBool(ctx, granary_runs_code_of(ctx, argv[0], integer(ctx, argv[1]))); }
 
 NATIVE(reassign) { return granary_reassign(argv[0], integer(ctx, argv[1]), integer(ctx, argv[2])), JS_UNDEFINED; }
 
@@ -380,7 +382,8 @@ static const struct {
     {"setMark", 1, set_mark},
     {"jobOwners", 0, job_owners},
     {"dropJobs", 2, drop_jobs},
-    {"dependents", 2, dependents},
+    {"dependents", 3, dependents},
+    {"runsCodeOf", 2, runs_code_of},
     {"reassign", 3, reassign},
     {"resolvers", 4, resolvers},
     {"kindOf", 1, kind_of},

@@ -139,17 +139,31 @@ void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason) {
     granary_owner = owner;
 }
 
-JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches) {
+// `tail.then(job, job)`, or the `catch` of `tail.catch(() => {}).then(job)`.
+static bool is_queue_link(JSPromiseReactionData *on_value, JSPromiseReactionData *on_error, JSPromiseData *derived) {
+    if (!js_class_has_bytecode(JS_GetClassID(on_error->handler))) return false;
+    if (on_value->is_for_both) return true;
+    if (!JS_IsUndefined(on_value->handler) || !derived || list_empty(&derived->promise_reactions[0])) return false;
+    JSPromiseReactionData *next = list_entry(derived->promise_reactions[0].next, JSPromiseReactionData, link);
+    return next->owner && js_class_has_bytecode(JS_GetClassID(next->handler));
+}
+
+JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches, bool sharing_fate) {
     JSValue dependents = JS_NewArray(ctx);
     JSPromiseData *data = JS_GetOpaque(promise, JS_CLASS_PROMISE);
     if (!data || JS_IsException(dependents)) return dependents;
-    struct list_head *link;
+    // Each `then` adds one reaction to either list.
+    struct list_head *link, *error_link = &data->promise_reactions[1];
     uint32_t count = 0;
     list_for_each(link, &data->promise_reactions[0]) {
+        error_link = error_link->next;
         JSPromiseReactionData *reaction = list_entry(link, JSPromiseReactionData, link);
         JSValue next = settled_by(reaction->handler, reaction->resolving_funcs[0]);
         if (JS_IsNull(next) && with_catches) next = yielded_by(reaction->handler);
         JSPromiseData *derived = JS_GetOpaque(next, JS_CLASS_PROMISE);
+        bool is_settled = derived && derived->promise_state != JS_PROMISE_PENDING;
+        JSPromiseReactionData *on_error = list_entry(error_link, JSPromiseReactionData, link);
+        if (sharing_fate && (is_settled || is_queue_link(reaction, on_error, derived))) continue;
         bool is_last = derived && list_empty(&derived->promise_reactions[0]);
         if (!with_catches && is_last && JS_IsUndefined(reaction->handler)) continue;
         JS_SetPropertyUint32(ctx, dependents, count++, js_dup(next));

@@ -22,14 +22,17 @@ void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason);
 // An array with the promises that the reactions to a pending promise will settle. It has null where that is unknown.
 // A `catch` at the end of a chain does nothing with the value, and counts only `with_catches`. So does a generator,
 // whose later calls of `next` may still want the value.
-JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches);
+// `sharing_fate` omits those that are settled, and the next job of a queue that ignores this promise's failure.
+JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches, bool sharing_fate);
 
 // Gives one task's reactions to a pending promise to another.
 void granary_reassign(JSValueConst promise, int64_t from, int64_t to);
 
-// The pending promises whose `resolve` or `reject` can be reached from the objects in the array `roots`, nearest first.
-// With `null` the roots are the running functions. In the returned array each is followed by the task that has created it.
-// A promise leads to its reactions only as a root.
-// The search passes through at most `hops` objects that are not code, through no object that is in the array `barriers` or
-// has its prototype there, and if it `is_local`, through nothing that top-level code has made.
+// Searches the heap from the objects in the array `roots`, or with `null` from the running functions, for the `resolve` and
+// `reject` of pending promises. A promise leads to its reactions only as a root. `resolvers` in src/runtime/host.ts describes
+// the result. The search passes through at most `hops` objects that are not code, through no object that is in the array
+// `barriers` or has its prototype there, and if it `is_local`, through nothing that top-level code has made.
 JSValue granary_resolvers(JSContext *ctx, JSValueConst roots, JSValueConst barriers, uint32_t hops, bool is_local);
+
+// Whether the task has created a function that the promise will call or resume, or with `null` one that is running.
+bool granary_runs_code_of(JSContext *ctx, JSValueConst promise, int64_t task);

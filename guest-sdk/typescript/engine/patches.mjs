@@ -67,7 +67,7 @@ const LAST_JOB = 'list_entry(ctx->rt->job_list.prev, JSJobEntry, link)';
 
 /**
  * Promise reactions and jobs remember their owner and whether one callback handles both outcomes. Jobs also remember their
- * mark, and resolving functions their creator.
+ * mark, and objects their creator.
  */
 const OWNERS = [
   [
@@ -99,6 +99,13 @@ const OWNERS = [
   ],
   ['} JSPromiseFunctionDataResolved;', 'int64_t creator; } JSPromiseFunctionDataResolved;'],
   ['sr->already_resolved = false;', 'sr->already_resolved = false; sr->creator = granary_owner;'],
+  // An object has room for only 15 bits of its creator: after its flags, and in a field that only QuickJS's pools use.
+  ['uint16_t class_id; /* see JS_CLASS_x */', 'uint8_t creator_high : 7; uint16_t class_id;'],
+  [
+    'p->class_id = class_id;\n    p->extensible = true;',
+    `p->class_id = class_id; p->extensible = true;
+    js_rc(p)->block_size_idx = granary_owner >> 1; p->creator_high = granary_owner >> 9;`,
+  ],
 ];
 
 /** Each text, which must occur exactly once, and its replacement. */

@@ -1,16 +1,31 @@
-// `granary_resolvers` of jobs.h: a breadth-first search of the heap. Part of internals.c, because it needs QuickJS's types.
+// The searches of jobs.h for who can settle a promise. Part of internals.c, because they need QuickJS's types.
 
 // A search visits this many objects, this many members at each end of a collection, and returns this many promises.
-enum { SEARCHED_OBJECTS = 2048, SEARCHED_MEMBERS = 128, FOUND_PROMISES = 64 };
+enum { SEARCHED_OBJECTS = 2048, SEARCHED_MEMBERS = 128, FOUND_PROMISES = 64, POSTPONED_FUNCTIONS = 128 };
 
-// It lives on the stack and changes no reference count, so that a search leaves the grain's pages as they are.
 typedef struct {
-    JSGCObjectHeader *seen[2 * SEARCHED_OBJECTS], *queue[SEARCHED_OBJECTS];
-    // How many objects other than functions lie between a root and each entry of the queue.
-    uint16_t hops[SEARCHED_OBJECTS], next_hops;
-    uint32_t count;
+    JSGCObjectHeader *object;
+    // How many objects other than functions lie between a root and this one.
+    uint16_t hops;
+    // The tag of the object that holds this one, if that also holds a function, as a queue's entry does.
+    uint16_t entry_tag;
+} Visit;
+
+// It is breadth first. It lives on the stack and changes no reference count, so it leaves the grain's pages as they are.
+typedef struct {
+    JSGCObjectHeader *seen[2 * SEARCHED_OBJECTS];
+    Visit queue[SEARCHED_OBJECTS], next;
+    // Top-level functions come last. They lead to most of the script, and would crowd out a queue's own objects.
+    Visit postponed[POSTPONED_FUNCTIONS];
+    uint32_t count, postponed_count;
     bool is_local;
 } Search;
+
+static uint16_t tag_of_owner(int64_t owner) { return owner >> 1 & 0x7fff; }
+
+static uint16_t tag_of(JSObject *object) { return object->creator_high << 8 | js_rc(object)->block_size_idx; }
+
+static bool is_script_function(JSValueConst value) { return js_class_has_bytecode(JS_GetClassID(value)); }
 
 // QuickJS's callback for an object's children has no parameter for this.
 static Search *search;
@@ -22,11 +37,12 @@ static JSGCObjectHeader **slot_of(JSGCObjectHeader *object) {
     }
 }
 
-static void enqueue(JSGCObjectHeader *object) {
+static void enqueue(JSGCObjectHeader *object, bool is_postponed) {
     JSGCObjectHeader **slot = slot_of(object);
-    if (*slot || search->count == SEARCHED_OBJECTS) return;
-    search->hops[search->count] = search->next_hops;
-    *slot = search->queue[search->count++] = object;
+    if (*slot || search->count == SEARCHED_OBJECTS || (is_postponed && search->postponed_count == POSTPONED_FUNCTIONS)) return;
+    *slot = search->next.object = object;
+    if (is_postponed) search->postponed[search->postponed_count++] = search->next;
+    else search->queue[search->count++] = search->next;
 }
 
 static void visit(JSRuntime *rt, JSGCObjectHeader *child) {
@@ -34,9 +50,11 @@ static void visit(JSRuntime *rt, JSGCObjectHeader *child) {
     int type = JS_GC_TYPE(child);
     // The collector would go on to the whole frame of a captured variable.
     if (type == JS_GC_OBJ_TYPE_VAR_REF) JS_MarkValue(rt, *((JSVarRef *)child)->pvalue, visit);
-    // Holding a promise does not settle it.
-    bool is_object = type == JS_GC_OBJ_TYPE_JS_OBJECT && ((JSObject *)child)->class_id != JS_CLASS_PROMISE;
-    if (is_object || type == JS_GC_OBJ_TYPE_ASYNC_FUNCTION) enqueue(child);
+    // Holding a promise does not settle it, and built-in functions lead only to each other.
+    JSClassID kind = type == JS_GC_OBJ_TYPE_JS_OBJECT ? ((JSObject *)child)->class_id : 0;
+    bool is_object = kind && kind != JS_CLASS_PROMISE && kind != JS_CLASS_C_FUNCTION;
+    bool is_function = is_object && is_script_function(JS_MKPTR(JS_TAG_OBJECT, child));
+    if (is_object || type == JS_GC_OBJ_TYPE_ASYNC_FUNCTION) enqueue(child, is_function && granary_is_sealed(js_rc(child)));
 }
 
 // Leaves out methods and `prototype`, through which every class would lead to most of a package's code.
@@ -94,32 +112,45 @@ static bool is_barrier(JSObject *object, JSObject *barriers) {
     return false;
 }
 
+static bool holds_function(JSObject *object) {
+    for (uint32_t i = 0; i < object->shape->prop_count && i < SEARCHED_MEMBERS; i++) {
+        if (is_script_function(granary_member(JS_MKPTR(JS_TAG_OBJECT, object), i).value)) return true;
+    }
+    return false;
+}
+
+// Null unless the frame is that of an async function. A native function's leaves `cur_gc_obj` uninitialized.
+static JSAsyncFunctionData *async_function_of(JSStackFrame *frame) {
+    JSGCObjectHeader *object = is_script_function(frame->cur_func) ? frame->cur_gc_obj : NULL;
+    return object && JS_GC_TYPE(object) == JS_GC_OBJ_TYPE_ASYNC_FUNCTION ? (JSAsyncFunctionData *)object : NULL;
+}
+
 static void enqueue_roots(JSRuntime *rt, JSValueConst roots) {
-    if (JS_IsNull(roots)) {
-        for (JSStackFrame *frame = rt->current_stack_frame; frame; frame = frame->prev_frame) {
-            JS_MarkValue(rt, frame->cur_func, visit);
-            // An async function's frame also has its `this`. A native function's leaves the field uninitialized.
-            if (js_class_has_bytecode(JS_GetClassID(frame->cur_func)) && frame->cur_gc_obj) visit(rt, frame->cur_gc_obj);
-        }
+    if (!JS_IsNull(roots)) {
+        JSObject *list = JS_VALUE_GET_OBJ(roots);
+        for (uint32_t i = 0; i < list->u.array.count; i++) enqueue(JS_VALUE_GET_PTR(list->u.array.u.values[i]), false);
         return;
     }
-    JSObject *list = JS_VALUE_GET_OBJ(roots);
-    for (uint32_t i = 0; i < list->u.array.count; i++) enqueue(JS_VALUE_GET_PTR(list->u.array.u.values[i]));
+    for (JSStackFrame *frame = rt->current_stack_frame; frame; frame = frame->prev_frame) {
+        JS_MarkValue(rt, frame->cur_func, visit);
+        JSAsyncFunctionData *function = async_function_of(frame);
+        if (!function) continue;
+        visit(rt, &function->header);
+        JS_MarkValue(rt, function->resolving_funcs[0], visit);
+    }
 }
 
 JSValue granary_resolvers(JSContext *ctx, JSValueConst roots, JSValueConst barriers, uint32_t hops, bool is_local) {
     Search state = {.is_local = is_local};
     search = &state;
     enqueue_roots(ctx->rt, roots);
-    struct {
-        JSValue promise;
-        int64_t creator;
-    } found[FOUND_PROMISES];
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < state.count && count < FOUND_PROMISES; i++) {
-        JSObject *object = (JSObject *)state.queue[i];
-        state.next_hops = state.hops[i];
-        if (JS_GC_TYPE(state.queue[i]) == JS_GC_OBJ_TYPE_ASYNC_FUNCTION) {
+    JSValue found[FOUND_PROMISES][4];
+    uint32_t count = 0, objects = 0;
+    for (uint32_t next = 0, resumed = 0; count < FOUND_PROMISES && (next < state.count || resumed < state.postponed_count);) {
+        Visit at = next < state.count ? state.queue[next++] : state.postponed[resumed++];
+        JSObject *object = (JSObject *)at.object;
+        state.next = (Visit){.hops = at.hops};
+        if (JS_GC_TYPE(at.object) == JS_GC_OBJ_TYPE_ASYNC_FUNCTION) {
             // Its own promise is among the dependents of what it awaits.
             JSAsyncFunctionData *function = (JSAsyncFunctionData *)object;
             if (function->is_active) async_func_mark(ctx->rt, &function->func_state, visit);
@@ -127,19 +158,44 @@ JSValue granary_resolvers(JSContext *ctx, JSValueConst roots, JSValueConst barri
                    object->class_id == JS_CLASS_PROMISE_REJECT_FUNCTION) {
             JSPromiseFunctionData *data = object->u.promise_function_data;
             if (data->presolved->already_resolved) continue;
-            found[count].promise = js_dup(data->promise);
-            found[count++].creator = data->presolved->creator & ~1;
+            JSValue *entry = found[count++];
+            entry[0] = js_dup(data->promise);
+            entry[1] = js_int64(data->presolved->creator & ~1);
+            entry[2] = js_int32(at.hops);
+            entry[3] = js_bool(at.entry_tag && at.entry_tag == tag_of_owner(data->presolved->creator));
         } else if (!is_barrier(object, JS_VALUE_GET_OBJ(barriers))) {
-            state.next_hops += !is_code(ctx, object);
-            if (state.next_hops <= hops) visit_children(ctx->rt, object);
+            bool is_data = !is_code(ctx, object);
+            objects += is_data;
+            state.next = (Visit){.hops = at.hops + is_data, .entry_tag = is_data && holds_function(object) ? tag_of(object) : 0};
+            if (state.next.hops <= hops) visit_children(ctx->rt, object);
         }
     }
     search = NULL;
     // Only now, since an allocation may collect garbage.
-    JSValue pairs = JS_NewArray(ctx);
-    for (uint32_t i = 0; i < count; i++) {
-        JS_SetPropertyUint32(ctx, pairs, 2 * i, found[i].promise);
-        JS_SetPropertyUint32(ctx, pairs, 2 * i + 1, JS_NewInt64(ctx, found[i].creator));
+    JSValue list = JS_NewArray(ctx);
+    JS_SetPropertyUint32(ctx, list, 0, js_int32(objects + state.postponed_count));
+    for (uint32_t i = 0; i < count; i++) JS_SetPropertyUint32(ctx, list, 1 + i, JS_NewArrayFrom(ctx, 4, found[i]));
+    return list;
+}
+
+static bool is_function_of(JSValueConst function, int64_t task) {
+    if (JS_GetClassID(function) == JS_CLASS_ASYNC_FUNCTION_RESOLVE) {
+        JSAsyncFunctionData *suspended = JS_VALUE_GET_OBJ(function)->u.async_function_data;
+        return suspended->is_active && is_function_of(suspended->func_state.frame.cur_func, task);
     }
-    return pairs;
+    return tag_of_owner(task) && is_script_function(function) && tag_of(JS_VALUE_GET_OBJ(function)) == tag_of_owner(task);
+}
+
+bool granary_runs_code_of(JSContext *ctx, JSValueConst promise, int64_t task) {
+    JSPromiseData *data = JS_GetOpaque(promise, JS_CLASS_PROMISE);
+    if (data) {
+        struct list_head *link;
+        list_for_each(link, &data->promise_reactions[0]) {
+            if (is_function_of(list_entry(link, JSPromiseReactionData, link)->handler, task)) return true;
+        }
+    }
+    for (JSStackFrame *frame = data ? NULL : ctx->rt->current_stack_frame; frame; frame = frame->prev_frame) {
+        if (is_function_of(frame->cur_func, task)) return true;
+    }
+    return false;
 }

@@ -154,7 +154,7 @@ export const ctx = {
   /** Who made the call or sent the message. */
   get caller(): Caller {
     if (isLeftoverCode() || isRunningForOther()) {
-      throw new Error(
+      throw new TypeError(
         "this code is running in another task's step: read `ctx.caller` or `ctx.user` before queueing it",
       );
     }

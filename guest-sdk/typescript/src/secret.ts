@@ -37,9 +37,15 @@ function guardBytes(text: string, bytes: Uint8Array): void {
 }
 
 /** Code that computes with a key asks for its length or iterates over it. Code that passes it to `importKey` does not. */
-function guard(bytes: Uint8Array): void {
+function guard(bytes: Uint8Array): Uint8Array {
   const refused = { get: refuseReading };
-  Object.defineProperties(bytes, { length: refused, [Symbol.iterator]: refused, [ON_COPY]: { value: guard } });
+  return Object.defineProperties(bytes, {
+    length: refused,
+    [Symbol.iterator]: refused,
+    [ON_COPY]: { value: guard },
+    slice: { value: (...range: number[]) => guard(Uint8Array.prototype.slice.call(bytes, ...range)) },
+    subarray: { value: (...range: number[]) => guard(Uint8Array.prototype.subarray.call(bytes, ...range)) },
+  });
 }
 
 /** Older packages get a key's UTF-8 from `unescape(encodeURIComponent(key))`. */

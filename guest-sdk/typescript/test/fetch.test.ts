@@ -291,6 +291,21 @@ test("a task that awaits another's timer gets it when that one ends", async () =
   assert.deepEqual([host.now - now, host.logs], [1000, []]);
 });
 
+test("a package's error ends its task also if it is thrown again after a compensation", async () => {
+  const wrapped = `class ApiError extends Error {}
+    try { await ctx.sleep(5).catch(() => {}); throw await fetch(${URL}).then(() => new ApiError("500"), (cause) => new ApiError("down", { cause })) }
+    catch (error) { await ctx.sleep(5); throw error }`;
+  const refused = await start(wrapped);
+  refused.host.advance(5);
+  refused.next().respond({ status: 500 });
+  await assert.rejects(refused.task.result(), { code: 'bad_reply' });
+  const cancelled = await start(
+    wrapped.replace('ctx.sleep(5).catch(() => {})', 'new Promise((it) => setTimeout(it, 5))'),
+  );
+  cancelled.task.cancel();
+  await assert.rejects(cancelled.task.result(), { code: 'cancelled' });
+});
+
 const LOCKED = `const locked = (run) => new Promise((resolve, reject) => {
     const start = () => run().then(resolve, reject).finally(() => (shared.queue.shift(), shared.queue[0]?.()));
     if ((shared.queue ??= []).push(start) === 1) start();

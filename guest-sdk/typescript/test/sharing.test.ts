@@ -14,7 +14,7 @@ const LIMITERS: Record<string, string> = {
   bottleneck: '((it) => (job) => it.schedule(job))(new Bottleneck({ minTime: 1000, maxConcurrent: 1 }))',
 };
 const PRELUDE = `// @ts-nocheck
-import Bottleneck from 'bottleneck/light.js';
+import Bottleneck from 'bottleneck';
 import pLimit from 'p-limit';
 import PQueue from 'p-queue';
 const makers = { ${Object.entries(LIMITERS).map(([name, code]) => `'${name}': () => ${code}`)} };
@@ -243,14 +243,150 @@ test("a batcher in the grain's fields still fires when the task that has set its
   assert.deepEqual(await outcomes(handles), [null, 1000]);
 });
 
-test('timers that can wake no task never run, and do not push out one that can', async () => {
-  const scene = new Scene('atTopLevel["p-limit"]');
+test('forgotten timers neither wake a grain, nor push out or hide one that a task needs', async () => {
+  const scene = new Scene('atTopLevel["p-queue by time"]');
   await scene.run('shared.timer = new Promise((resolve) => setTimeout(resolve, 1000, 7))');
-  await scene.run('setInterval(() => note("tick"), 100); setTimeout(() => { throw new Error("watchdog") }, 10)');
-  await scene.many(80, 'setTimeout(() => note("stale"), 5000)');
-  const handles = await scene.many(2, 'await add(() => ctx.sleep(100)); return await shared.timer');
+  await scene.run(
+    'const rows = Array.from({ length: 99 }, () => Array.from({ length: 99 }, Object)); setInterval(() => note(rows), 1)',
+  );
+  await scene.many(80, 'new Promise((resolve, reject) => setTimeout(() => note(resolve, reject), 50_000))');
+  const handles = await scene.many(4, 'await add(() => ctx.sleep(100)); return await shared.timer');
   scene.host.advance(DAY);
-  assert.deepEqual([await outcomes(handles), await scene.notes()], [[7, 7], []]);
+  assert.deepEqual([await outcomes(handles), await scene.notes()], [[7, 7, 7, 7], []]);
+});
+
+test('an overdue timeout runs before the next step or write, and an immediate one at the end of its task', async () => {
+  const scene = new Scene();
+  const grain = scene.host.grain<Scripted>('scripted', 'a');
+  await scene.run(
+    'setTimeout(note, 1, 1); setTimeout(() => { note(3); setTimeout(note, 9, 4) }, 30); setTimeout(note, 20, 2)',
+  );
+  scene.host.advance(DAY);
+  assert.deepEqual(await scene.notes(), [1]);
+  assert.deepEqual(await grain.write('return this.notes'), [1, 2, 3]);
+  scene.host.advance(9);
+  assert.deepEqual(await (await scene.run('return this.notes')).result(), [1, 2, 3, 4]);
+});
+
+test('a task gives a timer back once it cannot be woken by it', async () => {
+  const scene = new Scene();
+  await scene.run(`setTimeout(() => this.notes, ${DAY})`);
+  const handle = await scene.run(
+    `await new Promise((it) => { this.wake = it }); delete this.wake; await ctx.sleep(${DAY})`,
+  );
+  await scene.host.grain<Scripted>('scripted', 'a').write('this.wake()');
+  scene.host.advance(1);
+  assert.equal(handle.status().waits.length, 1);
+});
+
+test('a call that is under way does not delay the timer that its task needs', async () => {
+  const scene = new Scene('atTopLevel["p-queue by time"]');
+  await scene.run(`await ctx.sleep(${DAY})`);
+  await scene.run('await add(async () => {}); add(async () => {})');
+  await scene.run(`ctx.grain("scripted", "b").run("await ctx.sleep(${DAY})"); await add(async () => note("ran"))`);
+  scene.host.advance(5000);
+  assert.deepEqual(await scene.notes(), ['ran']);
+});
+
+const EVENT = `await new Promise((resolve) => {
+  Object.assign(shared, { wake: resolve, bus: { subscribers: [resolve], count: 0 }, approve: () => resolve(ctx.user) });
+})`;
+
+test("code that merely holds another task's `resolve` keeps its signal, its cancellation and its caller", async () => {
+  const both = (wait: string) => `const { wake } = shared;
+    await new Promise((resolve, reject) => ${wait}.then((value) => { wake(); resolve(value) }, reject))`;
+  const signalled = new Scene();
+  const first = [await signalled.run(EVENT), await signalled.run(both('ctx.signal("word")'))];
+  await signalled.host.grain<Scripted>('scripted', 'a').word('go', first[1]?.id);
+  signalled.host.advance(1);
+  assert.deepEqual(await outcomes(first), [null, null]);
+
+  const cancelled = new Scene();
+  const second = [await cancelled.run(EVENT), await cancelled.run(both('ctx.sleep(5000)'))];
+  await second[1]?.cancel();
+  cancelled.host.advance(DAY);
+  assert.deepEqual(await outcomes(second), ['waiting', 'cancelled']);
+  const approver = await cancelled.run('await ctx.sleep(1); shared.approve()');
+  assert.equal(await approver.result(), null);
+});
+
+test("such code neither gets that task's cancellation, nor outlives its own task", async () => {
+  const scene = new Scene();
+  const child = (ms: number) => `ctx.grain("scripted", "b").run("await ctx.sleep(${ms})")`;
+  const waiter = await scene.run(EVENT);
+  const caller = await scene.run(
+    `const { wake } = shared; ${child(5000)}.then(() => (note("ok"), wake()), note); await ctx.sleep(9000)`,
+  );
+  const loop = '(async () => { for (;;) { await ctx.sleep(1000); note(++bus.count) } })()';
+  const ended = await scene.run(
+    `const { bus } = shared; ${loop}; ${child(DAY)}.then(() => bus.count++); await ctx.sleep(1500)`,
+  );
+  await waiter.cancel();
+  scene.host.advance(10_000);
+  assert.deepEqual(
+    [await outcomes([caller, ended]), await scene.notes()],
+    [
+      [null, null],
+      [1, 'ok'],
+    ],
+  );
+});
+
+test('neither a timeout nor a cancellation fails the other callers of a batch or of a cached request', async () => {
+  const batched = `() => new Promise((resolve, reject) => {
+    if ((shared.batch ??= []).push({ resolve, reject }) > 1) return;
+    const { batch } = shared;
+    setTimeout(() => ${FETCH}.then((it) => batch.forEach(({ resolve }) => resolve(it)), (error) => batch[1].reject(error)), 100);
+  })`;
+  const cached = `() => (shared.cached ??= (async () => { await ${FETCH}; return await ${FETCH} })())`;
+  for (const add of [batched, cached]) {
+    for (const isCancelled of [false, true]) {
+      const scene = new Scene(add);
+      const first = await scene.run(
+        `await Promise.race([add(), ctx.sleep(${isCancelled ? DAY : 50})]); await ctx.sleep(1)`,
+      );
+      const second = await scene.run('return await add()');
+      if (isCancelled) await first.cancel();
+      scene.serve(2000);
+      assert.deepEqual(await outcomes([first, second]), [isCancelled ? 'cancelled' : null, '0'], add);
+    }
+  }
+});
+
+test('a response stays open while another task reads it', async () => {
+  const scene = new Scene();
+  const first = await scene.run('await (shared.response = fetch("https://a.test/")); await ctx.sleep(200)');
+  const second = await scene.run('return await (await shared.response).text()');
+  const body = scene.host.requests()[0]?.stream();
+  for (const part of 'abcde') {
+    body?.write(part);
+    scene.host.advance(100);
+  }
+  body?.end();
+  scene.host.advance(1);
+  assert.deepEqual(await outcomes([first, second]), [null, 'abcde']);
+});
+
+test("a cancelled task's many jobs all leave the queue", async () => {
+  for (const name of ['p-limit', 'p-queue by count']) {
+    const scene = new Scene(`atTopLevel["${name}"]`);
+    const first = await scene.run('await Promise.all(Array.from({ length: 1000 }, () => add(() => ctx.sleep(1000))))');
+    await first.cancel();
+    const second = await scene.run('return await add(async () => 7)');
+    scene.host.advance(1);
+    assert.deepEqual(await outcomes([first, second]), ['cancelled', 7], name);
+  }
+});
+
+test('the task that a kill leaves waiting in a queue is named', async () => {
+  const scene = new Scene('atTopLevel["p-limit"]');
+  const handles = await scene.many(4, `await add(() => ${FETCH})`);
+  handles[2]?.kill();
+  scene.serve(1000);
+  assert.deepEqual(await outcomes(handles), [null, null, 'killed', 'waiting']);
+  assert.deepEqual(JSON.stringify(scene.host.logs).match(/Task \w+ awaits other code/g), [
+    `Task ${handles[3]?.id} awaits other code`,
+  ]);
 });
 
 test("an ended task's interval stops once nobody needs it", async () => {
@@ -281,5 +417,6 @@ test("an ended task's queued job leaves the queue without sending its request", 
     const next = await scene.run(`return await add(() => ${FETCH})`);
     assert.deepEqual(scene.serve(5000), ['2'], name);
     assert.deepEqual(await outcomes([holder, late, next]), [null, null, '2']);
+    assert.match(JSON.stringify(scene.host.logs), /such as a queued job, was refused/);
   }
 });

@@ -94,16 +94,18 @@ test('tasks that share a cached request each continue in their own step', () => 
   assert.deepEqual(guest.notes.map(String), ['secret,a', 'secret,c']);
 });
 
-test('a task fails instead of hanging when the task whose request it shares ends or is forgotten', () => {
+test('a shared request outlasts the function that has made it, but fails if that task is forgotten', () => {
   for (const isForgotten of [false, true]) {
     const guest = new Guest();
     const library = `shared.get = async () => { try { return ${TOKEN} } finally { note('finally') } };`;
     guest.start('a', `${library} await Promise.race([shared.pending = shared.get(), ctx.sleep(5)])`);
-    guest.start('b', 'await shared.pending');
+    guest.start('b', 'return await shared.pending');
     if (isForgotten) guest.live.delete('a');
-    assert.deepEqual(isForgotten ? guest.poll() : guest.step('a', [value(2)]).ready, ['b']);
-    assert.equal(guest.step('b').outcome?.error?.code, 'cancelled');
-    assert.deepEqual([guest.notes, guest.world.logs], isForgotten ? [[], []] : [['finally'], [leftBehind('fetch')]]);
+    else assert.equal(guest.step('a', [value(2)]).outcome, undefined);
+    assert.deepEqual(isForgotten ? guest.poll() : guest.step('a', [value(1, RESPONSE)]).ready, ['b']);
+    const { value: token, error } = guest.step('b').outcome ?? {};
+    const expected = isForgotten ? ['cancelled', []] : ['"secret"', ['finally']];
+    assert.deepEqual([token ?? error?.code, guest.notes, guest.live.size], [...expected, 0]);
   }
 });
 

@@ -18,6 +18,7 @@ export interface Method {
   decoders: Decoder[];
   parse(args: string): unknown;
   hasPlainResult: boolean;
+  isRead: boolean;
 }
 
 export function prepareMethods(type: Class, { methods }: Signatures): Map<string, Method> {
@@ -33,7 +34,8 @@ export function prepareMethods(type: Class, { methods }: Signatures): Map<string
     }
     const parse = params.some(({ schema }) => hasBigint(schema)) ? host.parseExactly : JSON.parse;
     const names = params.map((param) => param.name);
-    return [name, { name, params: names, decoders, parse, hasPlainResult: isPlain(result) }];
+    const isRead = methodOptions.get(type.prototype[name])?.kind === 'read';
+    return [name, { name, params: names, decoders, parse, hasPlainResult: isPlain(result), isRead }];
   });
   return new Map(prepared);
 }

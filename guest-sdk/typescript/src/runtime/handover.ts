@@ -4,12 +4,18 @@
 // task, and get its cancellation.
 
 import { CancelledError } from '../errors.ts';
-import { host } from './host.ts';
+import { host, LOG_WARN } from './host.ts';
 import { isOfQueuedJob } from './receipt.ts';
+import { noteLeftover } from './stuck.ts';
 import { endedError, type Task, tasks, type Wait } from './tasks.ts';
-import { findWaiter, LIKELY_JOB, NEEDED, OWN_JOB, type Reach, type Waiter } from './waiters.ts';
+import { endOfChain, FAR, findWaiters, isSharedWithOther, NEAR, type Waiters } from './waiters.ts';
 
-/** After a step, while the host does not know its new waits yet. The job's code goes with them. */
+// In one step, code that has outlived its task gets errors, so that its retries give up and its jobs leave their queue. After
+// this many, its waits never end, or a loop that catches every error would spin forever.
+const REFUSALS_PER_CHAIN = 64;
+const REFUSALS = 10_000;
+
+/** After a step, while the host does not know its new waits yet. */
 export function handOverJobs(task: Task): void {
   for (let number = task.lastReported + 1; number <= task.lastWait; number++) {
     const wait = task.waits.get(number);
@@ -17,41 +23,49 @@ export function handOverJobs(task: Task): void {
   }
 }
 
-/** Returns the task whose job the wait is, if that is certain. */
-function handOverJob(task: Task, number: number, wait: Wait, owner: number): Task | undefined {
-  const waiter = isMovable(task, number, wait) ? waiterOf(task, wait, OWN_JOB) : undefined;
-  if (!waiter) return undefined;
-  if (waiter.task.owner !== owner) for (const promise of waiter.path) host.reassign(promise, owner, waiter.task.owner);
-  if (waiter.task !== task) move(task, number, wait, waiter.task);
-  return waiter.task;
+/** The job's code, which is `owner`'s so far, goes with the wait. */
+function handOverJob(task: Task, number: number, wait: Wait, owner: number): boolean {
+  const job = isMovable(task, number, wait) ? waitersOf(task, wait, NEAR).job : undefined;
+  if (!job) return false;
+  if (job.task.owner !== owner) for (const promise of job.path) host.reassign(promise, owner, job.task.owner);
+  if (job.task !== task) move(task, number, wait, job.task);
+  return true;
 }
 
-/** For a task whose function has ended. */
+/** For a task whose function has ended. A signal is addressed to a task, so its wait is of no use to another. */
 export function handOverRest(task: Task): void {
   for (const [number, wait] of [...task.waits]) {
-    const heir = task.waits.has(number) && isMovable(task, number, wait) && otherWaiter(task, wait, NEEDED);
+    const isPossible = task.waits.has(number) && !wait.signal && isMovable(task, number, wait);
+    const heir = isPossible && waitersOf(task, wait, FAR).other;
     if (heir) move(task, number, wait, heir);
   }
 }
 
-/** Whether another task needs a call or a response that the host will bring only to this one. */
-export function holdsRequestOfOther(task: Task): boolean {
-  return [...task.waits].some(
-    ([number, wait]) => isRequest(wait) && !isMovable(task, number, wait) && otherWaiter(task, wait, NEEDED),
-  );
+/** A task that needs a call or a response which the host will bring only to this one. */
+export function taskNeedingRequest(task: Task): Task | undefined {
+  for (const [number, wait] of tasks.size > 1 ? task.waits : []) {
+    if (wait.reader && tasks.has(wait.reader.owner)) return wait.reader;
+    const other = isRequest(wait) && !isMovable(task, number, wait) && waitersOf(task, wait, FAR).other;
+    if (other) return other;
+  }
+  return undefined;
 }
 
-export function isJobOfOther(task: Task, wait: Wait): boolean {
-  return otherWaiter(task, wait, LIKELY_JOB) !== undefined;
+/** Whether the task's cancellation must leave the wait alone. A request that both need soon ends, but a sleep may not. */
+export function isForOther(task: Task, wait: Wait): boolean {
+  if (tasks.size < 2) return false;
+  const { isOwn, job, other } = waitersOf(task, wait, FAR);
+  if (!other || job) return other !== undefined && job?.task === other;
+  return isOwn ? isRequest(wait) : wait.promise !== undefined && isSharedWithOther(wait.promise, task);
 }
 
-export function isRequest({ request }: Wait): boolean {
+function isRequest({ request }: Wait): boolean {
   return request.kind === 'call' || request.kind === 'fetch' || request.kind === 'body';
 }
 
 /**
- * Decides on the waits that may have to fail, now that their code is idle and shows who awaits them. Returns whether it
- * has failed any.
+ * Decides on the waits that may have to fail, now that their code is idle and shows who awaits them. Returns whether there
+ * may be new jobs.
  */
 export function reviewWaits(task: Task): boolean {
   const { doubtful } = task;
@@ -59,15 +73,8 @@ export function reviewWaits(task: Task): boolean {
   task.doubtful = undefined;
   for (const [number, endedOwner] of doubtful) {
     const wait = task.waits.get(number);
-    if (!wait) continue;
-    // Code that has outlived its task may wait only for the sake of another.
-    const waiter = endedOwner && (handOverJob(task, number, wait, endedOwner) ?? waiterOf(task, wait, NEEDED)?.task);
-    if (!task.waits.has(number)) continue;
-    if (waiter && task.hasEnded && isMovable(task, number, wait)) move(task, number, wait, waiter);
-    else if (task.hasEnded || waiter === undefined) {
-      task.withdraw(number);
-      if (task.refuses()) wait.fail(endedError());
-    } else if (task.isCancelPending && isRefusable(wait) && !isJobOfOther(task, wait)) {
+    if (wait && endedOwner) reviewLeftover(task, number, wait, endedOwner);
+    if (wait && task.waits.has(number) && task.isCancelPending && isRefusable(wait) && !isForOther(task, wait)) {
       task.withdraw(number);
       task.interrupt(wait, task.refusal());
     }
@@ -75,12 +82,41 @@ export function reviewWaits(task: Task): boolean {
   return true;
 }
 
+/** Code that has outlived its task may wait only for the sake of another. */
+function reviewLeftover(task: Task, number: number, wait: Wait, owner: number): void {
+  if (handOverJob(task, number, wait, owner)) return;
+  const { isOwn, other, any }: Waiters =
+    task.hasEnded && tasks.size < 2 ? { isOwn: false } : waitersOf(task, wait, FAR);
+  if (!task.hasEnded && (isOwn || any)) return;
+  if (task.hasEnded && other && !wait.signal && isMovable(task, number, wait)) move(task, number, wait, other);
+  else refuse(task, number, wait);
+}
+
+function refuse(task: Task, number: number, wait: Wait): void {
+  task.withdraw(number);
+  if (!task.refusals && !task.hasEnded) {
+    host.log(
+      LOG_WARN,
+      `Code that an ended task has left behind, such as a queued job, was refused a wait (${wait.request.kind}).`,
+    );
+  }
+  task.refusals ??= { all: 0, byChain: new Map() };
+  const { refusals } = task;
+  const chain = wait.promise && endOfChain(wait.promise);
+  const count = (refusals.byChain.get(chain) ?? 0) + 1;
+  refusals.byChain.set(chain, count);
+  if (++refusals.all <= REFUSALS && count <= REFUSALS_PER_CHAIN) wait.fail(endedError());
+  else noteLeftover(`code of an ended task that has ignored too many errors`);
+}
+
 /** Cancelling a helper makes room in a queue, which must not cause the function's own job to send its call. */
 function refuseQueuedJob(task: Task): boolean {
   if (task.isCancelDeferred || task.hasToldOwnJob) return false;
   for (let number = task.lastReported + 1; number <= task.lastWait; number++) {
     const wait = task.waits.get(number);
-    if (!wait || !isRefusable(wait) || !isOfQueuedJob(wait) || waiterOf(task, wait, OWN_JOB)?.task !== task) continue;
+    if (!wait || !isRefusable(wait) || !isOfQueuedJob(wait)) continue;
+    const { isOwn, other } = waitersOf(task, wait, NEAR);
+    if (!isOwn || other) continue;
     task.withdraw(number);
     task.interrupt(wait, new CancelledError());
     return true;
@@ -104,12 +140,7 @@ function move(from: Task, number: number, wait: Wait, to: Task): void {
   wait.moveTo?.(to);
 }
 
-function otherWaiter(task: Task, wait: Wait, reach: Reach): Task | undefined {
-  const waiter = tasks.size > 1 ? waiterOf(task, wait, reach)?.task : undefined;
-  return waiter === task ? undefined : waiter;
-}
-
-function waiterOf(task: Task, wait: Wait, reach: Reach): Waiter | undefined {
+function waitersOf(task: Task, wait: Wait, hops: number): Waiters {
   const root = wait.promise ?? wait.callback;
-  return root && findWaiter([root], reach, task);
+  return findWaiters(root ? [root] : [], task, hops);
 }

@@ -37,6 +37,9 @@ export type JobWatcher = (
   derived: Promise<unknown> | null,
 ) => void;
 
+/** `isInEntry` is whether an object of the same creator holds it together with a function, as a queue's entry does. */
+export type Resolver = [promise: Promise<unknown>, creator: number, hops: number, isInEntry: boolean];
+
 /** The address of a plan in engine/decoder.c. */
 export type Plan = number & { readonly isPlan: true };
 
@@ -122,11 +125,18 @@ interface Host {
   /** Removes the jobs that `jobOwners` has listed for a task, and rejects the promises that depend on them. */
   dropJobs(task: number, reason: unknown): void;
   /** The promises that the reactions to a pending one will settle, or `null` where that is unknown. */
-  dependents(promise: Promise<unknown>, withCatches: boolean): (Promise<unknown> | null)[];
+  dependents(promise: Promise<unknown>, withCatches: boolean, sharingFate?: boolean): (Promise<unknown> | null)[];
   /** Gives one task's reactions to a pending promise to another. */
   reassign(promise: Promise<unknown>, from: number, to: number): void;
-  /** The promises that code can settle by hand, each followed by its creator: see engine/jobs.h. */
-  resolvers(roots: object[] | null, barriers: object[], hops: number, isLocal: boolean): (Promise<unknown> | number)[];
+  /** What code can settle by hand: see engine/jobs.h. `others` counts the data and top-level functions that it has met. */
+  resolvers(
+    roots: object[] | null,
+    barriers: object[],
+    hops: number,
+    isLocal: boolean,
+  ): [others: number, ...Resolver[]];
+  /** Whether the task has created a function that the promise will call, or with `null` one that is running. */
+  runsCodeOf(promise: Promise<unknown> | null, task: number): boolean;
   /** The built-in class of an object, such as `Map`, whatever its prototype. */
   kindOf(object: object): string;
   fieldInitializer(type: Class): (() => void) | undefined;

@@ -1,46 +1,59 @@
 // The timers and the suspended code that tasks leave behind when they end.
 //
-// A shared queue, batcher or rate limiter runs its timer and its bookkeeping in whichever task has used it, and the other
-// tasks would wait forever if those ended too. Most such timers are only forgotten timeouts, though, and must not keep a
-// grain awake. So a timer is suspended until it may wake a task, and code runs in the step that wakes it.
+// A shared queue, batcher or cache runs its timer and its bookkeeping in whichever task has used it, and would stop working if
+// those ended too. Most such timers are only forgotten timeouts, though, and must not keep a grain awake. So a timer is suspended
+// until it may wake a task or a turn finds it overdue, and code runs in the step that wakes it.
 
 import { describeThrown } from './abort.ts';
-import { isRequest } from './handover.ts';
 import { host, LOG_ERROR } from './host.ts';
 import { drainWatching } from './receipt.ts';
 import { noteLeftover } from './stuck.ts';
-import { endedError, runAs, type Task, tasks, type Wait } from './tasks.ts';
-import { barriers, findWaiter, REACHABLE } from './waiters.ts';
+import { endedError, runAs, step, type Task, tasks, type Wait } from './tasks.ts';
+import { barriers, findWakeable, isInert } from './waiters.ts';
 
 const SUSPENDED_TIMERS = 64;
+/** Those that a step examines if its task has waits, and so is unlikely to depend on any. */
+const EXAMINED_TIMERS = 8;
+/** A timeout up to this long only means "next", so it runs when its task ends. */
+const IMMEDIATE_MS = 1;
 const REMEMBERED_KILLS = 1024;
 
 export interface TimerWait extends Wait {
+  readonly request: Wait['request'] & { until_ms: number };
   readonly callback: () => unknown;
-  /** Zero for an interval. A timer with a longer one is more likely a timeout that nobody needs. */
-  readonly rank: number;
+  readonly delayMs: number;
+  readonly repeats: boolean;
   readonly owner: number;
+  /** Whether it is known never to wake a task. */
+  isInert?: boolean;
   suspend(): void;
   moveTo(task: Task): void;
 }
 
 const suspended = new Set<TimerWait>();
 barriers.push(suspended);
-/** Whether a timer has been suspended since the last search. */
-let hasNewTimers = false;
+/** Those that have been suspended since the last search. */
+const fresh = new Set<TimerWait>();
+barriers.push(fresh);
 
 /** The owners of killed tasks. All up to `lastForgottenKill` count as killed. */
 const killed = new Set<number>();
 let lastForgottenKill = 0;
 
+/** A long delay is more likely that of a timeout which nobody needs. */
+function rankOf({ repeats, delayMs }: TimerWait): number {
+  return repeats ? 0 : delayMs;
+}
+
 export function suspendTimer(timer: TimerWait): void {
   suspended.add(timer);
-  hasNewTimers = true;
+  // Without another task, nobody is waiting for it so far.
+  if (tasks.size > Number(step.task?.hasEnded === true)) fresh.add(timer);
   if (suspended.size <= SUSPENDED_TIMERS) return;
-  const dropped = [...suspended].reduce((longest, it) => (it.rank > longest.rank ? it : longest));
+  const dropped = [...suspended].reduce((longest, it) => (rankOf(it) > rankOf(longest) ? it : longest));
   suspended.delete(dropped);
   dropped.fail(undefined);
-  noteLeftover(`a timer of an ended task, of which a grain keeps ${SUSPENDED_TIMERS}`);
+  if (!isInert(dropped.callback)) noteLeftover(`a timer of an ended task, of which a grain keeps ${SUSPENDED_TIMERS}`);
 }
 
 /** Takes the timers of a task that is ending. A killed one's own are not kept. */
@@ -57,18 +70,54 @@ export function forgetTimer(timer: TimerWait): void {
   suspended.delete(timer);
 }
 
-/** Gives each suspended timer to a task that it may wake. `stepped` has just run. */
-export function resumeTimers(stepped?: Task): void {
-  if (suspended.size === 0 || tasks.size === 0) return;
-  // A task with a request will have another step soon, and a stream must not cost a search for each of its chunks.
-  if (!hasNewTimers && (!stepped || [...stepped.waits.values()].some(isRequest))) return;
-  hasNewTimers = false;
-  const callbacks = Array.from(suspended, ({ callback }) => callback);
-  if (callbacks.length > 1 && !findWaiter(callbacks, REACHABLE)) return;
-  for (const timer of [...suspended]) {
-    const heir = findWaiter([timer.callback], REACHABLE)?.task;
-    if (heir && suspended.delete(timer)) timer.moveTo(heir);
+/** For a task whose function has just ended. */
+export function runImmediateTimers(task: Task): void {
+  for (const [number, wait] of [...task.waits]) {
+    const timer = wait as TimerWait;
+    if (wait.isTimer && !timer.repeats && timer.delayMs <= IMMEDIATE_MS && task.remove(number)) timer.succeed('null');
   }
+}
+
+/** Before a write or a step, so that its code sees what it would if they had run on time. */
+export function runOverdueTimers(): void {
+  if (suspended.size === 0) return;
+  const now = Date.now();
+  const due = [...suspended].filter(({ repeats, request }) => !repeats && request.until_ms <= now);
+  for (const timer of due.sort((a, b) => a.request.until_ms - b.request.until_ms)) {
+    if (suspended.delete(timer)) timer.succeed('null');
+  }
+}
+
+/** Gives each suspended timer to a task that it may wake. `stepped` has just run, and returns those that it has needed. */
+export function resumeTimers(stepped?: Task): void {
+  if ((suspended.size === 0 && !stepped?.resumedTimers) || tasks.size === 0) return;
+  // A stream must not cost a search for each of its chunks.
+  if (fresh.size === 0 && (!stepped || [...stepped.waits.values()].some(({ request }) => request.kind === 'body')))
+    return;
+  const timers = [...suspended].filter((timer) => !timer.isInert).sort((a, b) => rankOf(a) - rankOf(b));
+  if (stepped?.resumedTimers) returnTimers(stepped, stepped.resumedTimers);
+  const examined = stepped?.waits.size === 0 ? SUSPENDED_TIMERS : EXAMINED_TIMERS;
+  for (const timer of timers.filter((it, nth) => fresh.has(it) || nth < examined)) {
+    const heir = findWakeable(timer.callback);
+    if (!heir) timer.isInert ??= isInert(timer.callback);
+    if (!heir || !suspended.delete(timer)) continue;
+    timer.moveTo(heir);
+    heir.resumedTimers = (heir.resumedTimers ?? new Map()).set(heir.lastWait, timer);
+  }
+  fresh.clear();
+}
+
+/** A timer that is not needed any more would keep its task from a restart point. */
+function returnTimers(task: Task, timers: Map<number, Wait>): void {
+  for (const [number, wait] of timers) {
+    const timer = wait as TimerWait;
+    if (task.waits.has(number) && findWakeable(timer.callback)) continue;
+    timers.delete(number);
+    if (!task.waits.has(number)) continue;
+    task.withdraw(number);
+    timer.suspend();
+  }
+  if (timers.size === 0) task.resumedTimers = undefined;
 }
 
 export function rememberKill({ owner }: Task): void {
@@ -85,22 +134,24 @@ export function runLeftoverJobs(task: Task): boolean {
     try {
       runAs(owner, () => drainWatching(task));
     } catch (error) {
-      // From a callback of `queueMicrotask`. A trap would pause a task that is not to blame.
-      host.log(LOG_ERROR, `Uncaught in code that an ended task has left behind: ${describeThrown(error)}`);
+      // From a callback of `queueMicrotask`.
+      logLeftoverError(error);
     }
   }
   return owners !== undefined;
 }
 
-/** For those that an ordinary method or a kill has woken. A task without waits may depend on them, so it runs them. */
+/** A trap would fail a turn that is not to blame. */
+export function logLeftoverError(error: unknown): void {
+  host.log(LOG_ERROR, `Uncaught in code that an ended task has left behind: ${describeThrown(error)}`);
+}
+
+/** Those that were woken outside a step run in the next one. A task without waits may depend on them, so it gets one. */
 export function placeLeftoverJobs(): void {
   for (let owners = dropJobsOfKilled(); owners; owners = dropJobsOfKilled()) {
     const runner = owners.size > 0 ? [...tasks.values()].find(({ waits }) => waits.size === 0) : undefined;
-    if (runner) {
-      runner.isReady = true;
-      return;
-    }
-    for (const owner of owners) host.dropJobs(owner, endedError());
+    if (runner) runner.isReady = true;
+    if (owners.size > 0) return;
   }
 }
 

@@ -21,10 +21,13 @@ export function asOutcome(task: Task, thrown: unknown): unknown {
   // A set visits what is added during the loop, and ends a cycle.
   const causes = new Set<Error>([thrown]);
   for (const error of causes) {
-    if (task.hasHeardServer ? outcomeOf(error) : causesOfFetch.has(error)) return error;
+    if (error instanceof CancelledError || (task.hasHeardServer ? outcomeOf(error) : causesOfFetch.has(error)))
+      return error;
     if (error.cause instanceof Error) causes.add(error.cause);
   }
-  if (!task.hasHeardServer || BUGS.includes(thrown.constructor)) return thrown;
+  // A package's own class of error may be thrown again after a compensation, many steps later.
+  const isLate = task.hasFailedRequest && thrown.constructor !== Error;
+  if (!(task.hasHeardServer || isLate) || BUGS.includes(thrown.constructor)) return thrown;
   if (task.refusedRequests) return new CancelledError();
   const text = `${thrown.name}: ${thrown.message}`;
   return new EffectError(thrown.name === 'TimeoutError' ? 'deadline' : 'bad_reply', text);

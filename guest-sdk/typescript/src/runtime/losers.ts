@@ -75,8 +75,8 @@ export function downstream(promise: Pending): Set<Pending> | undefined {
   return found;
 }
 
-export function dependentsOf(promise: Pending, withCatches: boolean): (Pending | null)[] {
-  return host.dependents(promise, withCatches).flatMap((next) => {
+export function dependentsOf(promise: Pending, withCatches: boolean, sharingFate = false): (Pending | null)[] {
+  return host.dependents(promise, withCatches, sharingFate).flatMap((next) => {
     const races = next && relays.get(next);
     return races ? Array.from(races, ({ race }) => race) : [next];
   });

@@ -14,7 +14,7 @@ import { drain } from './calls.ts';
 import { host, JOB_CALLBACK, JOB_CALLBACK_FOR_BOTH, JOB_RELAY, type JobWatcher } from './host.ts';
 import { downstream, type Pending } from './losers.ts';
 import type { Task, Wait } from './tasks.ts';
-import { findWaiter, OWN_JOB } from './waiters.ts';
+import { findWaiters, isSharedWithOther, NEAR } from './waiters.ts';
 
 /** Objects that are searched for the error. A stream's event has it at the fourth. */
 const SEARCHED_OBJECTS = 32;
@@ -70,7 +70,8 @@ function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
     if (host.mark() && !isNextJob && isToldOfIt()) {
       if (!task.isCancelPending || task.receipt === 'repeated') task.receiveCancellation();
     } else {
-      task.isInFunction = true;
+      // Other tasks must not lose a result that they share with this one.
+      task.isInFunction = !isSharedWithOther(promise as Pending, task);
       if (task.isCancelPending) return;
       [task.receipt, task.isCancelPending] = ['repeated', true];
     }
@@ -82,7 +83,7 @@ function noteHandler(task: Task, promise: Pending | null, handler: object | unde
   for (const each of dependents) informed.add(each);
   if (!promise) return;
   for (const next of host.dependents(promise, false)) if (next) afterHandlers.add(next);
-  task.hasToldOwnJob ||= findWaiter(handler ? [promise, handler] : [promise], OWN_JOB, task)?.task === task;
+  task.hasToldOwnJob ||= findWaiters(handler ? [promise, handler] : [promise], task, NEAR).isOwn;
 }
 
 /** Whether a wait is no part of the compensation of code that has got the cancellation. */

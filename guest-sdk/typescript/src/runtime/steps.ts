@@ -10,9 +10,17 @@ import { bystandersOf, hasOwnWait, isBlocked, isCompensating, isInterruptible, w
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
 import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
-import { handOverJobs, handOverRest, holdsRequestOfOther, isJobOfOther, reviewWaits } from './handover.ts';
-import { host, LOG_WARN } from './host.ts';
-import { placeLeftoverJobs, rememberKill, resumeTimers, runLeftoverJobs, suspendTimers } from './leftovers.ts';
+import { handOverJobs, handOverRest, isForOther, reviewWaits, taskNeedingRequest } from './handover.ts';
+import { host, LOG_INFO, LOG_WARN } from './host.ts';
+import {
+  placeLeftoverJobs,
+  rememberKill,
+  resumeTimers,
+  runImmediateTimers,
+  runLeftoverJobs,
+  runOverdueTimers,
+  suspendTimers,
+} from './leftovers.ts';
 import { asOutcome } from './library-errors.ts';
 import { warnIfAbandoned, yieldSignals } from './losers.ts';
 import { replaceRaces } from './races.ts';
@@ -60,7 +68,11 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   const request: Request = JSON.parse(json)[0];
   current.grain = grain;
   let task = forgetOthers(request);
-  if (!request.task) return JSON.stringify({ ready: findReady() });
+  if (!request.task) {
+    const ready = findReady();
+    warnIfStuck();
+    return JSON.stringify({ ready });
+  }
   let args: unknown[] | string | undefined;
   if (typeof request.method === 'string') {
     const method = taskMethods.get(request.method);
@@ -76,6 +88,7 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
     task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
     [task.receipt, task.isInFunction] = ['awaited', args !== undefined];
   }
+  runOverdueTimers();
   if (args) start(task, grain, args as unknown[]);
   if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results ?? []);
   else advance(task, request.results ?? []);
@@ -93,8 +106,8 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   task.withdrawn = undefined;
   const ready = findReady(task);
   if (task.isReady || task.hasHeardServer) task.isReady = task.hasHeardServer = false;
-  if (task.refusals) task.refusals = 0;
-  if (!outcome) warnIfStuck(task);
+  if (task.refusals) task.refusals = undefined;
+  warnIfStuck();
   const rest = outcome ? `,"outcome":${JSON.stringify(outcome)}` : '';
   return `{"ready":${ready.length > 0 ? JSON.stringify(ready) : '[]'},"waits":[${waits}],"withdrawn":[${withdrawn}]${rest}}`;
 }
@@ -180,13 +193,15 @@ function advance(task: Task, results: Result[]): void {
 
 /** Passes on the waits that other tasks need. For a request that is under way, the task holds its outcome back instead. */
 function shareWaits(task: Task, results: Result[]): void {
-  if (task.outcome && holdsRequestOfOther(task)) {
+  const other = task.outcome && taskNeedingRequest(task);
+  if (other && task.outcome) {
+    host.log(LOG_INFO, `Task ${task.id} has ended, but holds its result back for a request that ${other.id} needs.`);
     [task.heldOutcome, task.outcome, task.isCancelDeferred] = [task.outcome, undefined, false];
     task.receiveCancellation();
     advance(task, results);
   }
   handOverJobs(task);
-  if (task.heldOutcome && !holdsRequestOfOther(task)) task.outcome = task.heldOutcome;
+  if (task.heldOutcome && !taskNeedingRequest(task)) task.outcome = task.heldOutcome;
   if (task.outcome || task.heldOutcome) handOverRest(task);
 }
 
@@ -220,14 +235,15 @@ function cancel(task: Task, lastEarlier: number): void {
   task.failSuspended(() => new CancelledError());
   for (const [number, wait] of [...task.waits]) {
     if (number > lastEarlier || !isInterruptible(task, number, wait) || isCompensating(task, number, wait)) continue;
-    if (isJobOfOther(task, wait)) continue;
+    if (isForOther(task, wait)) continue;
     task.withdraw(number);
     task.interrupt(wait, new CancelledError());
   }
   runUntilIdle(task);
   if (task.outcome || task.waits.size > 0) return;
-  const why = 'it awaits a promise that only other code can settle. `granary tasks kill` ends it';
-  host.log(LOG_WARN, `Task ${task.id} cannot be cancelled yet, because ${why}.`);
+  const why = `Task ${task.id} cannot be cancelled yet, because it awaits a promise that only other code can settle`;
+  if (tasks.size > 1) host.log(LOG_INFO, `${why}, such as its turn in a queue.`);
+  else host.log(LOG_WARN, `${why}. \`granary tasks kill\` ends it.`);
 }
 
 /** False if the task has given up the wait. */
@@ -319,11 +335,14 @@ function end(task: Task): void {
     resumeTimers();
     return;
   }
-  suspendTimers(task, false);
-  if (task.waits.size > 0 && task.outcome && 'value' in task.outcome) {
-    const kinds = [...new Set(Array.from(task.waits.values(), ({ request }) => request.kind))].join(', ');
+  const awaited = [...task.waits.values()].filter(({ isTimer, reader }) => !isTimer && !reader);
+  if (awaited.length > 0 && task.outcome && 'value' in task.outcome) {
+    const kinds = [...new Set(awaited.map(({ request }) => request.kind))].join(', ');
     host.log(LOG_WARN, `Task ${task.id} has returned with pending waits (${kinds}). The code after them does not run.`);
   }
+  task.hasEnded = true;
+  runImmediateTimers(task);
+  suspendTimers(task, false);
   failAll(task);
   runUntilIdle(task);
   tasks.delete(task.owner);
@@ -334,12 +353,13 @@ function failAll(task: Task): void {
   logRejections(task);
   task.hasEnded = true;
   if (task.isCancelled) task.receiveCancellation();
-  for (const [number, wait] of task.waits) {
+  for (const [number, wait] of [...task.waits]) {
+    if (task.doubtful?.has(number) || !task.waits.has(number)) continue;
     // A signal that this step has brought stays in the queue only if its wait is withdrawn.
-    if (!outlivesTask(wait.request)) task.withdraw(number);
+    if (outlivesTask(wait.request)) task.remove(number);
+    else task.withdraw(number);
     wait.fail(endedError());
   }
-  task.waits.clear();
   task.failSuspended(endedError);
 }
 
@@ -352,6 +372,8 @@ function findReady(stepped?: Task): string[] {
   for (const task of tasks.values()) {
     if (task === stepped) continue;
     task.isReady ||= woken.has(task.owner);
+    // It may have been holding its result back for the task that has ended.
+    if (task.heldOutcome && stepped?.hasEnded) task.isReady = true;
     // A job's error about a response may be what has woken it.
     if (stepped?.hasHeardServer && woken.has(task.owner)) task.hasHeardServer = true;
     for (const condition of task.conditions?.values() ?? []) task.isReady ||= Boolean(evaluate(task, condition));

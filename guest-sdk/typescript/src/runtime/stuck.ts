@@ -1,27 +1,26 @@
-// Warns of tasks that may wait for code which will never run: that of a killed task, or a timer that was not kept.
+// Warns of tasks that may wait for code which will never run, such as that of a killed task.
 
 import { host, LOG_WARN } from './host.ts';
-import { type Task, tasks } from './tasks.ts';
+import { tasks } from './tasks.ts';
+
+/** One line names this many. */
+const NAMED_TASKS = 8;
 
 /** What was lost last. */
 let leftover: string | undefined;
 
-/** Names a task that is waiting already. */
 export function noteLeftover(what: string): void {
   leftover = what;
-  const woken = new Set(host.jobOwners());
-  const stuck = [...tasks.values()].find((task) => task.waits.size === 0 && !task.isReady && !woken.has(task.owner));
-  if (stuck) warn(stuck);
 }
 
-/** After a step. Most lost code is not needed, so this warns only if no other task could wake this one. */
-export function warnIfStuck(task: Task): void {
-  if (leftover === undefined || task.waits.size > 0) return;
-  for (const other of tasks.values()) if (other.waits.size > 0 || other.isReady) return;
-  if (host.jobOwners().length === 0) warn(task);
-}
-
-function warn(task: Task): void {
-  if (!task.wasReportedStuck) host.log(LOG_WARN, `Task ${task.id} awaits other code, perhaps ${leftover}.`);
-  task.wasReportedStuck = true;
+/** After a step or a poll. Most lost code is not needed, so this warns only if no task is left that could wake another. */
+export function warnIfStuck(): void {
+  if (leftover === undefined) return;
+  const all = [...tasks.values()];
+  if (all.some(({ waits, isReady }) => waits.size > 0 || isReady)) return;
+  const stuck = all.filter(({ wasReportedStuck }) => !wasReportedStuck);
+  if (stuck.length === 0) return;
+  for (const task of stuck) task.wasReportedStuck = true;
+  const ids = stuck.slice(0, NAMED_TASKS).map(({ id }) => id);
+  host.log(LOG_WARN, `Task ${ids.join(', ')} awaits other code, perhaps ${leftover}.`);
 }

@@ -4,12 +4,6 @@ import { CancelledError } from '../errors.ts';
 import type { Method } from './description.ts';
 import { host, LOG_WARN } from './host.ts';
 
-/**
- * In one step, code that has outlived its task gets this many errors, so that its retries give up and its jobs leave their
- * queue. Later waits never end, or a loop that catches every error would spin forever.
- */
-const REFUSALS_AFTER_END = 256;
-
 /** A wait as docs/reference/task-protocol.md describes it, without its number. */
 export type WaitRequest = { restart?: string | undefined } & (
   | { kind: 'sleep'; until_ms: number }
@@ -35,6 +29,8 @@ export interface Wait {
   readonly promise?: Promise<unknown> | undefined;
   /** What its end calls instead. */
   readonly callback?: (() => unknown) | undefined;
+  /** Another task that is reading a response of this one. */
+  readonly reader?: Task;
   /** Begins it again with `Task.inherit`, once it has been withdrawn. */
   moveTo?(task: Task): void;
   /** Takes the JSON of the result. */
@@ -60,9 +56,9 @@ export const step: { task?: Task | undefined } = {};
 /** By the errors that `interrupt` has given to waits. */
 const interruptions = new WeakMap<CancelledError, { task: Task; isAwaited: boolean }>();
 
-let lastOwner = 0;
-
 export class Task {
+  static lastOwner = 0;
+
   /** Never reused, since a reaction can outlive its task. The next odd number owns the task's shielded code. */
   readonly owner: number;
   readonly waits = new Map<number, Wait>();
@@ -107,6 +103,8 @@ export class Task {
   declare hasEnded?: boolean;
   /** The function's outcome, while the task stays for a request that another task needs. */
   declare heldOutcome?: object;
+  /** Those among `waits` that ended tasks have left behind. */
+  declare resumedTimers?: Map<number, Wait> | undefined;
   /** The new waits that handover.ts has yet to admit, each with its code's owner if that has ended, or else zero. */
   declare doubtful?: Map<number, number> | undefined;
   /** Whether one of its races has left code behind that may still be waiting. */
@@ -115,15 +113,18 @@ export class Task {
   declare hasHeardServer?: boolean;
   /** The requests that the cancellation has failed, by their fingerprints. */
   declare refusedRequests?: Set<string>;
-  declare refusals?: number;
+  /** Whether a request of `fetch` has failed, or got an error's status. */
+  declare hasFailedRequest?: boolean;
+  /** How many waits this step has refused to code of ended tasks, in all and by the ends of their chains of promises. */
+  declare refusals?: { all: number; byChain: Map<unknown, number> } | undefined;
   declare wasReportedStuck?: boolean;
 
   constructor(
     readonly id: string,
     readonly method: Method,
   ) {
-    lastOwner += 2;
-    this.owner = lastOwner;
+    Task.lastOwner += 2;
+    this.owner = Task.lastOwner;
     tasks.set(this.owner, this);
   }
 
@@ -133,12 +134,6 @@ export class Task {
    */
   get takesCancellation(): boolean {
     return (this.isInFunction === true || (this.isCancelPending === true && tasks.size === 1)) && !this.isInBackground;
-  }
-
-  /** Whether code that has outlived the task gets another error. */
-  refuses(): boolean {
-    this.refusals = (this.refusals ?? 0) + 1;
-    return this.refusals <= REFUSALS_AFTER_END;
   }
 
   /** Returns the wait's number, unless it has failed at once. */

@@ -1,89 +1,160 @@
-// Finds the task that is waiting for a piece of code, which in a shared queue need not be the task that runs it.
+// Finds the tasks that are waiting for a piece of code. In a shared queue, that need not be the task which runs it.
 //
 // Promises show what depends on them, but a queue settles its jobs' promises by hand. So where a chain of promises ends, the
-// search goes on through the heap to the `resolve` functions that the chain's code holds, nearest first. That shows what the
-// code can settle, not what it will, so each use limits the search by the harm that a wrong answer would do.
+// search goes on through the heap to the `resolve` functions that the chain's code holds. That shows what the code can settle,
+// not what it will: any code may hold the `resolve` of a task that waits for an event. The code is that task's job only if
+// the task has also created the function, or the queue's entry for it.
 
-import { host } from './host.ts';
+import { host, type Resolver } from './host.ts';
 import { dependentsOf, losers, type Pending } from './losers.ts';
 import { step, Task, tasks } from './tasks.ts';
 
 /** A search passes through this many promises that are settled by hand, one after the other. */
 const LINKS = 4;
 const SEARCHED_PROMISES = 512;
-/** More than any path that the engine's search has room for. */
-const UNLIMITED = 0xffff;
 
-export interface Reach {
-  /** The objects that may lie between code and a `resolve` function. */
-  hops: number;
-  /** Whether it stays out of the grain's fields and the top-level variables, through which most code reaches everything. */
-  isLocal: boolean;
-  /** Whether another task counts only if it has created the promise, as one does for its job but not for a held lock. */
-  needsCreator: boolean;
-}
-
-/** The code is a job of the task that is found. */
-export const OWN_JOB: Reach = { hops: 1, isLocal: true, needsCreator: true };
-/** Probably so, with streams or a package's objects in between. */
-export const LIKELY_JOB: Reach = { hops: UNLIMITED, isLocal: true, needsCreator: true };
-/** The task probably needs the code's result. */
-export const NEEDED: Reach = { hops: UNLIMITED, isLocal: true, needsCreator: false };
-/** The code may wake the task. */
-export const REACHABLE: Reach = { hops: UNLIMITED, isLocal: false, needsCreator: false };
+// How many objects may lie between code and a `resolve` function.
+/** That of a queue's entry. */
+export const NEAR = 1;
+/** Also those of streams and packages. */
+export const FAR = 0xffff;
 
 /** The runtime's own objects, which lead to every task. */
 export const barriers: object[] = [host, Task.prototype];
 export const current: { grain?: object } = {};
 
-export interface Waiter {
-  task: Task;
-  /** The promises on the way to the task's own, and beside it. */
-  path: Pending[];
+/** By the promises of tasks' functions. Filled only by searches, which most grains never need. */
+const owners = new WeakMap<Pending, number>();
+let lastIndexed = 0;
+
+export interface Waiters {
+  /** Whether the task that runs the code awaits it. */
+  isOwn: boolean;
+  /** The task that has queued the code, and the promises on the way to its own. */
+  job?: { task: Task; path: Pending[] };
+  /** Another task that needs its result. */
+  other?: Task;
+  /** A task that it might wake, unless a race has given up on it. */
+  any?: Task;
 }
 
-/** `roots` are promises and callbacks. `holder` runs their code now, and wins if another task is as near. */
-export function findWaiter(roots: object[], reach: Reach, holder?: Task): Waiter | undefined {
-  const seen = new Set<Pending>();
-  let callbacks = roots.filter((root) => !(root instanceof Promise));
-  let starts = roots.flatMap((root): (Pending | number)[] => (root instanceof Promise ? [root, 0] : []));
-  for (let link = 0; ; link++) {
-    const passed = seen.size;
-    for (let at = 0; at < starts.length; at += 2) {
-      const graph = graphOf(starts[at] as Pending, seen);
-      if (graph.size === 0) continue;
-      if (holder && graph.has(holder.promise)) return { task: holder, path: [...seen] };
-      // A race has given up on this code, as a timeout does. Its task must not be kept waiting for it.
-      if (reach.isLocal && [...graph].some((promise) => losers.has(promise))) return undefined;
-      const candidates = reach.needsCreator ? [tasks.get(starts[at + 1] as number)] : [...tasks.values()];
-      const task = candidates.find((it) => it !== undefined && graph.has(it.promise));
-      if (task) return { task, path: [...seen] };
-      for (const promise of graph) seen.add(promise);
+interface Hit {
+  /** Unset for a promise that has lost a race. */
+  task: Task | undefined;
+  resolver: Resolver;
+}
+
+/**
+ * `roots` are promises and callbacks, and `holder` runs their code. This search stays out of the grain's fields and the
+ * top-level variables, through which most code reaches everything.
+ */
+export function findWaiters(roots: object[], holder: Task, hops: number): Waiters {
+  const waiters: Waiters = { isOwn: false };
+  search(roots, hops, true, (hits, path) => {
+    const own = hits.filter(({ task }) => task === undefined || task === holder);
+    const ownHops = Math.min(...own.map(({ resolver }) => resolver[2]));
+    waiters.isOwn = own.some(({ task }) => task === holder);
+    for (const { task, resolver } of hits) {
+      const [promise, creator, distance, isInEntry] = resolver;
+      if (!task || distance > ownHops) continue;
+      const isEvent = creator === task.owner;
+      const mayBeJob = isEvent && distance <= NEAR && (task === holder || distance < ownHops);
+      if (mayBeJob && (isInEntry || path.some((it) => host.runsCodeOf(it, creator)))) waiters.job ??= { task, path };
+      if (task === holder) continue;
+      waiters.any ??= task;
+      // A batch holds the `resolve` functions of all its callers alike.
+      const isNeeded = !isEvent || distance <= NEAR || distance === ownHops;
+      if (waiters.job?.task === task || (isNeeded && sharesFate(promise, task))) waiters.other ??= task;
     }
-    const next = [...callbacks, ...[...seen].slice(passed)];
-    if (next.length === 0 || link === LINKS) return undefined;
-    starts = resolversOf(next, reach);
-    callbacks = [];
-  }
+    if (own.length > 0 && !waiters.other) delete waiters.any;
+    return own.length > 0 || waiters.other !== undefined;
+  });
+  return waiters;
+}
+
+/** A task that the callback may wake, by any way. */
+export function findWakeable(callback: object): Task | undefined {
+  let found: Task | undefined;
+  search([callback], FAR, false, (hits) => {
+    found = hits.find(({ task }) => task)?.task;
+    return found !== undefined;
+  });
+  return found;
+}
+
+/** Whether a callback can only settle promises that have lost a race, as a forgotten timeout does. */
+export function isInert(callback: object): boolean {
+  const [others, ...resolvers] = host.resolvers([callback], barriers, 0, false);
+  return others === 0 && resolvers.every(([it]) => losers.has(it) && dependentsOf(it, true).length === 0);
 }
 
 /** Whether a queue is running a job of another task than that of this step, before the job's first wait. */
 export function isRunningForOther(): boolean {
-  if (tasks.size < 2 || !step.task) return false;
-  const creator = tasks.get(resolversOf(null, OWN_JOB)[1] as number);
-  return creator !== undefined && creator !== step.task;
+  const holder = step.task;
+  if (tasks.size < 2 || !holder?.promise) return false;
+  const resolvers = resolversOf(null, NEAR, true);
+  const isJob = ([, creator, , isInEntry]: Resolver) =>
+    creator !== holder.owner && tasks.has(creator) && (isInEntry || host.runsCodeOf(null, creator));
+  return resolvers.some(isJob) && !resolvers.some(([promise]) => graphOf(promise, new Set()).has(holder.promise));
 }
 
-function resolversOf(roots: object[] | null, { hops, isLocal }: Reach): (Pending | number)[] {
-  return host.resolvers(roots, isLocal && current.grain ? [...barriers, current.grain] : barriers, hops, isLocal);
+/** Whether a task other than this one would get the promise's failure. */
+export function isSharedWithOther(promise: Pending, holder: Task): boolean {
+  if (tasks.size < 2) return false;
+  return [...graphOf(promise, new Set(), true)].some((it) => (taskOf(it) ?? holder) !== holder);
+}
+
+/** The last pending promise that depends on this one. */
+export function endOfChain(promise: Pending): Pending {
+  return [...graphOf(promise, new Set(), true)].at(-1) as Pending;
+}
+
+function sharesFate(promise: Pending, task: Task): boolean {
+  return graphOf(promise, new Set(), true).has(task.promise);
+}
+
+/** `isDone` gets the tasks and losers after each link, and the promises that the search has passed before that. */
+function search(roots: object[], hops: number, isLocal: boolean, isDone: (hits: Hit[], path: Pending[]) => boolean) {
+  const seen = new Set<Pending>();
+  let callbacks = roots.filter((root) => !(root instanceof Promise));
+  let resolvers = roots.flatMap((root): Resolver[] => (root instanceof Promise ? [[root, 0, 0, false]] : []));
+  for (let link = 0; link <= LINKS; link++) {
+    const [path, hits] = [[...seen], [] as Hit[]];
+    for (const resolver of resolvers) {
+      const graph = [...graphOf(resolver[0], seen)];
+      const found: (Task | undefined)[] = graph.flatMap((promise) => taskOf(promise) ?? []);
+      if (isLocal && graph.some((promise) => losers.has(promise))) found.push(undefined);
+      for (const task of found) hits.push({ task, resolver });
+      if (found.length === 0) for (const promise of graph) seen.add(promise);
+    }
+    const next = [...callbacks, ...[...seen].slice(path.length)];
+    if ((hits.length > 0 && isDone(hits, path)) || next.length === 0) return;
+    resolvers = link < LINKS ? resolversOf(next, hops, isLocal) : [];
+    callbacks = [];
+  }
+}
+
+function resolversOf(roots: object[] | null, hops: number, isLocal: boolean): Resolver[] {
+  const avoided = isLocal && current.grain ? [...barriers, current.grain] : barriers;
+  return host.resolvers(roots, avoided, hops, isLocal).slice(1) as Resolver[];
+}
+
+function taskOf(promise: Pending): Task | undefined {
+  if (lastIndexed !== Task.lastOwner) {
+    for (const task of tasks.values())
+      if (task.owner > lastIndexed && task.promise) owners.set(task.promise, task.owner);
+    // A task that is starting has no promise yet.
+    if (tasks.get(Task.lastOwner)?.promise ?? !tasks.has(Task.lastOwner)) lastIndexed = Task.lastOwner;
+  }
+  return tasks.get(owners.get(promise) ?? 0);
 }
 
 /** The promise and what is known to depend on it, without those in `seen`. */
-function graphOf(promise: Pending, seen: Set<Pending>): Set<Pending> {
+function graphOf(promise: Pending, seen: Set<Pending>, sharingFate = false): Set<Pending> {
   const graph = new Set(seen.has(promise) ? [] : [promise]);
   for (const each of graph) {
     if (seen.size + graph.size > SEARCHED_PROMISES) break;
-    for (const next of dependentsOf(each, true)) if (next && !seen.has(next)) graph.add(next);
+    for (const next of dependentsOf(each, true, sharingFate)) if (next && !seen.has(next)) graph.add(next);
   }
   return graph;
 }

@@ -274,7 +274,7 @@ export class TestHost {
         );
       },
       cancel: act(() => tasks.cancel(task)),
-      kill: act(() => tasks.kill(task, 'the test killed the task')),
+      kill: act(() => tasks.killAndPoll(task)),
       retry: act(() => task.resume()),
     };
   }

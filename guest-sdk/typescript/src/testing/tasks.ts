@@ -153,6 +153,15 @@ export class Tasks {
     if (task.outcome === undefined) this.#finish(task, { code: 'killed', message }, true);
   }
 
+  /** As a host does, so that the tasks which share promises with it learn of its end. */
+  killAndPoll(task: Task): void {
+    const { grain, caller, isLive } = task;
+    this.kill(task, 'the test killed the task');
+    if (!isLive) return;
+    const reply = this.world.runStep(grain, caller, { live: this.#live(grain) }, task.record);
+    if (typeof reply === 'string') this.#wake(JSON.parse(reply));
+  }
+
   killAll(grain: Grain, message: string): void {
     for (const task of this.#unfinishedOf(grain)) if (task !== this.#stepping) this.kill(task, message);
     this.#pinned.delete(grain);

@@ -8,6 +8,8 @@ import { causedByServer } from '../runtime/library-errors.ts';
 import { isShielded, requireTask, step, type Task, tasks, type Wait, type WaitRequest } from '../runtime/tasks.ts';
 import { type AbortSignal, onAbort } from './abort.ts';
 
+/** As in Node.js. It applies to the response's head, to each part of its body, and to the task's reading them. */
+export const IDLE_TIMEOUT_MS = 300_000;
 /** Requests whose retries a cancelled task refuses. */
 const REFUSED_LIMIT = 256;
 /** How many unopened bodies each request checks. More than one, so that the checks keep up with the responses. */
@@ -32,6 +34,8 @@ export class Exchange {
   #pending: PartWait | undefined;
   #failStream: ((reason: unknown) => void) | undefined;
   #unwatch: (() => void) | undefined;
+  /** The wait that `#lend` has begun. */
+  #loan: number | undefined;
 
   /** `target` is the same for a request and its retries. */
   constructor(
@@ -76,9 +80,10 @@ export class Exchange {
   /** Asks for the next part of the body. */
   read(take: (part: Part) => void, fail: (error: unknown) => void): void {
     try {
-      requireTask("a response's body");
+      const reader = requireTask("a response's body");
       if (!tasks.has(this.task.owner))
         throw new TypeError('the response has ended with the task that has requested it');
+      if (reader !== this.task) this.#lend(reader);
     } catch (error) {
       fail(error);
       return;
@@ -100,6 +105,7 @@ export class Exchange {
   /** Ends the pending wait with a part, and returns that. */
   received(part: Part): Part {
     this.task.hasHeardServer = true;
+    if (part.status >= 400) this.task.hasFailedRequest = true;
     this.#pending = undefined;
     this.#number = part.more;
     if (part.more === undefined) this.#end();
@@ -117,7 +123,7 @@ export class Exchange {
   /** The error that `fetch` or the body fails with. */
   failure(cause: unknown, isOfBody = false): unknown {
     const { task } = this;
-    task.hasHeardServer = true;
+    task.hasHeardServer = task.hasFailedRequest = true;
     if (cause instanceof EffectError) {
       // Packages recognize an error that is worth a retry by these exact messages of Node.js.
       const ofNetwork = isOfBody ? 'terminated' : 'fetch failed';
@@ -139,9 +145,17 @@ export class Exchange {
     pending?.reject(reason);
   }
 
+  /** Keeps the request's task from ending between two reads of another. The host closes a response that stays unread. */
+  #lend(reader: Task): void {
+    if (this.#loan !== undefined) this.task.withdraw(this.#loan);
+    const request = { kind: 'sleep', until_ms: Date.now() + IDLE_TIMEOUT_MS } as const;
+    this.#loan = this.task.inherit({ request, reader, isShielded: true, succeed() {}, fail() {} });
+  }
+
   #end(): void {
     this.#unwatch?.();
-    this.#number = this.#pending = this.#failStream = this.#unwatch = undefined;
+    if (this.#loan !== undefined) this.task.withdraw(this.#loan);
+    this.#loan = this.#number = this.#pending = this.#failStream = this.#unwatch = undefined;
   }
 
   #begin(wait: PartWait): void {

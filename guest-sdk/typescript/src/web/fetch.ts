@@ -9,7 +9,7 @@ import { isShielded, requireTask } from '../runtime/tasks.ts';
 import { Content, contentIn, isForm } from './body.ts';
 import { bodyStream } from './body-stream.ts';
 import { dataResponse } from './data-urls.ts';
-import { Exchange, type Part } from './exchange.ts';
+import { Exchange, IDLE_TIMEOUT_MS, type Part } from './exchange.ts';
 import { frozenHeaders } from './headers.ts';
 import {
   encodeHeader,
@@ -27,8 +27,6 @@ const REDIRECT_LIMIT = 20;
 const FINGERPRINT_BYTES = 512;
 /** A longer body is an upload, which is not worth a copy as text to look for a placeholder. */
 const SEARCHED_BYTES = 64 << 10;
-/** As in Node.js. It applies to the response's head, to each part of its body, and to the task's reading them. */
-const IDLE_TIMEOUT_MS = 300_000;
 /** The host sets these itself. */
 const OMITTED =
   /^(accept-encoding|connection|content-length|expect|host|keep-alive|te|trailer|transfer-encoding|upgrade)$/;

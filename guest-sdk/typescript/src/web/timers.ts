@@ -1,8 +1,8 @@
 // `setTimeout` and `setInterval`, as sleeps of the running task. One that is cleared within its step never reaches the host.
 
 import { host } from '../runtime/host.ts';
-import { forgetTimer, suspendTimer, type TimerWait } from '../runtime/leftovers.ts';
-import { isLeftoverCode, requireTask, runAs, type Task, type Wait } from '../runtime/tasks.ts';
+import { forgetTimer, logLeftoverError, suspendTimer, type TimerWait } from '../runtime/leftovers.ts';
+import { isLeftoverCode, requireTask, runAs, step, type Task } from '../runtime/tasks.ts';
 import { barriers } from '../runtime/waiters.ts';
 import { reportError } from './events.ts';
 
@@ -19,7 +19,7 @@ class Timer implements TimerWait {
   readonly isTimer = true;
   readonly id = ++lastId;
   readonly owner = host.owner();
-  declare request: Wait['request'];
+  declare request: TimerWait['request'];
   /** Unset while it is suspended. */
   declare task: Task | undefined;
   declare number: number;
@@ -30,10 +30,6 @@ class Timer implements TimerWait {
     readonly delayMs: number,
     readonly repeats: boolean,
   ) {}
-
-  get rank(): number {
-    return this.repeats ? 0 : this.delayMs;
-  }
 
   /** Only a cancellation asks. If the callback resolves a promise, as in `setTimeout(resolve)`, this leads to that. */
   get promise(): Promise<unknown> {
@@ -65,7 +61,8 @@ class Timer implements TimerWait {
       try {
         this.callback();
       } catch (error) {
-        reportError(error);
+        if (isLeftoverCode() || step.task?.hasEnded) logLeftoverError(error);
+        else reportError(error);
       }
     });
   }
@@ -82,7 +79,8 @@ export function startTimer(
   repeats: boolean,
   given: () => unknown = callback,
 ): number {
-  const task = requireTask(what, '`ctx.schedule`');
+  // An overdue timer that runs before a write may well set the next one.
+  const task = isLeftoverCode() && !step.task ? undefined : requireTask(what, '`ctx.schedule`');
   const timer = new Timer(callback, given, delayMs, repeats);
   timers.set(timer.id, timer);
   timer.arm(task);
