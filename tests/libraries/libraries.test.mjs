@@ -7,7 +7,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
 
-import { Host, until } from '../dashboard/hosts.mjs';
+import { cluster, Host, until } from '../dashboard/hosts.mjs';
 import { KEY, Servers, WORDS } from './servers.mjs';
 
 const inProject = (path) => join(process.env.PROJECT, path);
@@ -138,6 +138,27 @@ test('stripe creates one charge across a kill', async () => {
     [2, [{ id: 'pi_0', body: 'amount=500&currency=eur' }]],
   );
 });
+
+for (const count of [1, 3]) {
+  test(`tasks share rate limiters across a kill, on ${count} hosts`, async (context) => {
+    const hosts = count > 1 ? await cluster(count) : [await Host.start('--alone')];
+    context.after(() => Promise.all(hosts.map((each) => each.end())));
+    const [first] = hosts;
+    first.deploy(inProject('.granary/modules/limited.wasm'));
+    first.granary('origin', 'allow', 'limited', servers.origin, '--private');
+    servers.plan = ['hold'];
+    const args = [`baseURL=${servers.origin}/v1`, `apiKey=${KEY}`, '--detach'];
+    const ids = Array.from({ length: 6 }, () => first.granary('call', 'limited/a', 'ask', ...args).trim());
+    await until(() => servers.keys.length === 1);
+    await Promise.all(hosts.map((each) => each.kill()));
+    await Promise.all(hosts.map((each) => each.startAgain()));
+    for (const id of ids) {
+      await until(async () => ['completed', 'failed'].includes((await first.get(`/v1/tasks/limited/a/${id}`)).state));
+      assert.deepEqual(await first.get(`/v1/tasks/limited/a/${id}/result`), ['tool-calls', 'tool_calls']);
+    }
+    assert.equal(servers.keys.length, 13);
+  });
+}
 
 test('stripe checks the signature of a webhook with a secret', async () => {
   const { webhooks } = (await installed('stripe')).default;

@@ -29,3 +29,9 @@ int granary_define(JSContext *ctx, JSValueConst target, JSAtom key, JSValue valu
 
 // Calls the method `granary.onCopy` of a typed array, if it has one, with a new copy. Returns -1 after an exception.
 int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy);
+
+// Whether another task than the current owner has created this function of the script.
+bool granary_is_foreign(JSValueConst function);
+
+// Before a call of such a function, makes its creator the owner if it is a queue's job. False after an exception.
+bool granary_switch_owner(JSContext *ctx, JSValueConst function);

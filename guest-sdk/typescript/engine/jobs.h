@@ -36,3 +36,6 @@ JSValue granary_resolvers(JSContext *ctx, JSValueConst roots, JSValueConst barri
 
 // Whether the task has created a function that the promise will call or resume, or with `null` one that is running.
 bool granary_runs_code_of(JSContext *ctx, JSValueConst promise, int64_t task);
+
+// `ownerOfJob` of src/runtime/handover.ts.
+extern JSValue granary_owner_of_job;

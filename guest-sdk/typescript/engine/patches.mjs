@@ -99,6 +99,20 @@ const OWNERS = [
   ],
   ['} JSPromiseFunctionDataResolved;', 'int64_t creator; } JSPromiseFunctionDataResolved;'],
   ['sr->already_resolved = false;', 'sr->already_resolved = false; sr->creator = granary_owner;'],
+  [
+    'goto not_a_function;\n        }\n    }\n    p = JS_VALUE_GET_OBJ(func_obj);',
+    `goto not_a_function; } }
+    p = JS_VALUE_GET_OBJ(func_obj);
+    if (granary_owner && granary_is_foreign(func_obj)) {
+        int64_t owner = granary_owner;
+        if (!granary_switch_owner(caller_ctx, func_obj)) return JS_EXCEPTION;
+        if (granary_owner != owner) {
+            JSValue result = JS_CallInternal(caller_ctx, func_obj, this_obj, new_target, argc, argv, flags);
+            granary_owner = owner;
+            return result;
+        }
+    }`,
+  ],
   // An object has room for only 15 bits of its creator: after its flags, and in a field that only QuickJS's pools use.
   ['uint16_t class_id; /* see JS_CLASS_x */', 'uint8_t creator_high : 7; uint16_t class_id;'],
   [

@@ -119,9 +119,9 @@ static bool holds_function(JSObject *object) {
     return false;
 }
 
-// Null unless the frame is that of an async function. A native function's leaves `cur_gc_obj` uninitialized.
+// Null unless the frame is that of an async function. It must not be a native function's, which sets few of its fields.
 static JSAsyncFunctionData *async_function_of(JSStackFrame *frame) {
-    JSGCObjectHeader *object = is_script_function(frame->cur_func) ? frame->cur_gc_obj : NULL;
+    JSGCObjectHeader *object = frame->cur_gc_obj;
     return object && JS_GC_TYPE(object) == JS_GC_OBJ_TYPE_ASYNC_FUNCTION ? (JSAsyncFunctionData *)object : NULL;
 }
 
@@ -133,6 +133,10 @@ static void enqueue_roots(JSRuntime *rt, JSValueConst roots) {
     }
     for (JSStackFrame *frame = rt->current_stack_frame; frame; frame = frame->prev_frame) {
         JS_MarkValue(rt, frame->cur_func, visit);
+        if (!is_script_function(frame->cur_func)) continue;
+        int variables = JS_VALUE_GET_OBJ(frame->cur_func)->u.func.function_bytecode->var_count;
+        for (int i = 0; i < frame->arg_count; i++) JS_MarkValue(rt, frame->arg_buf[i], visit);
+        for (int i = 0; i < variables; i++) JS_MarkValue(rt, frame->var_buf[i], visit);
         JSAsyncFunctionData *function = async_function_of(frame);
         if (!function) continue;
         visit(rt, &function->header);
@@ -198,4 +202,23 @@ bool granary_runs_code_of(JSContext *ctx, JSValueConst promise, int64_t task) {
         if (is_function_of(frame->cur_func, task)) return true;
     }
     return false;
+}
+
+JSValue granary_owner_of_job;
+
+bool granary_is_foreign(JSValueConst function) {
+    uint16_t tag = tag_of(JS_VALUE_GET_OBJ(function));
+    return tag && tag != tag_of_owner(granary_owner) && is_script_function(function);
+}
+
+bool granary_switch_owner(JSContext *ctx, JSValueConst function) {
+    JSObject *object = JS_VALUE_GET_OBJ(function);
+    JSValueConst args[] = {function, js_int32(tag_of(object))};
+    JSValue result = JS_Call(ctx, granary_owner_of_job, JS_UNDEFINED, countof(args), args);
+    int64_t owner;
+    if (JS_ToInt64Free(ctx, &owner, result)) return false;
+    if (owner) granary_owner = owner;
+    // So that a function which tasks merely share costs only one search.
+    else js_rc(object)->block_size_idx = object->creator_high = 0;
+    return true;
 }

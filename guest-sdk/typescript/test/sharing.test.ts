@@ -18,9 +18,10 @@ import Bottleneck from 'bottleneck';
 import pLimit from 'p-limit';
 import PQueue from 'p-queue';
 const makers = { ${Object.entries(LIMITERS).map(([name, code]) => `'${name}': () => ${code}`)} };
+const nap = () => sdk.ctx.sleep(1000).then(() => sdk.ctx.task.id);
 const atTopLevel = Object.fromEntries(Object.entries(makers).map(([name, make]) => [name, make()]));
 `;
-const script = source('test/guests/scripted.ts').replace('...sdk,', '...sdk, makers, atTopLevel, Bottleneck,');
+const script = source('test/guests/scripted.ts').replace('...sdk,', '...sdk, makers, atTopLevel, nap, Bottleneck,');
 const modules = build({ 'scripted.ts': PRELUDE + script }, '2');
 
 const DAY = 86_400_000;
@@ -147,6 +148,21 @@ withEachLimiter('streamed responses reach their tasks', async (scene) => {
   assert.deepEqual(await outcomes(handles), ['part 0', 'part 1', 'part 2']);
 });
 
+withEachLimiter('a job belongs to its task from its start, also behind streams', async (scene) => {
+  const job = `async () => {
+    const { readable, writable } = new TransformStream();
+    fetch("https://a.test/" + me).then(({ body }) => body.pipeThrough(new TextDecoderStream()).pipeTo(writable)).catch(() => {});
+    const isOwn = ctx.task.id === id;
+    for await (const text of readable.pipeThrough(new TransformStream())) return isOwn && text;
+  }`;
+  const handles = await scene.many(
+    3,
+    `const { id } = ctx.task; const text = await add(${job}); await ctx.sleep(1); return text`,
+  );
+  scene.serve(5000);
+  assert.deepEqual(await outcomes(handles), ['0', '1', '2']);
+});
+
 withEachLimiter('a timeout beside the queue neither stops it nor is delayed by it', async (scene) => {
   await scene.run('setTimeout(() => note("stale"), 600_000)');
   const raced = (ms: number) => `return await Promise.race([add(() => ${FETCH}), ctx.sleep(${ms}).then(() => 'late')])`;
@@ -221,6 +237,14 @@ withEachLimiter('random tasks, timeouts and cancellations leave no task waiting'
       assert.ok(outcome === true || (outcome === 'cancelled' && started[index]?.[1]), `${round}/${index}: ${outcome}`);
     }
   }
+});
+
+test('a job that is a top-level function moves to its task at its first wait', async () => {
+  const scene = new Scene('shared.add ??= new Bottleneck({ maxConcurrent: 1 }).wrap(nap)');
+  const handles = await scene.many(3, 'const { id } = ctx.task; return id === await add()');
+  await handles[0]?.cancel();
+  scene.host.advance(5000);
+  assert.deepEqual(await outcomes(handles), ['cancelled', true, true]);
 });
 
 test('a task holds its result back for a request that only another task awaits', async () => {
@@ -409,7 +433,7 @@ test("an ended task's code neither pauses the task that runs it, nor acts for th
 });
 
 test("an ended task's queued job leaves the queue without sending its request", async () => {
-  for (const name of ['p-limit', 'bottleneck']) {
+  for (const name of ['p-limit', 'bottleneck', 'p-queue by count']) {
     const scene = new Scene(`atTopLevel["${name}"]`);
     const holder = await scene.run('await add(() => ctx.sleep(1000))');
     const late = await scene.run(`await Promise.race([add(() => ${FETCH}), ctx.sleep(10)])`);

@@ -16,6 +16,7 @@ import { drain, parameterNames, resultDecoders } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, describe, type Method, prepareMethods } from './description.ts';
 import { ACTIVATION_FAILED, BAD_ARGUMENTS, CALL_FAILED, type Fault, GUEST_ERROR, UNKNOWN_METHOD } from './faults.ts';
+import { ownerOfJob } from './handover.ts';
 import { host } from './host.ts';
 import { runOverdueTimers } from './leftovers.ts';
 import { loadState } from './load.ts';
@@ -83,7 +84,7 @@ export function start(exported: Record<string, Class>): void {
   const description = describe(type, grain);
   hasTasks = prepareTasks(type.prototype, grain, methods);
   drain();
-  host.handler = [() => description, call, save, load, check, trackRejection];
+  host.handler = [() => description, call, save, load, check, trackRejection, ownerOfJob];
 }
 
 function call(name: string, json: string): string | Fault {

@@ -1,19 +1,29 @@
 // Gives a wait to the task whose job has begun it.
 //
 // A shared queue starts the next job in the step of whichever task has made room. The job's waits would then end with that
-// task, and get its cancellation.
+// task, and get its cancellation. So the engine switches the owner when it calls a function that another task has queued. A job
+// that it cannot recognize then, such as a top-level function, moves at its first wait.
 
 import { CancelledError } from '../errors.ts';
 import { host, LOG_WARN } from './host.ts';
+import { wasKilled } from './leftovers.ts';
 import { isOfQueuedJob } from './receipt.ts';
 import { noteLeftover } from './stuck.ts';
-import { endedError, type Task, tasks, type Wait } from './tasks.ts';
-import { endOfChain, FAR, findWaiters, isSharedWithOther, NEAR, type Waiters } from './waiters.ts';
+import { endedError, step, type Task, tasks, type Wait } from './tasks.ts';
+import { creatorOfJob, endOfChain, FAR, findWaiters, isSharedWithOther, NEAR, type Waiters } from './waiters.ts';
 
 // In one step, code that has outlived its task gets errors, so that its retries give up and its jobs leave their queue. After
 // this many, its waits never end, or a loop that catches every error would spin forever.
 const REFUSALS_PER_CHAIN = 64;
 const REFUSALS = 10_000;
+
+/** The engine's question before it calls a function of another task. Zero says not to ask again. */
+export function ownerOfJob(callee: object, tag: number): number {
+  if (!step.task) return host.owner();
+  const creator = creatorOfJob(callee, tag) ?? 0;
+  // The queue's own part of the job would be dropped with a killed task's code, and never free its place.
+  return wasKilled(creator) ? 0 : creator;
+}
 
 /** After a step, while the host does not know its new waits yet. */
 export function handOverJobs(task: Task): void {

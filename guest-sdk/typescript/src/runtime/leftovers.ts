@@ -90,7 +90,7 @@ export function runOverdueTimers(): void {
 
 /** Gives each suspended timer to a task that it may wake. `stepped` has just run, and returns those that it has needed. */
 export function resumeTimers(stepped?: Task): void {
-  if ((suspended.size === 0 && !stepped?.resumedTimers) || tasks.size === 0) return;
+  if (suspended.size + fresh.size === 0 && !stepped?.resumedTimers) return;
   // A stream must not cost a search for each of its chunks.
   if (fresh.size === 0 && (!stepped || [...stepped.waits.values()].some(({ request }) => request.kind === 'body')))
     return;
@@ -125,6 +125,10 @@ export function rememberKill({ owner }: Task): void {
   const [oldest = 0] = killed;
   killed.delete(oldest);
   lastForgottenKill = Math.max(lastForgottenKill, oldest);
+}
+
+export function wasKilled(owner: number): boolean {
+  return killed.has(owner) || (owner <= lastForgottenKill && !tasks.has(owner));
 }
 
 /** Runs the jobs of ended tasks in this task's step. Returns whether there were any. */
@@ -162,7 +166,7 @@ function dropJobsOfKilled(): Set<number> | undefined {
   const owners = new Set(all.filter((owner) => !tasks.has(owner)));
   if (owners.size === 0) return undefined;
   for (const owner of owners) {
-    if (owner > lastForgottenKill && !killed.has(owner)) continue;
+    if (!wasKilled(owner)) continue;
     host.dropJobs(owner, endedError());
     owners.delete(owner);
   }

@@ -69,6 +69,7 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   current.grain = grain;
   let task = forgetOthers(request);
   if (!request.task) {
+    resumeTimers();
     const ready = findReady();
     warnIfStuck();
     return JSON.stringify({ ready });
@@ -128,7 +129,6 @@ function forgetOthers({ live = [], task: id }: Request): Task | undefined {
   if (gone) {
     // This rejects the promises that other tasks share with it, so those are not stuck.
     placeLeftoverJobs();
-    resumeTimers();
     noteLeftover(`that of task ${gone.id}, which was killed`);
   }
   return found;

@@ -142,7 +142,7 @@ export class Task {
       this.interrupt(wait, this.refusal());
       return undefined;
     }
-    const number = this.add(wait);
+    const number = this.inherit(wait);
     if (this.receipt && host.mark()) this.markedWaits = (this.markedWaits ?? new Set()).add(number);
     if (wait.isTimer) return number;
     if (this.substitutes) this.substitutes = undefined;
@@ -153,13 +153,9 @@ export class Task {
     return number;
   }
 
-  /** Takes a wait that has begun in another task. Only a step of its own can tell the host. */
+  /** Takes a wait without regard to a cancellation. Only a step of its own can tell the host. */
   inherit(wait: Wait): number {
     if (step.task !== this) this.isReady = true;
-    return this.add(wait);
-  }
-
-  private add(wait: Wait): number {
     this.waits.set(++this.lastWait, wait);
     if (wait.condition) this.conditions = (this.conditions ?? new Map()).set(this.lastWait, wait.condition);
     if (wait.signal) this.signals = (this.signals ?? new Map()).set(this.lastWait, wait.signal);
@@ -246,7 +242,8 @@ export function isShielded(): boolean {
 /** The task that may begin a wait now. */
 export function requireTask(what: string, alternative?: string): Task {
   const task = currentTask();
-  if (task && task === step.task) return task;
+  // It is not the task of the step if a queue has started its job there.
+  if (task && step.task) return task;
   if (task) throw new Error(`a condition of \`ctx.until\` cannot use ${what}: it may only read the state`);
   const advice = alternative ? `, or use ${alternative}` : '';
   throw new Error(`${what} works only in a task: mark the method with \`@task\`${advice}`);

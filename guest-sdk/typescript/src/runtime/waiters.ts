@@ -7,11 +7,13 @@
 
 import { host, type Resolver } from './host.ts';
 import { dependentsOf, losers, type Pending } from './losers.ts';
-import { step, Task, tasks } from './tasks.ts';
+import { currentTask, step, Task, tasks } from './tasks.ts';
 
 /** A search passes through this many promises that are settled by hand, one after the other. */
 const LINKS = 4;
 const SEARCHED_PROMISES = 512;
+/** As in engine/resolvers.c. */
+const TAGS = 0x8000;
 
 // How many objects may lie between code and a `resolve` function.
 /** That of a queue's entry. */
@@ -91,11 +93,29 @@ export function isInert(callback: object): boolean {
 /** Whether a queue is running a job of another task than that of this step, before the job's first wait. */
 export function isRunningForOther(): boolean {
   const holder = step.task;
-  if (tasks.size < 2 || !holder?.promise) return false;
+  if (tasks.size < 2 || !holder) return false;
+  if (currentTask() !== holder) return true;
   const resolvers = resolversOf(null, NEAR, true);
   const isJob = ([, creator, , isInEntry]: Resolver) =>
     creator !== holder.owner && tasks.has(creator) && (isInEntry || host.runsCodeOf(null, creator));
-  return resolvers.some(isJob) && !resolvers.some(([promise]) => graphOf(promise, new Set()).has(holder.promise));
+  return resolvers.some(isJob) && !isInFunction(resolvers);
+}
+
+/**
+ * For a function that is about to be called: its creator, if that has queued it. `tag` has the low bits of the creator.
+ * The result is `undefined` if the function can never be a job, and the current owner if it is not one now.
+ */
+export function creatorOfJob(callee: object, tag: number): number | undefined {
+  const running = resolversOf(null, NEAR, true);
+  const [, creator] =
+    [...resolversOf([callee], NEAR, true), ...running].find(([, it]) => (it / 2) % TAGS === tag) ?? [];
+  return creator !== undefined && isInFunction(running) ? host.owner() : creator;
+}
+
+/** Whether the step's function awaits the running code, which then is its own, whoever has created it. */
+function isInFunction(running: Resolver[]): boolean {
+  const promise = step.task?.promise;
+  return !promise || running.some(([each]) => graphOf(each, new Set()).has(promise));
 }
 
 /** Whether a task other than this one would get the promise's failure. */

@@ -5,7 +5,15 @@
 import { CancelledError, EffectError } from '../errors.ts';
 import { host } from '../runtime/host.ts';
 import { causedByServer } from '../runtime/library-errors.ts';
-import { isShielded, requireTask, step, type Task, tasks, type Wait, type WaitRequest } from '../runtime/tasks.ts';
+import {
+  currentTask,
+  isShielded,
+  requireTask,
+  type Task,
+  tasks,
+  type Wait,
+  type WaitRequest,
+} from '../runtime/tasks.ts';
 import { type AbortSignal, onAbort } from './abort.ts';
 
 /** As in Node.js. It applies to the response's head, to each part of its body, and to the task's reading them. */
@@ -160,7 +168,7 @@ export class Exchange {
 
   #begin(wait: PartWait): void {
     // The host brings a response's parts to the task that has made the request, whoever reads them.
-    const number = step.task === this.task ? this.task.begin(wait) : this.task.inherit(wait);
+    const number = currentTask() === this.task ? this.task.begin(wait) : this.task.inherit(wait);
     if (number === undefined) return;
     wait.number = number;
     this.#pending = wait;
