@@ -432,15 +432,14 @@ test("an ended task's code neither pauses the task that runs it, nor acts for th
   }
 });
 
-test("an ended task's queued job leaves the queue without sending its request", async () => {
-  for (const name of ['p-limit', 'bottleneck', 'p-queue by count']) {
-    const scene = new Scene(`atTopLevel["${name}"]`);
+withEachLimiter("an ended task's queued job leaves the queue without sending its request", async (scene) => {
+  for (const gap of [0, DAY]) {
     const holder = await scene.run('await add(() => ctx.sleep(1000))');
     const late = await scene.run(`await Promise.race([add(() => ${FETCH}), ctx.sleep(10)])`);
-    scene.host.advance(DAY);
-    const next = await scene.run(`return await add(() => ${FETCH})`);
-    assert.deepEqual(scene.serve(5000), ['2'], name);
-    assert.deepEqual(await outcomes([holder, late, next]), [null, null, '2']);
-    assert.match(JSON.stringify(scene.host.logs), /such as a queued job, was refused/);
+    scene.host.advance(gap);
+    const next = await scene.run(`return await add(() => ${FETCH}) === String(me)`);
+    assert.equal(scene.serve(9000).length, 1);
+    assert.deepEqual(await outcomes([holder, late, next]), [null, null, true]);
+    assert.match(JSON.stringify(scene.host.logs.splice(0)), /such as a queued job, was refused/);
   }
 });

@@ -55,7 +55,7 @@ export function findWaiters(roots: object[], holder: Task, hops: number): Waiter
   search(roots, hops, true, (hits, path) => {
     const own = hits.filter(({ task }) => task === undefined || task === holder);
     const ownHops = Math.min(...own.map(({ resolver }) => resolver[2]));
-    waiters.isOwn = own.some(({ task }) => task === holder);
+    waiters.isOwn = own.some(({ task, resolver }) => task === holder && resolver[2] === ownHops);
     for (const { task, resolver } of hits) {
       const [promise, creator, distance, isInEntry] = resolver;
       if (!task || distance > ownHops) continue;
@@ -109,7 +109,7 @@ export function creatorOfJob(callee: object, tag: number): number | undefined {
   const running = resolversOf(null, NEAR, true);
   const [, creator] =
     [...resolversOf([callee], NEAR, true), ...running].find(([, it]) => (it / 2) % TAGS === tag) ?? [];
-  return creator !== undefined && isInFunction(running) ? host.owner() : creator;
+  return creator !== undefined && creator !== step.task?.owner && isInFunction(running) ? host.owner() : creator;
 }
 
 /** Whether the step's function awaits the running code, which then is its own, whoever has created it. */
