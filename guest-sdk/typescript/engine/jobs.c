@@ -6,6 +6,8 @@ bool granary_mark;
 // The jobs that wait for a step of their task, oldest first.
 static struct list_head deferred = LIST_HEAD_INIT(deferred);
 
+static JSJobEntry *running;
+
 static JSJobEntry *job_at(struct list_head *link) { return list_entry(link, JSJobEntry, link); }
 
 static int64_t task_of(struct list_head *link) { return job_at(link)->owner & ~1; }
@@ -91,7 +93,9 @@ bool granary_run_jobs(JSContext *ctx, JSValueConst watcher) {
         granary_owner = job_at(link)->owner;
         granary_mark = job_at(link)->is_marked;
         bool is_announced = JS_IsUndefined(watcher) || announce(ctx, job_at(link), watcher);
+        running = job_at(link);
         bool has_run = is_announced && JS_ExecutePendingJob(ctx->rt, &of_job) >= 0;
+        running = NULL;
         granary_owner = owner;
         granary_mark = false;
         if (!has_run) return false;

@@ -21,9 +21,13 @@ typedef struct {
     bool is_local;
 } Search;
 
+_Static_assert(JS_ARENA_LARGE_BLOCKS_ONLY, "a tag uses a field of the pools");
+
 static uint16_t tag_of_owner(int64_t owner) { return owner >> 1 & 0x7fff; }
 
 static uint16_t tag_of(JSObject *object) { return object->creator_high << 8 | js_rc(object)->block_size_idx; }
+
+static void clear_tag(JSObject *object) { js_rc(object)->block_size_idx = object->creator_high = 0; }
 
 static bool is_script_function(JSValueConst value) { return js_class_has_bytecode(JS_GetClassID(value)); }
 
@@ -131,6 +135,7 @@ static void enqueue_roots(JSRuntime *rt, JSValueConst roots) {
         for (uint32_t i = 0; i < list->u.array.count; i++) enqueue(JS_VALUE_GET_PTR(list->u.array.u.values[i]), false);
         return;
     }
+    if (running && running->job_func == promise_reaction_job) JS_MarkValue(rt, running->argv[0], visit);
     for (JSStackFrame *frame = rt->current_stack_frame; frame; frame = frame->prev_frame) {
         JS_MarkValue(rt, frame->cur_func, visit);
         if (!is_script_function(frame->cur_func)) continue;
@@ -207,8 +212,13 @@ bool granary_runs_code_of(JSContext *ctx, JSValueConst promise, int64_t task) {
 JSValue granary_owner_of_job;
 
 bool granary_is_foreign(JSValueConst function) {
-    uint16_t tag = tag_of(JS_VALUE_GET_OBJ(function));
-    return tag && tag != tag_of_owner(granary_owner) && is_script_function(function);
+    JSObject *object = JS_VALUE_GET_OBJ(function);
+    uint16_t tag = tag_of(object);
+    if (!tag || !is_script_function(function)) return false;
+    if (tag != tag_of_owner(granary_owner)) return true;
+    // A function that its creator calls itself is not waiting in a queue. Other tasks may share it, as they do a client.
+    clear_tag(object);
+    return false;
 }
 
 bool granary_switch_owner(JSContext *ctx, JSValueConst function) {
@@ -219,6 +229,6 @@ bool granary_switch_owner(JSContext *ctx, JSValueConst function) {
     if (JS_ToInt64Free(ctx, &owner, result)) return false;
     if (owner) granary_owner = owner;
     // So that a function which tasks merely share costs only one search.
-    else js_rc(object)->block_size_idx = object->creator_high = 0;
+    else clear_tag(object);
     return true;
 }

@@ -9,7 +9,7 @@ import { writeArguments } from './output.ts';
 import { call, parameterNames } from './runtime/calls.ts';
 import { decodeArguments } from './runtime/description.ts';
 import { host } from './runtime/host.ts';
-import { currentTask, isLeftoverCode, requireTask, runAs } from './runtime/tasks.ts';
+import { currentTask, isLeftoverCode, requireTask, runAs, step } from './runtime/tasks.ts';
 import { isRunningForOther } from './runtime/waiters.ts';
 import { awaitCall, awaitCondition, awaitResponse, awaitSignal, awaitTime } from './runtime/waits.ts';
 
@@ -153,6 +153,8 @@ export const ctx = {
 
   /** Who made the call or sent the message. */
   get caller(): Caller {
+    const task = currentTask();
+    if (task?.caller !== undefined && task !== step.task && step.task) return JSON.parse(task.caller);
     if (isLeftoverCode() || isRunningForOther()) {
       throw new TypeError(
         "this code is running in another task's step: read `ctx.caller` or `ctx.user` before queueing it",

@@ -21,7 +21,9 @@ const makers = { ${Object.entries(LIMITERS).map(([name, code]) => `'${name}': ()
 const nap = () => sdk.ctx.sleep(1000).then(() => sdk.ctx.task.id);
 const atTopLevel = Object.fromEntries(Object.entries(makers).map(([name, make]) => [name, make()]));
 `;
-const script = source('test/guests/scripted.ts').replace('...sdk,', '...sdk, makers, atTopLevel, nap, Bottleneck,');
+const script = source('test/guests/scripted.ts')
+  .replace('...sdk,', '...sdk, makers, atTopLevel, nap, Bottleneck,')
+  .replace('@task', '@sdk.users() @task');
 const modules = build({ 'scripted.ts': PRELUDE + script }, '2');
 
 const DAY = 86_400_000;
@@ -37,9 +39,9 @@ class Scene {
   constructor(readonly add = 'undefined') {}
 
   /** In the code, `me` is the task's number, and `now()` the time since the test's start. */
-  run(code: string) {
+  run(code: string, subject?: string) {
     const names = `const me = ${this.#count++}, now = () => Date.now() - ${this.#start}, add = ${this.add};`;
-    return this.host.start<Scripted>('scripted', 'a').run(names + code);
+    return this.host.start<Scripted>('scripted', 'a', subject ? { user: subject } : {}).run(names + code);
   }
 
   async many(count: number, code: string) {
@@ -112,15 +114,12 @@ withEachLimiter('a job outlasts the task that has started it, and goes on as its
   }
 });
 
-withEachLimiter("a job that starts in another task's step cannot read that one's caller", async (scene) => {
-  const job = 'async () => { const seen = [ctx.task.id === id, ctx.user]; await ctx.sleep(100); return seen[0] }';
-  const code = `const { id } = ctx.task; const isOwn = await add(${job}).catch((error) => error.message);
-    await ctx.sleep(9000); return isOwn`;
-  const handles = await scene.many(3, code);
+withEachLimiter('a job has the caller of its own task', async (scene) => {
+  const job = 'async () => { const first = ctx.user.subject; await ctx.sleep(100); return [first, ctx.user.subject] }';
+  const handles = [];
+  for (const user of ['a', 'b', 'c']) handles.push(await scene.run(`return await add(${job})`, user));
   scene.host.advance(20_000);
-  const [first, ...rest] = await outcomes(handles);
-  assert.equal(first, true);
-  for (const outcome of rest) assert.match(`${outcome}`, /^true$|before queueing it$/);
+  assert.deepEqual((await outcomes(handles)).map(String), ['a,a', 'b,b', 'c,c']);
 });
 
 withEachLimiter("a task does not wait for the next task's request", async (scene) => {
@@ -290,6 +289,51 @@ test('an overdue timeout runs before the next step or write, and an immediate on
   assert.deepEqual(await grain.write('return this.notes'), [1, 2, 3]);
   scene.host.advance(9);
   assert.deepEqual(await (await scene.run('return this.notes')).result(), [1, 2, 3, 4]);
+});
+
+test('the code after an overdue timeout runs before the next write too, and may not wait', async () => {
+  const scene = new Scene();
+  const later = (code: string) => `new Promise((resolve) => setTimeout(resolve, 100)).then(() => ${code})`;
+  await scene.run(['note(1)', 'ctx.grain("scripted", "b").write("")', 'null.field'].map(later).join(';'));
+  scene.host.advance(1000);
+  assert.deepEqual(await scene.host.grain<Scripted>('scripted', 'a').write('note(2); return this.notes'), [1, 2]);
+  assert.match(JSON.stringify(scene.host.logs), /refused a wait \(call\).*has left behind: TypeError/);
+});
+
+test("an ended task's heartbeat does not attach to another task", async () => {
+  const scene = new Scene();
+  await scene.run('const beat = () => setTimeout(beat, 1000); beat()');
+  scene.host.advance(5000);
+  const handle = await scene.run(`await ctx.sleep(${DAY})`);
+  assert.equal(handle.status().waits.length, 1);
+});
+
+test("neither a lock that another task has made nor its subscriber changes a task's caller", async () => {
+  const scene = new Scene(`shared.lock ??= ((waiters, isBusy) => async (job) => {
+    if (isBusy) await new Promise((resolve) => waiters.push(resolve));
+    isBusy = true;
+    try { return await job() } finally { isBusy = waiters.length > 0; waiters.shift()?.() }
+  })([])`);
+  const job = '() => ctx.sleep(100).then(() => note(ctx.user.subject))';
+  await scene.run(`await Promise.all([add(${job}), add(${job})])`, 'a');
+  await scene.run('await new Promise((resolve) => { shared.tell = () => resolve(note(ctx.user.subject)) })', 'c');
+  await scene.run(
+    `const late = ctx.sleep(1).then(() => add(${job})); setTimeout(shared.tell, 400); await ctx.sleep(500); await late`,
+    'b',
+  );
+  scene.host.advance(1000);
+  assert.deepEqual(await scene.notes(), ['a', 'a', 'b', 'c']);
+});
+
+test("a cancelled task's job does not go on for a task that only waits in the same client", async () => {
+  const scene = new Scene('makers["p-queue by count"]()');
+  const waiter = await scene.run(`const waiters = [];
+    shared.post = () => ctx.sleep(1000).then(() => note(waiters.length));
+    await new Promise((resolve) => waiters.push(resolve))`);
+  const cancelled = await scene.run('await Promise.all([add(shared.post), add(shared.post)])');
+  await cancelled.cancel();
+  scene.host.advance(5000);
+  assert.deepEqual([await outcomes([waiter, cancelled]), await scene.notes()], [['waiting', 'cancelled'], []]);
 });
 
 test('a task gives a timer back once it cannot be woken by it', async () => {

@@ -5,6 +5,7 @@ import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
 import { test } from 'node:test';
 import { LOG_INFO, LOG_WARN } from '../src/runtime/host.ts';
+import { answerImport } from '../src/testing/imports.ts';
 import { Instance } from '../src/testing/instance.ts';
 import { World } from '../src/testing/world.ts';
 import { build, source } from './project.ts';
@@ -141,7 +142,9 @@ test('a waiting task logs an unhandled rejection at once, and warns once no call
   const guest = new Guest();
   const levels: number[] = [];
   const log = (level: number) => void levels.push(level);
-  guest.instance = new Instance(module, { now: () => 0, random: randomBytes, log, imported() {} });
+  const imported = (name: string, args: number[], instance: Instance) =>
+    answerImport(name, args, instance, guest.world, undefined);
+  guest.instance = new Instance(module, { now: () => 0, random: randomBytes, log, imported });
   guest.start('a', `const [a, b] = [${CALL}, ${CALL}]; await a; for (;;) await ctx.signal("word")`);
   const results = [failure(2, 'overloaded'), value(1), value(3, 'x')];
   const logged = results.map((result) => guest.step('a', [result]) && levels.splice(0));

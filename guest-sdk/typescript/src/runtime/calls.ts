@@ -3,6 +3,7 @@
 import { CallError } from '../errors.ts';
 import type { Decoder } from '../schema.ts';
 import { host, type JobWatcher } from './host.ts';
+import { refuseIfLeftover } from './tasks.ts';
 
 /** The host's limit on concurrent calls. */
 const AT_ONCE = 256;
@@ -24,6 +25,7 @@ export const parameterNames = new Map<string, string[]>();
 
 export function call(...call: Pending['call']): Promise<unknown> {
   if (!host.handler) throw new Error('top-level code cannot call grains: do that in `activate` or in a method');
+  refuseIfLeftover('call');
   const origin = new Error();
   return new Promise((resolve, reject) => {
     pending ??= [];

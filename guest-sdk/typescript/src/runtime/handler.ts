@@ -18,7 +18,7 @@ import { decodeArguments, describe, type Method, prepareMethods } from './descri
 import { ACTIVATION_FAILED, BAD_ARGUMENTS, CALL_FAILED, type Fault, GUEST_ERROR, UNKNOWN_METHOD } from './faults.ts';
 import { ownerOfJob } from './handover.ts';
 import { host } from './host.ts';
-import { runOverdueTimers } from './leftovers.ts';
+import { catchUp } from './leftovers.ts';
 import { loadState } from './load.ts';
 import { Refusal } from './reader.ts';
 import { abortIfRejected, trackRejection } from './rejections.ts';
@@ -97,7 +97,7 @@ function call(name: string, json: string): string | Fault {
     if (!method && hasTasks && name === '#task') return stepOrPoll(instance, json);
     // Only now, because a host measures a new grain by calling a method that does not exist.
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
-    if (hasTasks && !method.isRead) runOverdueTimers();
+    if (hasTasks && !method.isRead) catchUp();
     return writeOutput(settle(instance[name]?.(...args)), method.hasPlainResult, 'the result', name);
   } catch (error) {
     const ended = fault(error, name);

@@ -5,11 +5,11 @@
 // that it cannot recognize then, such as a top-level function, moves at its first wait.
 
 import { CancelledError } from '../errors.ts';
-import { host, LOG_WARN } from './host.ts';
+import { host } from './host.ts';
 import { wasKilled } from './leftovers.ts';
 import { isOfQueuedJob } from './receipt.ts';
 import { noteLeftover } from './stuck.ts';
-import { endedError, step, type Task, tasks, type Wait } from './tasks.ts';
+import { endedError, step, type Task, tasks, type Wait, warnOfRefusal } from './tasks.ts';
 import { creatorOfJob, endOfChain, FAR, findWaiters, isSharedWithOther, NEAR, type Waiters } from './waiters.ts';
 
 // In one step, code that has outlived its task gets errors, so that its retries give up and its jobs leave their queue. After
@@ -104,12 +104,7 @@ function reviewLeftover(task: Task, number: number, wait: Wait, owner: number): 
 
 function refuse(task: Task, number: number, wait: Wait): void {
   task.withdraw(number);
-  if (!task.refusals && !task.hasEnded) {
-    host.log(
-      LOG_WARN,
-      `Code that an ended task has left behind, such as a queued job, was refused a wait (${wait.request.kind}).`,
-    );
-  }
+  if (!task.refusals && !task.hasEnded) warnOfRefusal(wait.request.kind);
   task.refusals ??= { all: 0, byChain: new Map() };
   const { refusals } = task;
   const chain = wait.promise && endOfChain(wait.promise);

@@ -4,11 +4,11 @@
 // those ended too. Most such timers are only forgotten timeouts, though, and must not keep a grain awake. So a timer is suspended
 // until it may wake a task or a turn finds it overdue, and code runs in the step that wakes it.
 
-import { describeThrown } from './abort.ts';
-import { host, LOG_ERROR } from './host.ts';
+import { host } from './host.ts';
 import { drainWatching } from './receipt.ts';
+import { logLeftoverError, logLeftoverRejections } from './rejections.ts';
 import { noteLeftover } from './stuck.ts';
-import { endedError, runAs, step, type Task, tasks, type Wait } from './tasks.ts';
+import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
 import { barriers, findWakeable, isInert } from './waiters.ts';
 
 const SUSPENDED_TIMERS = 64;
@@ -78,13 +78,22 @@ export function runImmediateTimers(task: Task): void {
   }
 }
 
-/** Before a write or a step, so that its code sees what it would if they had run on time. */
-export function runOverdueTimers(): void {
-  if (suspended.size === 0) return;
+/** Runs what is overdue before a write or a task's step, so that its code sees what it would if that had run on time. */
+export function catchUp(task?: Task): void {
+  if (Task.lastOwner === 0) return;
+  // If a task is left, it has been woken for these.
+  if (tasks.size === (task ? 1 : 0)) while (runLeftoverJobs(task));
+  if (suspended.size > 0) runOverdueTimers(task);
+  if (!task) logLeftoverRejections();
+}
+
+function runOverdueTimers(task: Task | undefined): void {
   const now = Date.now();
   const due = [...suspended].filter(({ repeats, request }) => !repeats && request.until_ms <= now);
   for (const timer of due.sort((a, b) => a.request.until_ms - b.request.until_ms)) {
-    if (suspended.delete(timer)) timer.succeed('null');
+    if (!suspended.delete(timer)) continue;
+    timer.succeed('null');
+    while (runLeftoverJobs(task));
   }
 }
 
@@ -131,12 +140,12 @@ export function wasKilled(owner: number): boolean {
   return killed.has(owner) || (owner <= lastForgottenKill && !tasks.has(owner));
 }
 
-/** Runs the jobs of ended tasks in this task's step. Returns whether there were any. */
-export function runLeftoverJobs(task: Task): boolean {
+/** Runs the jobs of ended tasks, in this task's step if there is one. Returns whether there were any. */
+export function runLeftoverJobs(task: Task | undefined): boolean {
   const owners = dropJobsOfKilled();
   for (const owner of owners ?? []) {
     try {
-      runAs(owner, () => drainWatching(task));
+      runAs(owner, () => (task ? drainWatching(task) : host.runJobs()));
     } catch (error) {
       // From a callback of `queueMicrotask`.
       logLeftoverError(error);
@@ -145,15 +154,11 @@ export function runLeftoverJobs(task: Task): boolean {
   return owners !== undefined;
 }
 
-/** A trap would fail a turn that is not to blame. */
-export function logLeftoverError(error: unknown): void {
-  host.log(LOG_ERROR, `Uncaught in code that an ended task has left behind: ${describeThrown(error)}`);
-}
-
-/** Those that were woken outside a step run in the next one. A task without waits may depend on them, so it gets one. */
+/** Those that were woken outside a step run in the next one, so a task gets one. One without waits may depend on them. */
 export function placeLeftoverJobs(): void {
   for (let owners = dropJobsOfKilled(); owners; owners = dropJobsOfKilled()) {
-    const runner = owners.size > 0 ? [...tasks.values()].find(({ waits }) => waits.size === 0) : undefined;
+    const all = owners.size > 0 ? [...tasks.values()] : [];
+    const runner = all.find(({ waits }) => waits.size === 0) ?? all[0];
     if (runner) runner.isReady = true;
     if (owners.size > 0) return;
   }

@@ -13,19 +13,25 @@ let ofTurn: Map<unknown, unknown> | undefined;
 /** A task may await a promise many steps after it was rejected. */
 let ofTasks: Map<unknown, { task: Task; reason: unknown; loggedLevel?: number }> | undefined;
 
+let ofEndedTasks: Map<unknown, unknown> | undefined;
+
 export function trackRejection(promise: unknown, reason: unknown, isHandled: boolean): void {
   if (reason instanceof CancelledError) trackCancellation(reason, isHandled);
   if (isHandled) {
     if (ofTurn?.delete(promise) && ofTurn.size === 0) ofTurn = undefined;
     if (ofTasks?.delete(promise) && ofTasks.size === 0) ofTasks = undefined;
+    ofEndedTasks?.delete(promise);
     return;
   }
   // Cancellation fails every wait, also those that nobody needs any more.
   if (reason instanceof CancelledError && (tasks.size > 0 || host.owner() !== 0)) return;
   const task = currentTask();
-  if (host.owner() !== 0 && (!task || task.hasEnded)) return;
-  // A bug in the code of an ended task must not pause the one that happens to run it.
-  if (!task || (task === step.task && !isLeftoverCode() && !outcomeOf(asOutcome(task, reason)))) {
+  if (task?.hasEnded && !isLeftoverCode()) return;
+  if (isLeftoverCode()) {
+    ofEndedTasks = (ofEndedTasks ?? new Map()).set(promise, reason);
+    return;
+  }
+  if (!task || (task === step.task && !outcomeOf(asOutcome(task, reason)))) {
     ofTurn ??= new Map();
     ofTurn.set(promise, reason);
     return;
@@ -59,4 +65,16 @@ export function logRejections(task: Task): void {
     host.log(LOG_ERROR, `Unhandled rejection in task ${task.id}: ${describeThrown(rejection.reason)}`);
   }
   if (ofTasks.size === 0) ofTasks = undefined;
+}
+
+/** A trap would fail a turn that is not to blame. */
+export function logLeftoverError(error: unknown): void {
+  if (error instanceof CancelledError) return;
+  host.log(LOG_ERROR, `Uncaught in code that an ended task has left behind: ${describeThrown(error)}`);
+}
+
+export function logLeftoverRejections(): void {
+  if (!ofEndedTasks) return;
+  for (const reason of [...ofEndedTasks.values()].slice(0, KEPT)) logLeftoverError(reason);
+  ofEndedTasks = undefined;
 }

@@ -13,19 +13,19 @@ import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
 import { handOverJobs, handOverRest, isForOther, reviewWaits, taskNeedingRequest } from './handover.ts';
 import { host, LOG_INFO, LOG_WARN } from './host.ts';
 import {
+  catchUp,
   placeLeftoverJobs,
   rememberKill,
   resumeTimers,
   runImmediateTimers,
   runLeftoverJobs,
-  runOverdueTimers,
   suspendTimers,
 } from './leftovers.ts';
 import { asOutcome } from './library-errors.ts';
 import { warnIfAbandoned, yieldSignals } from './losers.ts';
 import { replaceRaces } from './races.ts';
 import { drainWatching, passMark } from './receipt.ts';
-import { abortIfRejected, logRejections, warnOfRejections } from './rejections.ts';
+import { abortIfRejected, logLeftoverRejections, logRejections, warnOfRejections } from './rejections.ts';
 import { noteLeftover, warnIfStuck } from './stuck.ts';
 import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
 import { current } from './waiters.ts';
@@ -89,7 +89,7 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
     task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
     [task.receipt, task.isInFunction] = ['awaited', args !== undefined];
   }
-  runOverdueTimers();
+  catchUp(task);
   if (args) start(task, grain, args as unknown[]);
   if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results ?? []);
   else advance(task, request.results ?? []);
@@ -99,7 +99,11 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   if (!task.outcome) resumeTimers(task);
   const waits = takeNewWaits(task);
   if (task.outcome) end(task);
-  else warnOfRejections(task);
+  else {
+    warnOfRejections(task);
+    task.caller ??= host.caller();
+  }
+  logLeftoverRejections();
   host.setOwner(0);
   step.task = undefined;
   abortIfRejected();

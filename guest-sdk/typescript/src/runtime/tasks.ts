@@ -70,6 +70,8 @@ export class Task {
   outcome: object | undefined;
   /** That of its function. */
   declare promise: Promise<unknown>;
+  /** As JSON, for a job that starts in another task's step. */
+  declare caller?: string;
 
   // Most tasks never set these, and each property costs its step time and log bytes.
   /** The conditions among `waits`, so that evaluating them need not visit thousands of calls. */
@@ -239,12 +241,24 @@ export function isShielded(): boolean {
   return host.owner() % 2 === 1;
 }
 
+/** Outside a step, code that has outlived its task cannot wait at all. */
+export function refuseIfLeftover(what: string): void {
+  if (!isLeftoverCode()) return;
+  warnOfRefusal(what);
+  throw endedError();
+}
+
+export function warnOfRefusal(what: string): void {
+  host.log(LOG_WARN, `Code that an ended task has left behind, such as a queued job, was refused a wait (${what}).`);
+}
+
 /** The task that may begin a wait now. */
 export function requireTask(what: string, alternative?: string): Task {
   const task = currentTask();
   // It is not the task of the step if a queue has started its job there.
   if (task && step.task) return task;
   if (task) throw new Error(`a condition of \`ctx.until\` cannot use ${what}: it may only read the state`);
+  refuseIfLeftover(what);
   const advice = alternative ? `, or use ${alternative}` : '';
   throw new Error(`${what} works only in a task: mark the method with \`@task\`${advice}`);
 }

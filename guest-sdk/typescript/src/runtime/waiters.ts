@@ -7,7 +7,7 @@
 
 import { host, type Resolver } from './host.ts';
 import { dependentsOf, losers, type Pending } from './losers.ts';
-import { currentTask, step, Task, tasks } from './tasks.ts';
+import { step, Task, tasks } from './tasks.ts';
 
 /** A search passes through this many promises that are settled by hand, one after the other. */
 const LINKS = 4;
@@ -65,7 +65,7 @@ export function findWaiters(roots: object[], holder: Task, hops: number): Waiter
       if (task === holder) continue;
       waiters.any ??= task;
       // A batch holds the `resolve` functions of all its callers alike.
-      const isNeeded = !isEvent || distance <= NEAR || distance === ownHops;
+      const isNeeded = !isEvent || distance === 0 || (isInEntry && distance <= NEAR) || distance === ownHops;
       if (waiters.job?.task === task || (isNeeded && sharesFate(promise, task))) waiters.other ??= task;
     }
     if (own.length > 0 && !waiters.other) delete waiters.any;
@@ -90,11 +90,10 @@ export function isInert(callback: object): boolean {
   return others === 0 && resolvers.every(([it]) => losers.has(it) && dependentsOf(it, true).length === 0);
 }
 
-/** Whether a queue is running a job of another task than that of this step, before the job's first wait. */
+/** Whether a queue is running another task's job that the engine has not recognized, before the job's first wait. */
 export function isRunningForOther(): boolean {
   const holder = step.task;
   if (tasks.size < 2 || !holder) return false;
-  if (currentTask() !== holder) return true;
   const resolvers = resolversOf(null, NEAR, true);
   const isJob = ([, creator, , isInEntry]: Resolver) =>
     creator !== holder.owner && tasks.has(creator) && (isInEntry || host.runsCodeOf(null, creator));
@@ -107,9 +106,13 @@ export function isRunningForOther(): boolean {
  */
 export function creatorOfJob(callee: object, tag: number): number | undefined {
   const running = resolversOf(null, NEAR, true);
-  const [, creator] =
-    [...resolversOf([callee], NEAR, true), ...running].find(([, it]) => (it / 2) % TAGS === tag) ?? [];
-  return creator !== undefined && creator !== step.task?.owner && isInFunction(running) ? host.owner() : creator;
+  // Anything farther may be the list of a lock's waiters.
+  const isOfJob = ([, creator, hops, isInEntry]: Resolver) => (creator / 2) % TAGS === tag && (hops === 0 || isInEntry);
+  const [, creator, , isInEntry] = [...resolversOf([callee], NEAR, true), ...running].find(isOfJob) ?? [];
+  if (creator === undefined || creator === step.task?.owner) return creator;
+  // A plain callback of an ended task is more likely a subscriber, whose errors would reach its caller.
+  if (!tasks.has(creator) && !isInEntry && host.kindOf(callee) !== 'AsyncFunction') return undefined;
+  return isInFunction(running) ? host.owner() : creator;
 }
 
 /** Whether the step's function awaits the running code, which then is its own, whoever has created it. */

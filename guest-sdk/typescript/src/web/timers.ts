@@ -1,7 +1,8 @@
 // `setTimeout` and `setInterval`, as sleeps of the running task. One that is cleared within its step never reaches the host.
 
 import { host } from '../runtime/host.ts';
-import { forgetTimer, logLeftoverError, suspendTimer, type TimerWait } from '../runtime/leftovers.ts';
+import { forgetTimer, suspendTimer, type TimerWait } from '../runtime/leftovers.ts';
+import { logLeftoverError } from '../runtime/rejections.ts';
 import { isLeftoverCode, requireTask, runAs, step, type Task } from '../runtime/tasks.ts';
 import { barriers } from '../runtime/waiters.ts';
 import { reportError } from './events.ts';
@@ -40,7 +41,8 @@ class Timer implements TimerWait {
 
   arm(task: Task | undefined): void {
     this.request = { kind: 'sleep', until_ms: Math.min(Date.now() + this.delayMs, Number.MAX_SAFE_INTEGER) };
-    if (!task || task.hasEnded) this.suspend();
+    // An ended task's timers go on only for as long as somebody needs them.
+    if (!task || task.hasEnded || isLeftoverCode()) this.suspend();
     else [this.task, this.number] = [task, task.begin(this) as number];
   }
 
@@ -55,8 +57,7 @@ class Timer implements TimerWait {
 
   succeed(): void {
     runAs(this.owner, () => {
-      // An ended task's interval goes on only for as long as somebody needs it.
-      if (this.repeats) this.arm(isLeftoverCode() ? undefined : this.task);
+      if (this.repeats) this.arm(this.task);
       else timers.delete(this.id);
       try {
         this.callback();
