@@ -18,6 +18,7 @@ mod failover;
 mod footprint;
 mod gate;
 mod host;
+mod idle;
 mod join;
 mod load;
 mod memory;
@@ -32,6 +33,7 @@ mod reference;
 mod relief;
 mod restart;
 mod scale;
+mod slots;
 mod snapshot;
 mod sockets;
 mod stored;
@@ -62,6 +64,8 @@ const DETAILS: &[Detail] = &[
     ("relief", relief::measure),
     ("scale", scale::measure),
     ("stored", stored::measure),
+    ("idle", idle::measure),
+    ("slots", slots::measure),
     ("failover", failover::measure),
     ("passed-on", passed_on::measure),
     ("query", query::measure),
