@@ -157,7 +157,7 @@ export const ctx = {
     if (task?.caller !== undefined && task !== step.task && step.task) return JSON.parse(task.caller);
     if (isLeftoverCode() || isRunningForOther()) {
       throw new TypeError(
-        "this code is running in another task's step: read `ctx.caller` or `ctx.user` before queueing it",
+        "this code has outlived its task or runs in another task's step: read `ctx.caller` or `ctx.user` earlier",
       );
     }
     return JSON.parse(host.caller());

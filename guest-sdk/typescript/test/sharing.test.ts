@@ -336,6 +336,13 @@ test("a cancelled task's job does not go on for a task that only waits in the sa
   assert.deepEqual([await outcomes([waiter, cancelled]), await scene.notes()], [['waiting', 'cancelled'], []]);
 });
 
+test('what an immediate timeout cannot do after the end of its task is logged', async () => {
+  const scene = new Scene();
+  await scene.run(`setTimeout(() => ${FETCH}); setTimeout(async () => null.field)`);
+  assert.deepEqual(scene.serve(250), []);
+  assert.match(JSON.stringify(scene.host.logs), /was refused a wait.*has left behind: TypeError/);
+});
+
 test('a task gives a timer back once it cannot be woken by it', async () => {
   const scene = new Scene();
   await scene.run(`setTimeout(() => this.notes, ${DAY})`);

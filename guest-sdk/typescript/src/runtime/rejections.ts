@@ -12,7 +12,7 @@ const KEPT = 256;
 let ofTurn: Map<unknown, unknown> | undefined;
 /** A task may await a promise many steps after it was rejected. */
 let ofTasks: Map<unknown, { task: Task; reason: unknown; loggedLevel?: number }> | undefined;
-
+/** Until the end of the turn. */
 let ofEndedTasks: Map<unknown, unknown> | undefined;
 
 export function trackRejection(promise: unknown, reason: unknown, isHandled: boolean): void {
@@ -26,9 +26,10 @@ export function trackRejection(promise: unknown, reason: unknown, isHandled: boo
   // Cancellation fails every wait, also those that nobody needs any more.
   if (reason instanceof CancelledError && (tasks.size > 0 || host.owner() !== 0)) return;
   const task = currentTask();
-  if (task?.hasEnded && !isLeftoverCode()) return;
-  if (isLeftoverCode()) {
-    ofEndedTasks = (ofEndedTasks ?? new Map()).set(promise, reason);
+  if (task?.hasEnded || isLeftoverCode()) {
+    // A package's own error for a wait that the end has failed is no news either.
+    const isOfEnd = task?.hasEnded && asOutcome(task, reason) instanceof CancelledError;
+    if (!isOfEnd) ofEndedTasks = (ofEndedTasks ?? new Map()).set(promise, reason);
     return;
   }
   if (!task || (task === step.task && !outcomeOf(asOutcome(task, reason)))) {

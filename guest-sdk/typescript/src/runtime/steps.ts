@@ -27,7 +27,7 @@ import { replaceRaces } from './races.ts';
 import { drainWatching, passMark } from './receipt.ts';
 import { abortIfRejected, logLeftoverRejections, logRejections, warnOfRejections } from './rejections.ts';
 import { noteLeftover, warnIfStuck } from './stuck.ts';
-import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
+import { endedError, runAs, step, Task, tasks, type Wait, warnOfRefusal } from './tasks.ts';
 import { current } from './waiters.ts';
 import { signalDecoders } from './waits.ts';
 
@@ -140,6 +140,7 @@ function forgetOthers({ live = [], task: id }: Request): Task | undefined {
 
 function forget(task: Task): void {
   tasks.delete(task.owner);
+  task.doubtful = undefined;
   rememberKill(task);
   suspendTimers(task, true);
   runAs(task.owner, () => failAll(task));
@@ -349,6 +350,8 @@ function end(task: Task): void {
   suspendTimers(task, false);
   failAll(task);
   runUntilIdle(task);
+  // Otherwise the refused waits are those of code that has caught the failure of an earlier one.
+  if (task.refusals && awaited.length === 0) warnOfRefusal('after its end');
   tasks.delete(task.owner);
   resumeTimers();
 }
