@@ -23,18 +23,28 @@ fn the_sdk_passes_its_lints_and_type_checks() {
 
 /// In shards, because together they would take most of a test's time limit.
 #[test]
-fn the_sdk_passes_the_first_third_of_its_tests() {
-    check_sdk("1/3");
+fn the_sdk_passes_shard_1_of_its_tests() {
+    check_sdk("1/5");
 }
 
 #[test]
-fn the_sdk_passes_the_second_third_of_its_tests() {
-    check_sdk("2/3");
+fn the_sdk_passes_shard_2_of_its_tests() {
+    check_sdk("2/5");
 }
 
 #[test]
-fn the_sdk_passes_the_last_third_of_its_tests() {
-    check_sdk("3/3");
+fn the_sdk_passes_shard_3_of_its_tests() {
+    check_sdk("3/5");
+}
+
+#[test]
+fn the_sdk_passes_shard_4_of_its_tests() {
+    check_sdk("4/5");
+}
+
+#[test]
+fn the_sdk_passes_shard_5_of_its_tests() {
+    check_sdk("5/5");
 }
 
 fn check_sdk(part: &str) {
