@@ -46,6 +46,7 @@ impl Membership {
         if self.is_superseded(told.members.iter().chain([&told.receiver]), out) {
             return Ok(());
         }
+        self.view.hear(&told.sender);
         let known = self.view.member(from).is_some_and(|seen| {
             let rank = (seen.incarnation, seen.renewal);
             seen.status == MemberStatus::Alive && rank == (told.sender.incarnation, told.sender.renewal)

@@ -499,3 +499,42 @@ fn whoever_is_in_the_configuration_is_called_until_he_is_there() {
     net.restart(2);
     assert!(net.run_until(3 * SECOND, Net::is_one).is_some());
 }
+
+#[test]
+fn a_host_is_called_at_its_own_address_after_a_copy_has_used_its_incarnation() {
+    let mut net = Net::settled(2, 1);
+    net.crash(1);
+    net.run(20 * SECOND);
+    let (host, elsewhere) = (host_id(1), address(9));
+    let mut real = Membership::new(
+        net.now,
+        Identity::new(host, 1, elsewhere),
+        b"cluster",
+        Settings::default(),
+        1,
+    );
+    let (mut said, mut responses) = (Vec::new(), Vec::new());
+    let introduced = Input::Introduced {
+        host: host_id(0),
+        address: address(0),
+    };
+    real.handle(net.now, introduced, &mut said);
+    let peer = &mut net.hosts[0].machine;
+    for output in said {
+        if let Output::Send { datagram, .. } = output {
+            peer.handle(net.now, Input::Received { from: host, datagram }, &mut responses);
+        }
+    }
+    for tenth in 1..100 {
+        peer.handle(net.now.plus_nanos(tenth * 100 * MILLI), Input::Wake, &mut responses);
+    }
+    let called = responses.into_iter().filter_map(|output| match output {
+        Output::Send { address, .. } => Some(address),
+        _ => None,
+    });
+    let called: Vec<_> = called.collect();
+    assert!(
+        called.len() > 2 && called.iter().all(|at| *at == elsewhere),
+        "{called:?}"
+    );
+}

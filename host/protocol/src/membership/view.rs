@@ -133,11 +133,15 @@ impl MembershipView {
             Some(was) if was.status == status && was.incarnation == id.incarnation => was.since,
             _ => now,
         };
+        // foca keeps the address that it has learnt first, and would undo `hear`.
+        let stays_down = |was: &Seen| {
+            (was.status, status) == (MemberStatus::Down, MemberStatus::Down) && was.incarnation == id.incarnation
+        };
         let seen = Seen {
             host: id.host,
             incarnation: id.incarnation,
             renewal: id.renewal,
-            address: id.address,
+            address: was.filter(stays_down).map_or(id.address, |was| was.address),
             status,
             since,
         };
@@ -146,6 +150,15 @@ impl MembershipView {
         }
         self.members.insert(id.host, seen);
         Some(MemberChange { was, now: seen })
+    }
+
+    /// Takes the address from a member that is believed down and speaks for itself. An outdated copy of its data directory
+    /// may have used the same incarnation elsewhere, and reconnecting there would keep displacing the responses to it.
+    pub(super) fn hear(&mut self, sender: &Identity) {
+        let is_down = |seen: &&mut Seen| seen.status == MemberStatus::Down && seen.incarnation == sender.incarnation;
+        if let Some(seen) = self.members.get_mut(&sender.host).filter(is_down) {
+            seen.address = sender.address;
+        }
     }
 
     /// Forgets all members but those in `keep`.
