@@ -252,6 +252,22 @@ test('a cancellation waits for a request, and fails the next one with its retrie
   await assert.rejects(task.result(), { code: 'cancelled' });
 });
 
+test('a retry that gets past a cancellation with another URL is logged, unlike a compensation', async () => {
+  const pause = 'await new Promise((resolve) => setTimeout(resolve, 10));';
+  const undo = 'fetch("https://a.test/undo")';
+  for (const [handler, isLogged] of [
+    [`${pause} await fetch("https://a.test/?attempt=2")`, true],
+    [`await ${undo}; ${pause} await fetch("https://a.test/?attempt=2")`, false],
+    [`${pause} await ctx.shield(() => ${undo})`, false],
+  ] as const) {
+    const { host, task, next } = await start(`try { for (;;) await fetch(${URL}) } catch { ${handler} }`);
+    task.cancel();
+    for (let round = 0; round < 3; round++, host.advance(100)) if (host.requests().length > 0) next().respond({});
+    await task.result();
+    assert.equal(/the cancellation may have no effect/.test(JSON.stringify(host.logs)), isLogged, handler);
+  }
+});
+
 test('a compensation may go to the URL of the request that was cancelled', async () => {
   const post = (body: string) => `await fetch(${URL}, { method: "POST", body: "${body}" })`;
   const { task, next } = await start(`try { for (;;) ${post('pay')} } catch (error) { ${post('ref')}; throw error }`);

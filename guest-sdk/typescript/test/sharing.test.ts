@@ -464,6 +464,27 @@ test('the task that a kill leaves waiting in a queue is named', async () => {
   ]);
 });
 
+test("a killed task's queued job sends nothing, and leaves its place to the next", async () => {
+  for (const name of ['p-queue by count', 'p-queue by time', 'bottleneck']) {
+    const scene = new Scene(`(job) => (shared.add ??= makers["${name}"]())(job)`);
+    const handles = await scene.many(
+      4,
+      `return await add(async () => { const text = await ${FETCH}; note(me); return text })`,
+    );
+    handles[2]?.kill();
+    assert.deepEqual(scene.serve(6000), ['0', '1', '3'], name);
+    assert.deepEqual(
+      [await outcomes(handles), await scene.notes()],
+      [
+        ['0', '1', 'killed', '3'],
+        [0, 1, 3],
+      ],
+      name,
+    );
+    assert.equal(JSON.stringify(scene.host.logs).match(/started a job of a killed task/g)?.length, 1, name);
+  }
+});
+
 test("an ended task's interval stops once nobody needs it", async () => {
   const options = '{ reservoir: 1, reservoirRefreshAmount: 1, reservoirRefreshInterval: 1000 }';
   const scene = new Scene(`(job) => (shared.limiter ??= new Bottleneck(${options})).schedule(job)`);

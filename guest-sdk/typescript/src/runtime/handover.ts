@@ -5,11 +5,11 @@
 // that it cannot recognize then, such as a top-level function, moves at its first wait.
 
 import { CancelledError } from '../errors.ts';
-import { host } from './host.ts';
+import { host, LOG_WARN } from './host.ts';
 import { wasKilled } from './leftovers.ts';
 import { isOfQueuedJob } from './receipt.ts';
 import { noteLeftover } from './stuck.ts';
-import { endedError, step, type Task, tasks, type Wait, warnOfRefusal } from './tasks.ts';
+import { endedError, step, Task, tasks, unshielded, type Wait, warnOfRefusal } from './tasks.ts';
 import { creatorOfJob, endOfChain, FAR, findWaiters, isSharedWithOther, NEAR, type Waiters } from './waiters.ts';
 
 // In one step, code that has outlived its task gets errors, so that its retries give up and its jobs leave their queue. After
@@ -17,12 +17,25 @@ import { creatorOfJob, endOfChain, FAR, findWaiters, isSharedWithOther, NEAR, ty
 const REFUSALS_PER_CHAIN = 64;
 const REFUSALS = 10_000;
 
+/** The owner of the jobs that killed tasks have queued. */
+let killedJobs = 0;
+
 /** The engine's question before it calls a function of another task. Zero says not to ask again. */
 export function ownerOfJob(callee: object, tag: number): number {
   if (!step.task) return host.owner();
   const creator = creatorOfJob(callee, tag) ?? 0;
-  // The queue's own part of the job would be dropped with a killed task's code, and never free its place.
-  return wasKilled(creator) ? 0 : creator;
+  return creator && wasKilled(creator) ? ownerOfKilledJob() : creator;
+}
+
+/**
+ * The queue's own part of the job would be dropped with a killed task's code, and never free its place. So the job counts as
+ * that of a task which has returned: its waits are refused, and the queue sees it fail.
+ */
+function ownerOfKilledJob(): number {
+  if (!killedJobs || wasKilled(killedJobs)) killedJobs = Task.newOwner();
+  if (host.owner() !== killedJobs)
+    host.log(LOG_WARN, 'A queue has started a job of a killed task. Its calls, requests and sleeps fail.');
+  return killedJobs;
 }
 
 /** After a step, while the host does not know its new waits yet. */
@@ -97,7 +110,8 @@ function reviewLeftover(task: Task, number: number, wait: Wait, owner: number): 
   if (handOverJob(task, number, wait, owner)) return;
   const { isOwn, other, any }: Waiters =
     task.hasEnded && tasks.size < 2 ? { isOwn: false } : waitersOf(task, wait, FAR);
-  if (!task.hasEnded && (isOwn || any)) return;
+  // Any job may wake the next in its queue, which is no reason to let a killed task's go on.
+  if (!task.hasEnded && (unshielded(owner) === killedJobs ? other : isOwn || any)) return;
   if (task.hasEnded && other && !wait.signal && isMovable(task, number, wait)) move(task, number, wait, other);
   else refuse(task, number, wait);
 }

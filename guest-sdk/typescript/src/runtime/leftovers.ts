@@ -8,7 +8,7 @@ import { host } from './host.ts';
 import { drainWatching } from './receipt.ts';
 import { logLeftoverError, logLeftoverRejections } from './rejections.ts';
 import { noteLeftover } from './stuck.ts';
-import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
+import { endedError, runAs, step, Task, tasks, unshielded, type Wait } from './tasks.ts';
 import { barriers, findWakeable, isInert } from './waiters.ts';
 
 const SUSPENDED_TIMERS = 64;
@@ -60,7 +60,7 @@ export function suspendTimer(timer: TimerWait): void {
 export function suspendTimers(task: Task, isKilled: boolean): void {
   for (const [number, wait] of task.waits) {
     const timer = wait as TimerWait;
-    if (!wait.isTimer || (isKilled && timer.owner - (timer.owner % 2) === task.owner)) continue;
+    if (!wait.isTimer || (isKilled && unshielded(timer.owner) === task.owner)) continue;
     task.remove(number);
     timer.suspend();
   }

@@ -115,6 +115,8 @@ export class Task {
   declare hasHeardServer?: boolean;
   /** The requests that the cancellation has failed, by their fingerprints. */
   declare refusedRequests?: Set<string>;
+  /** What has followed the last of those, until the task sends another request. */
+  declare sinceRefusal?: 'nothing' | 'sleep' | undefined;
   /** Whether a request of `fetch` has failed, or got an error's status. */
   declare hasFailedRequest?: boolean;
   /** How many waits this step has refused to code of ended tasks, in all and by the ends of their chains of promises. */
@@ -125,9 +127,13 @@ export class Task {
     readonly id: string,
     readonly method: Method,
   ) {
-    Task.lastOwner += 2;
-    this.owner = Task.lastOwner;
+    this.owner = Task.newOwner();
     tasks.set(this.owner, this);
+  }
+
+  static newOwner(): number {
+    Task.lastOwner += 2;
+    return Task.lastOwner;
   }
 
   /**
@@ -146,6 +152,7 @@ export class Task {
     }
     const number = this.inherit(wait);
     if (this.receipt && host.mark()) this.markedWaits = (this.markedWaits ?? new Set()).add(number);
+    if (this.sinceRefusal && wait.request.kind === 'sleep') this.sinceRefusal = 'sleep';
     if (wait.isTimer) return number;
     if (this.substitutes) this.substitutes = undefined;
     // A response's body belongs to a request that has been admitted.
@@ -228,13 +235,18 @@ export function endedError(): CancelledError {
 export function currentTask(): Task | undefined {
   if (tasks.size === 0) return undefined;
   const owner = host.owner();
-  return owner === 0 ? undefined : (tasks.get(owner - (owner % 2)) ?? step.task);
+  return owner === 0 ? undefined : (tasks.get(unshielded(owner)) ?? step.task);
 }
 
 /** Whether the running code has outlived its task. */
 export function isLeftoverCode(): boolean {
   const owner = host.owner();
-  return owner !== 0 && !tasks.has(owner - (owner % 2));
+  return owner !== 0 && !tasks.has(unshielded(owner));
+}
+
+/** The task's own number, also for the owner of its shielded code. */
+export function unshielded(owner: number): number {
+  return owner - (owner % 2);
 }
 
 export function isShielded(): boolean {

@@ -3,7 +3,7 @@
 // **Not here:** the body's stream (body-stream.ts).
 
 import { CancelledError, EffectError } from '../errors.ts';
-import { host } from '../runtime/host.ts';
+import { host, LOG_WARN } from '../runtime/host.ts';
 import { causedByServer } from '../runtime/library-errors.ts';
 import {
   currentTask,
@@ -62,6 +62,7 @@ export class Exchange {
       if (!task.isInBackground) task.isCancelPending = false;
       throw this.failure(new CancelledError());
     }
+    if (task.sinceRefusal && !this.wasShielded) warnIfRetry(task);
     this.#unwatch = signal && onAbort(signal, () => this.#abort(signal.reason));
     const { promise, resolve, reject } = Promise.withResolvers<Part>();
     this.#begin(new PartWait(this, { kind: 'fetch', head, body }, true, resolve, reject, promise));
@@ -142,6 +143,7 @@ export class Exchange {
     // Libraries take a cancellation for a network error, and their retry would get past it.
     task.refusedRequests ??= new Set();
     if (task.refusedRequests.size < REFUSED_LIMIT) task.refusedRequests.add(this.target);
+    task.sinceRefusal = 'nothing';
     return cause;
   }
 
@@ -210,6 +212,20 @@ class PartWait implements Wait {
   fail(cause: unknown): void {
     this.reject(this.exchange.failed(cause, this.request.kind === 'body'));
   }
+}
+
+/**
+ * A retry with another URL or body cannot be told from a compensation, which must not be refused. But retries back off first,
+ * and compensations rarely do.
+ */
+function warnIfRetry(task: Task): void {
+  const hasSlept = task.sinceRefusal === 'sleep';
+  task.sinceRefusal = undefined;
+  if (!hasSlept) return;
+  const what = `Task ${task.id} has caught the cancellation of a request, waited, and now sends a different one`;
+  const advice =
+    'If that is a retry, stop retrying on `CancelledError`. If it is a compensation, put it in `ctx.shield`';
+  host.log(LOG_WARN, `${what}, so the cancellation may have no effect. ${advice}.`);
 }
 
 /** Code often looks only at the status. The host would keep such a request until its timeout, and a grain has only 1,024. */
