@@ -182,6 +182,9 @@ fn traps(host: &Host) {
         "it blocks no other"
     );
     assert_eq!(read(host, "fragile", "get"), 11, "its steps were undone");
+    let stalled = start(host, "worker/fragile/stalled", "[]");
+    let cause = format!("held up by paused task {}", id(&fragile));
+    assert!(granary(host, &["tasks", "list", "worker"]).ok().contains(&cause));
     assert!(granary(host, &["dead-letters"]).ok().contains("is paused"));
     let letter = host.client().fetch("/v1/dead-letters").json()["dead_letters"][0]["id"].to_string();
     for selection in ["--all", letter.trim_matches('"')] {
@@ -199,6 +202,8 @@ fn traps(host: &Host) {
         "retrying 1 task"
     );
     assert_eq!(result(host, &fragile).value(), "done");
+    assert_eq!(view(host, &stalled)["waits"], json!([]));
+    granary(host, &["tasks", "kill", "worker/fragile", id(&stalled)]).ok();
     assert_eq!(result(host, &relay).value(), "trap");
     assert_eq!(granary(host, &["dead-letters"]).ok(), "");
 }

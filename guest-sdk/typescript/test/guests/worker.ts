@@ -150,6 +150,11 @@ export class Worker {
   }
 
   @task
+  async stalled(): Promise<void> {
+    await new Promise(() => {});
+  }
+
+  @task
   async failing(): Promise<void> {
     await ctx.sleep(0);
     throw new GrainError('no', { status: 409 });

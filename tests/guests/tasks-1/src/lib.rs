@@ -172,6 +172,12 @@ impl Worker {
         Ok("done".to_owned())
     }
 
+    /// Awaits what the host cannot see, as a task behind a lock does.
+    #[task]
+    pub async fn stalled(_task: Task<Self>) {
+        std::future::pending().await
+    }
+
     /// Returns an error of its own in its second step.
     #[task]
     pub async fn failing(task: Task<Self>) -> Result<(), Refusal> {

@@ -9,8 +9,8 @@ use crate::identity::Identity;
 use crate::system::ledger::Ledger;
 use crate::system::ledger::listing::without_arguments;
 use crate::system::tasks::{
-    CANCEL, Control, EventKind, Progress, Task, TaskError, TaskFilter, TaskId, TaskRequest, TaskView, Wait, WaitId,
-    WaitKind,
+    CANCEL, Control, EventKind, Progress, Task, TaskError, TaskFilter, TaskId, TaskRequest, TaskState, TaskView, Wait,
+    WaitId, WaitKind,
 };
 
 /// Waits in a view.
@@ -24,7 +24,43 @@ impl Ledger {
             Some(control) => selected.retain(|id| self.control(*id, control)),
             None => selected.truncate(TaskRequest::PAGE),
         }
-        selected.into_iter().filter_map(|id| self.view(id, request)).collect()
+        let mut views: Vec<_> = selected.into_iter().filter_map(|id| self.view(id, request)).collect();
+        if !request.is_brief {
+            self.name_paused_task(&mut views);
+        }
+        views
+    }
+
+    /// A task without waits awaits another's code, such as a lock or a place in a queue. Only the guest knows whose, but a
+    /// paused task is the one that will not release it by itself.
+    fn name_paused_task(&self, views: &mut [TaskView]) {
+        let is_blocked = |view: &&mut TaskView| view.state == TaskState::Waiting && view.wait_count == 0;
+        let mut blocked = views.iter_mut().filter(is_blocked).peekable();
+        let Some(tasks) = blocked.peek().and(self.tasks()) else {
+            return;
+        };
+        let paused = tasks
+            .progress
+            .iter()
+            .filter(|(_, it)| it.is_live && it.dead_letter.is_some());
+        let Some((id, _)) = paused.min_by_key(|(_, progress)| progress.order) else {
+            return;
+        };
+        let name: Arc<str> = format!("in other code, perhaps held up by paused task {id}").into();
+        for view in blocked {
+            view.wait_count = 1;
+            view.waits.push(Wait {
+                kind: WaitKind::Condition,
+                name: Arc::clone(&name),
+                callee: None,
+                number: 0,
+                since_ms: view.events.last().map_or(self.wall_ms, |event| event.at_ms),
+                restart: None,
+                is_shielded: false,
+                is_withdrawn: false,
+                end: None,
+            });
+        }
     }
 
     /// Returns whether the control applies to the task.
