@@ -106,6 +106,7 @@ impl Cluster {
             Input::Evict { host, is_lost } => self.inputs.push_back(protocols::Input::Evict { host, is_lost }),
             Input::Seen(change) => self.inputs.push_back(protocols::Input::Seen(change)),
             Input::Load(load_report) => self.inputs.push_back(protocols::Input::Load(load_report)),
+            Input::FormatLevel(level) => self.inputs.push_back(protocols::Input::FormatLevel(level)),
             Input::Open { token, name } => self.open(now, token, name.id(), files, out),
             Input::Propose { grain, proposal } => self.activations(out, |lives, to| lives.propose(grain, proposal, to)),
             Input::Read { token, grain, by, sees } => {

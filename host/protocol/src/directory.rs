@@ -40,6 +40,7 @@ use self::partition::Partition;
 use self::registrar::{BATCH, Registrar};
 pub use self::settings::Settings;
 use crate::configuration::config::ConfigNumber;
+use crate::fanout::Ring;
 use crate::placement::Loads;
 use crate::slot::Slot;
 
@@ -78,13 +79,18 @@ impl Directory {
         match input {
             Input::Wake => {}
             Input::Configured(config) => {
+                let ring = Ring::new(self.host_view.me, config.members.iter().map(|member| member.host));
                 if self.host_view.configure(config) {
+                    self.loads.configure(ring);
                     self.partition.configure(&self.host_view);
                     self.review(now);
                 }
             }
             Input::Seen(change) => {
                 self.host_view.see(&change);
+                if !change.now.status.is_active() {
+                    self.loads.note_gone(change.now.host);
+                }
                 self.review(now);
             }
             Input::Load { from, load_report } => self.loads.put(now, from, load_report),

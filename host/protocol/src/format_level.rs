@@ -25,7 +25,8 @@ impl FormatLevel {
     pub const FIRST: FormatLevel = FormatLevel(1);
     /// Commit format 2, the imports for effects, and configuration per type.
     pub const EFFECTS: FormatLevel = FormatLevel(2);
-    /// Modules of edition 2, the records of retried turns, and the controls of a grain's deliveries.
+    /// Modules of edition 2, the records of retried turns, the controls of a grain's deliveries, and pauses in periodic
+    /// messages.
     pub const EDITIONS: FormatLevel = FormatLevel(3);
     /// The highest level that this release supports. Standalone hosts and new clusters are at this level.
     pub const NEWEST: FormatLevel = FormatLevel::EDITIONS;

@@ -3,6 +3,7 @@
 //! - Whether a new host joins a cluster or founds one ([`founding`]), when it is ready ([`readiness`]), and how it
 //!   shuts down ([`stopping`]).
 //! - When hosts may write a newer format ([`format_level`]).
+//! - Which members get a periodic message ([`fanout`]).
 //! - Which hosts appear alive ([`membership`]), and which hold replicas ([`configuration`], [`assignment`]).
 //! - Which activation may commit ([`replication`]), where it is ([`directory`], [`routing`]), where it is placed
 //!   ([`placement`]), and which grains migrate off a busy host ([`balance`]).
@@ -23,6 +24,7 @@ pub mod clocks;
 pub mod cluster;
 pub mod configuration;
 pub mod directory;
+pub mod fanout;
 pub mod format_level;
 pub mod founding;
 pub mod membership;

@@ -57,7 +57,9 @@ use granary_core::time::Time;
 pub use self::event::{DropReason, Input, Output};
 use self::health::Health;
 pub use self::identity::Identity;
-pub use self::links::{BrokenLink, LinkMessage, LinkState, Links, RelayCounts, StallDetector};
+pub use self::links::{
+    BrokenLink, LinkMessage, LinkState, Links, RelayCounts, Silence, SilenceDetector, StallDetector,
+};
 pub use self::lives::{Doubt, Life, Lives, NoLife};
 use self::reconnect::Reconnect;
 use self::said::Said;

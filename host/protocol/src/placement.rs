@@ -11,14 +11,15 @@
 //!   half a second old, all grains would go to one host. Two choices are nearly as good and avoid this (Mitzenmacher:
 //!   "The power of two choices", 2001).
 //!
-//! Load comes in by [`LoadReport`]s, from each host to each other, twice a second: too often for gossip. Under every
+//! Load comes in by [`LoadReport`]s, from each host to each other, up to twice a second: too often for gossip. Under every
 //! policy, a host that reports impaired [`Health`] gets a grain only if no healthy replica can take it.
 //!
 //! **Not here:** migrating grains that are placed already.
 
 mod health;
+mod reporter;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use granary_core::id::HostId;
 use granary_core::rng::Rng;
@@ -26,7 +27,9 @@ use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 pub use self::health::{Health, HealthReports};
+pub use self::reporter::Reporter;
 use crate::configuration::config::Config;
+use crate::fanout::Ring;
 use crate::release::ReleaseNumber;
 use crate::slot::Slot;
 
@@ -109,6 +112,10 @@ pub struct Loads {
     load_reports: BTreeMap<HostId, (Time, LoadReport)>,
     health: HealthReports,
     life_nanos: u64,
+    /// How much longer a live host's report holds, because it is not repeated in every round.
+    slack_nanos: u64,
+    /// The hosts that membership has seen go since their last report.
+    gone: BTreeSet<HostId>,
     most: usize,
 }
 
@@ -119,18 +126,32 @@ impl Loads {
             load_reports: BTreeMap::new(),
             health: HealthReports::default(),
             life_nanos,
+            slack_nanos: 0,
+            gone: BTreeSet::new(),
             most,
         }
+    }
+
+    /// Takes the members, whose number decides how often each repeats its report.
+    pub fn configure(&mut self, ring: Ring) {
+        self.slack_nanos = ring.slack_nanos();
+    }
+
+    /// Lets the report of a host that is down or has left expire without slack.
+    pub fn note_gone(&mut self, host: HostId) {
+        self.gone.extend(self.load_reports.contains_key(&host).then_some(host));
     }
 
     /// Records a host's metrics.
     pub fn put(&mut self, now: Time, host: HostId, load_report: LoadReport) {
         if self.load_reports.len() >= self.most && !self.load_reports.contains_key(&host) {
-            let life = self.life_nanos;
+            let life = self.life_nanos + self.slack_nanos;
             self.load_reports.retain(|_, (at, _)| now.nanos_since(*at) < life);
+            self.gone.retain(|host| self.load_reports.contains_key(host));
         }
         if self.load_reports.len() < self.most || self.load_reports.contains_key(&host) {
             self.load_reports.insert(host, (now, load_report));
+            self.gone.remove(&host);
         }
     }
 
@@ -142,7 +163,8 @@ impl Loads {
     /// A host's metrics, if they are fresh.
     pub fn load_report(&self, now: Time, host: HostId) -> Option<LoadReport> {
         let (at, load_report) = self.load_reports.get(&host)?;
-        (now.nanos_since(*at) < self.life_nanos).then_some(*load_report)
+        let slack = if self.gone.contains(&host) { 0 } else { self.slack_nanos };
+        (now.nanos_since(*at) < self.life_nanos + slack).then_some(*load_report)
     }
 
     /// Whether a host is known to be full.

@@ -34,6 +34,7 @@ use crate::cluster::{Input, Output, PeerMessage};
 use crate::configuration::config::{ClusterId, Config, ConfigHash, ConfigNumber, Member, SlotReplicas, Source};
 use crate::directory::{self, DirectoryMessage, LocateRequest};
 use crate::membership::{MemberChange, MemberStatus, Seen};
+use crate::placement::Reporter;
 use crate::replication::messages::CommitHash;
 use crate::routing::{self, ForwardState, Routing};
 
@@ -64,6 +65,7 @@ pub struct SharedCluster {
     me: HostId,
     ownership: Ownership,
     routing: Routing,
+    reporter: Reporter,
     config: Option<Arc<Config>>,
     /// What membership last said about each live host.
     seen: BTreeMap<HostId, Seen>,
@@ -78,6 +80,7 @@ impl SharedCluster {
             me,
             ownership: Ownership::default(),
             routing: Routing::new(me, routing::Settings::default(), seed),
+            reporter: Reporter::default(),
             config: None,
             seen: BTreeMap::new(),
             expelled: BTreeSet::new(),
@@ -93,14 +96,25 @@ impl SharedCluster {
             Input::Close { grain, .. } => self.own(now, out, |own, to| own.close(grain, to)),
             Input::Route(input) => self.route(now, input, None, out),
             Input::Wake => self.direct(now, directory::Input::Wake, out),
-            Input::Seen(change) => self.see(now, change, out),
+            Input::Seen(change) => {
+                self.reporter.announce();
+                self.see(now, change, out);
+            }
+            Input::FormatLevel(level) => self.reporter.set_format_level(level),
+            Input::Checked { from, message } => {
+                if let Some(message) = message.into_message() {
+                    self.handle(now, Input::Received { from, message }, out);
+                }
+            }
             Input::Load(load_report) => {
                 let from = self.me;
-                let members = self.config.iter().flat_map(|config| &config.members);
-                out.extend(members.filter(|member| member.host != from).map(|member| Output::Send {
-                    to: member.host,
-                    message: PeerMessage::Load(load_report),
-                }));
+                if let Some(config) = &self.config {
+                    let peers = self.reporter.recipients(from, config, load_report);
+                    out.extend(peers.into_iter().map(|to| Output::Send {
+                        to,
+                        message: PeerMessage::Load(load_report),
+                    }));
+                }
                 self.direct(now, directory::Input::Load { from, load_report }, out);
             }
             Input::Received { from, message } => match message {

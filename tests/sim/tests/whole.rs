@@ -111,6 +111,22 @@ fn steady_writes_do_not_look_like_lag() {
 }
 
 #[test]
+fn an_idle_host_sends_three_summaries_a_round_in_a_large_cluster() {
+    let cost = Whole::stay_idle(0, 8).unwrap();
+    // The configuration's number is compared once a second, too.
+    assert!(cost.messages <= 3 * 121 + 61, "{cost:?}");
+}
+
+#[test]
+fn a_replica_catches_up_although_summaries_were_skipped() {
+    for (seed, is_isolated) in [(0, true), (1, false), (2, false)] {
+        assert_eq!(Whole::miss_commits_while_idle(seed, is_isolated, None), Ok(1), "{seed}");
+    }
+    let broken = Whole::miss_commits_while_idle(1, false, Some(Rule::NoRepair)).unwrap_err();
+    assert!(broken.starts_with("replicas catch up"), "{broken}");
+}
+
+#[test]
 fn a_storm_of_configurations_is_found() {
     let broken = Whole::join_past_a_member(0, Some(Rule::Unthrottled)).unwrap_err();
     assert!(broken.starts_with("no storms"), "{broken}");

@@ -10,6 +10,7 @@ use crate::configuration::config::{Config, ConfigNumber, Member};
 use crate::configuration::event as chain;
 use crate::configuration::event::Share;
 use crate::directory::DirectoryMessage;
+use crate::format_level::FormatLevel;
 use crate::membership::MemberChange;
 use crate::placement::LoadReport;
 use crate::replication::body::Body;
@@ -104,8 +105,10 @@ pub enum Input {
     },
     /// Membership sees a member change.
     Seen(MemberChange),
-    /// This host's load metrics, for all members.
+    /// This host's load metrics. Give them in every [round](crate::fanout::ROUND_NANOS).
     Load(LoadReport),
+    /// The cluster is at this format level.
+    FormatLevel(FormatLevel),
     /// Open an activation of a grain; answered by [`Output::Opened`]. An earlier activation of the grain on this host
     /// is dropped.
     Open {

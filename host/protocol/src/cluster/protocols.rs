@@ -46,7 +46,7 @@ use crate::configuration::event::Share;
 use crate::configuration::settings::{Settings as ChainSettings, Times};
 use crate::directory;
 use crate::membership::{MemberChange, MemberStatus};
-use crate::placement::LoadReport;
+use crate::placement::{LoadReport, Reporter};
 use crate::replication::anti_entropy::{self, AntiEntropy};
 use crate::replication::epochs::Epochs;
 use crate::replication::messages::{CommitHash, Message};
@@ -113,6 +113,7 @@ pub struct Protocols {
     me: HostId,
     incarnation: u32,
     shares: Shares,
+    reporter: Reporter,
     chain: Chain,
     replicas: Replicas,
     anti_entropy: AntiEntropy,
@@ -141,6 +142,7 @@ impl Protocols {
             me,
             incarnation,
             shares: Shares::new(me, settings.share),
+            reporter: Reporter::default(),
             chain: Chain::new(ChainSettings {
                 me,
                 incarnation,
@@ -214,6 +216,10 @@ impl Protocols {
             Input::Leave => self.leave(now, out),
             Input::Evict { host, is_lost } => self.evict(now, host, is_lost, out),
             Input::Load(load_report) => self.load_report(load_report, out),
+            Input::FormatLevel(level) => {
+                self.reporter.set_format_level(level);
+                self.anti_entropy.set_format_level(level);
+            }
             Input::Activate { grain, have } => {
                 self.activating.insert(grain, have);
                 self.activate(now, grain, have, false, out);
@@ -341,21 +347,25 @@ impl Protocols {
             self.send(host, PeerMessage::Share(share), out);
         }
         self.chain(now, chain::Input::Seen { host, presence }, out);
+        self.reporter.announce();
         self.anti_entropy(now, anti_entropy::Input::Seen(change), out);
         self.route(now, routing::Input::Directory(directory::Input::Seen(change)), out);
     }
 
     fn load_report(&mut self, load_report: LoadReport, out: &mut Vec<Output>) {
-        let others: Vec<HostId> = self
-            .config
-            .iter()
-            .flat_map(|config| config.members.iter().map(|member| member.host))
-            .collect();
-        let is_news = self.is_news();
-        for to in others {
+        let Some(config) = self.config.clone() else { return };
+        let own = config.member(self.me).map(|member| member.host);
+        for to in self
+            .reporter
+            .recipients(self.me, &config, load_report)
+            .into_iter()
+            .chain(own)
+        {
             self.send(to, PeerMessage::Load(load_report), out);
-            if let Some(share) = is_news.clone() {
-                self.send(to, PeerMessage::Share(share), out);
+        }
+        if let Some(share) = self.is_news() {
+            for member in &config.members {
+                self.send(member.host, PeerMessage::Share(share.clone()), out);
             }
         }
     }

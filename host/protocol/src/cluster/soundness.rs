@@ -14,6 +14,11 @@ impl Checked {
     pub fn new(message: PeerMessage) -> Checked {
         Checked(is_sound(&message).then_some(message))
     }
+
+    /// The message, if it is sound.
+    pub fn into_message(self) -> Option<PeerMessage> {
+        self.0
+    }
 }
 
 /// Whether all states and commits in a message match their descriptions, and so can be stored.

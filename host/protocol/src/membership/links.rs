@@ -29,6 +29,8 @@ const FAILED_DIALS: u8 = 2;
 const FAILURE_NANOS: u64 = 10 * SECOND;
 /// Samples without an acknowledgement after which a connection counts as stalled.
 const STALLED_SAMPLES: u8 = 2;
+/// Samples without any packet after which a connection that is in use counts as dead.
+const DEAD_SAMPLES: u8 = 6;
 
 /// A datagram about links. Only peers that can relay understand these.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -217,6 +219,47 @@ impl StallDetector {
     }
 }
 
+/// Times out a connection only while it is in use, from periodic samples of its counters. An unused one then needs
+/// hardly any keep-alive packets, which a host would otherwise exchange with every peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SilenceDetector {
+    sent: u64,
+    received: u64,
+    silent_samples: u8,
+}
+
+/// What a sample of a [`SilenceDetector`] asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Silence {
+    /// Nothing.
+    None,
+    /// Send a packet that the peer has to acknowledge.
+    Probe,
+    /// Do so on all connections with the peer, because it may be gone.
+    ProbeAll,
+    /// Close the connection.
+    Dead,
+}
+
+impl SilenceDetector {
+    /// Takes the number of packets so far, and whether a request awaits its response.
+    pub fn sample(&mut self, sent: u64, received: u64, has_request: bool) -> Silence {
+        let has_sent = std::mem::replace(&mut self.sent, sent) != sent;
+        if std::mem::replace(&mut self.received, received) != received {
+            self.silent_samples = 0;
+        } else if self.silent_samples > 0 || has_sent || has_request {
+            self.silent_samples = self.silent_samples.saturating_add(1);
+        }
+        match self.silent_samples {
+            0 => Silence::None,
+            // The packet may have been an acknowledgement, which gets no response.
+            1 => Silence::Probe,
+            2..DEAD_SAMPLES => Silence::ProbeAll,
+            DEAD_SAMPLES.. => Silence::Dead,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -320,5 +363,20 @@ mod tests {
             cut.map(|(sent, acks)| detector.sample(sent, acks)),
             [false, true, true, false]
         );
+    }
+
+    #[test]
+    fn a_silent_connection_is_closed_only_if_it_is_in_use() {
+        let mut unused = SilenceDetector::default();
+        assert!((0..100).all(|_| unused.sample(5, 5, false) == Silence::None));
+        for (sent, has_request) in [(6, false), (5, true)] {
+            let mut detector = unused;
+            assert_eq!(detector.sample(sent, 5, has_request), Silence::Probe);
+            let mut answered = detector;
+            assert_eq!(answered.sample(7, 6, has_request), Silence::None);
+            assert_eq!(answered.sample(7, 6, false), Silence::None);
+            assert!((0..4).all(|_| detector.sample(7, 5, false) == Silence::ProbeAll));
+            assert_eq!(detector.sample(7, 5, false), Silence::Dead);
+        }
     }
 }

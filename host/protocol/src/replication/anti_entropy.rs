@@ -2,7 +2,8 @@
 //!
 //! Twice a second each host sends every member a *summary*: one digest of all the slots that the two share, and the slots
 //! on which the sender lags. A host that has a different digest responds with its digest of each shared slot. Digests are
-//! updated with every commit, so an idle cluster neither reads nor lists anything.
+//! updated with every commit, so an idle cluster neither reads nor lists anything. Once two hosts have told each other the
+//! same digest and neither lags, their summaries only repeat themselves, and [`Fanout`] skips most of them.
 //!
 //! A committed state is on two of three replicas, so a replica that equals *either* peer lacks nothing. Commits in flight
 //! make digests differ for a moment, so a slot is repaired only when it has matched neither peer for several seconds.
@@ -24,19 +25,21 @@ use serde::{Deserialize, Serialize};
 use super::replica::{RepairEvent, Replica};
 use super::replicas::Replicas;
 use crate::configuration::config::{Config, ConfigNumber};
+use crate::fanout::{Fanout, REPEATS, ROUND_NANOS, Ring};
+use crate::format_level::FormatLevel;
 use crate::membership::MemberChange;
 use crate::slot::{SLOTS, Slot, SlotSet};
 
 const MILLI: u64 = 1_000_000;
-/// The time between two summaries.
-const TICK_NANOS: u64 = 500 * MILLI;
+/// Summaries that are no farther apart are of consecutive rounds.
+const NEXT_ROUND_NANOS: u64 = ROUND_NANOS * 3 / 2;
 /// The time between two lists of digests to a peer that does not lag. Under steady writes every summary differs.
 const DIGESTS_NANOS: u64 = 1_500 * MILLI;
 /// How long a slot that was current must differ from its peers before it is repaired.
 const DIFFERS_NANOS: u64 = 5_000 * MILLI;
 /// How long a lagging slot waits for a matching digest before it is repaired, and between two repairs.
 const LAGGING_NANOS: u64 = 1_500 * MILLI;
-/// A peer without a summary for this long is silent: this host may be missing its commits.
+/// A peer whose summary is overdue by this long is silent: this host may be missing its commits.
 const SILENCE_NANOS: u64 = 3_000 * MILLI;
 /// How long the response to a summary counts. Below [`SILENCE_NANOS`], so that none from before a silence does.
 const RESPONSE_NANOS: u64 = 2_000 * MILLI;
@@ -136,6 +139,10 @@ pub struct AntiEntropy {
     tick_at: Option<Time>,
     /// When this process sent the summaries whose responses still count.
     asked_at: VecDeque<Time>,
+    fanout: Fanout,
+    ring: Ring,
+    /// When the last summary of any peer arrived.
+    heard_at: Time,
 }
 
 #[derive(Debug, Default)]
@@ -151,6 +158,39 @@ struct Peer {
     digests_after: Time,
     /// The slots on which the peer lags, and until when that report holds.
     report: (SlotSet, Time),
+    /// Whether membership has seen it go.
+    is_gone: bool,
+    /// The digest of its last summary, if that is of this configuration.
+    digest: Option<u64>,
+    /// In how many rounds in a row that has equalled this host's, up to [`REPEATS`].
+    equal_rounds: u8,
+    /// Whether its summaries come in every round. It may be waiting for this host's.
+    is_insisting: bool,
+    /// When it was last sent a summary.
+    sent_at: Time,
+    is_neighbour: bool,
+}
+
+impl Peer {
+    /// Returns whether the peer needs this round's summary, which has `digest`.
+    fn needs_summary(&mut self, now: Time, digest: u64) -> bool {
+        if self.digest != Some(digest) || self.is_silent {
+            self.note_difference(now);
+            return true;
+        }
+        let is_known = self.equal_rounds == REPEATS;
+        self.equal_rounds = REPEATS.min(self.equal_rounds + 1);
+        // Such a response is too rare to count as insisting itself.
+        let is_awaited = std::mem::take(&mut self.is_insisting) && now.nanos_since(self.sent_at) > NEXT_ROUND_NANOS;
+        !is_known || is_awaited || (now < self.report.1 && !self.report.0.is_empty())
+    }
+
+    /// The digests have matched until now, although no recent summary may have said so.
+    fn note_difference(&mut self, now: Time) {
+        if std::mem::take(&mut self.equal_rounds) == REPEATS && !self.is_silent {
+            self.matched_until = now.plus_nanos(DIFFERS_NANOS);
+        }
+    }
 }
 
 impl AntiEntropy {
@@ -167,6 +207,9 @@ impl AntiEntropy {
             published: SlotSet::new(),
             tick_at: None,
             asked_at: VecDeque::new(),
+            fanout: Fanout::default(),
+            ring: Ring::default(),
+            heard_at: Time(0),
         }
     }
 
@@ -195,12 +238,18 @@ impl AntiEntropy {
         }
     }
 
+    /// Takes the cluster's format level.
+    pub fn set_format_level(&mut self, level: FormatLevel) {
+        self.fanout.set_format_level(level);
+    }
+
     /// When [`Input::Wake`] is due.
     pub fn deadline(&self) -> Option<Time> {
         self.tick_at
     }
 
     fn configure(&mut self, now: Time, config: Arc<Config>) {
+        self.notice_silence(now);
         let before = self.config.replace(config.clone());
         let mut known = std::mem::take(&mut self.peers);
         // With fewer than three replicas every commit needs all of them, so none can lag.
@@ -208,7 +257,16 @@ impl AntiEntropy {
         for member in config.members.iter().filter(|member| can_lag && member.host != self.me) {
             let mut peer = known.remove(&member.host).unwrap_or_default();
             peer.shared.clear();
+            peer.digest = None;
             self.peers.insert(member.host, peer);
+        }
+        self.ring = Ring::new(self.me, self.peers.keys().copied());
+        for (position, peer) in self.peers.values_mut().enumerate() {
+            let was_neighbour = std::mem::replace(&mut peer.is_neighbour, self.ring.is_neighbour(position));
+            // It has had no reason to send in every round so far.
+            if peer.is_neighbour && !was_neighbour && !peer.is_gone {
+                peer.heard_at = peer.heard_at.and(Some(now));
+            }
         }
         for slot in Slot::all() {
             if !can_lag || !config.replicas(slot).contains(&self.me) {
@@ -245,11 +303,11 @@ impl AntiEntropy {
         let was_away = change
             .was
             .is_some_and(|was| !was.status.is_active() || was.incarnation != incarnation);
-        if let (Some(peer), Some(config)) = (self.peers.get_mut(&host), &self.config)
-            && peer.heard_at.is_some()
-            && was_away
-            && change.now.status.is_active()
-        {
+        let (Some(peer), Some(config)) = (self.peers.get_mut(&host), &self.config) else {
+            return;
+        };
+        peer.is_gone = !change.now.status.is_active();
+        if peer.heard_at.is_some() && was_away && !peer.is_gone {
             let held = Slot::all().filter(|slot| config.replicas(*slot).contains(&host));
             peer.report = (held.collect(), now.plus_nanos(REPORT_NANOS));
         }
@@ -258,8 +316,12 @@ impl AntiEntropy {
     /// Doubts the slots whose other replicas have all fallen silent: this host may be cut off, or was paused.
     fn notice_silence(&mut self, now: Time) {
         let mut affected = Vec::new();
+        // The neighbours send in every round, so a host that hears nobody need not wait for the others' turns.
+        let is_isolated = now.nanos_since(self.heard_at) > SILENCE_NANOS;
         for peer in self.peers.values_mut().filter(|peer| !peer.is_silent) {
-            if peer.heard_at.is_some_and(|at| now.nanos_since(at) > SILENCE_NANOS) {
+            let is_overdue = is_isolated || peer.is_gone || peer.is_neighbour || !self.fanout.may_skip();
+            let limit = SILENCE_NANOS + if is_overdue { 0 } else { self.ring.slack_nanos() };
+            if peer.heard_at.is_some_and(|at| now.nanos_since(at) > limit) {
                 peer.is_silent = true;
                 affected.extend_from_slice(&peer.shared);
             }
@@ -289,8 +351,10 @@ impl AntiEntropy {
                 sent_at: asked_at,
             } => {
                 let is_waiting = !lagging.is_empty() && peer.shared.iter().any(|slot| lagging.contains(*slot));
-                (peer.heard_at, peer.is_silent) = (Some(now), false);
+                peer.is_insisting = peer.heard_at.is_some_and(|at| now.nanos_since(at) <= NEXT_ROUND_NANOS);
+                (self.heard_at, peer.heard_at, peer.is_silent) = (now, Some(now), false);
                 peer.report = (lagging, now.plus_nanos(REPORT_NANOS));
+                peer.digest = (n == config.n).then_some(digest);
                 if n != config.n {
                     return;
                 }
@@ -303,6 +367,8 @@ impl AntiEntropy {
                 }
                 if is_equal {
                     peer.matched_until = now.plus_nanos(DIFFERS_NANOS);
+                } else {
+                    peer.note_difference(now);
                 }
                 return;
             }
@@ -313,7 +379,11 @@ impl AntiEntropy {
                     return;
                 }
                 let matches = own().zip(digests).map(|(own, theirs)| own == theirs);
-                peer.shared.iter().copied().zip(matches).collect()
+                let matches: Vec<_> = peer.shared.iter().copied().zip(matches).collect();
+                if matches.iter().any(|(_, is_match)| !is_match) {
+                    peer.note_difference(now);
+                }
+                matches
             }
         };
         for (slot, is_match) in matches {
@@ -345,7 +415,7 @@ impl AntiEntropy {
     }
 
     fn tick(&mut self, now: Time, replicas: &Replicas, out: &mut Vec<Output>) {
-        self.tick_at = Some(now.plus_nanos(TICK_NANOS));
+        self.tick_at = Some(now.plus_nanos(ROUND_NANOS));
         self.notice_silence(now);
         let mut lagging = self.lagging.clone();
         for slot in lagging.iter().take(lagging.len()) {
@@ -365,11 +435,20 @@ impl AntiEntropy {
         self.asked_at.push_back(now);
         lagging.extend(&self.damaged);
         let Some(config) = &self.config else { return };
-        for (to, peer) in &self.peers {
+        if !lagging.is_empty() {
+            self.fanout.announce();
+        }
+        let is_due = self.fanout.round(self.ring);
+        for (position, (to, peer)) in self.peers.iter_mut().enumerate() {
             let digests = peer.shared.iter().map(|slot| replicas.digest(*slot));
+            let digest = digests.fold(0, u64::wrapping_add);
+            if !peer.needs_summary(now, digest) && !is_due(position) {
+                continue;
+            }
+            peer.sent_at = now;
             let message = Message::Summary {
                 n: config.n,
-                digest: digests.fold(0, u64::wrapping_add),
+                digest,
                 lagging: lagging.clone(),
                 sent_at: now.0,
             };

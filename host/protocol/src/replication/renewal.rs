@@ -16,10 +16,12 @@ use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
 
 use super::replica_set::{ByHost, ReplicaSet};
-use crate::slot::{Slot, SlotMap};
+use crate::slot::{SLOTS, Slot, SlotMap};
 
-/// In how many parts the slots ask within a period.
-const PARTS: u64 = 20;
+/// In how many parts all slots ask within a period.
+const PARTS: u64 = SLOTS as u64 / SLOTS_PER_PART;
+/// Each part sends a frame to nearly every peer, so fewer slots ask in fewer parts.
+const SLOTS_PER_PART: u64 = 256;
 /// A group that has changed is named again after one period for so many members.
 const MEMBERS_PER_PERIOD: usize = 4;
 /// Until then, a replica that has missed a release takes the grain for held.
@@ -176,7 +178,12 @@ impl Renewals {
     }
 
     fn put_off(&mut self, now: Time, slot: Slot) {
-        let offset = self.period / PARTS * (u64::from(slot.number()) % PARTS);
+        // A change of the parts moves a slot's turn, which still comes within a period.
+        let parts = (self.due.len() as u64)
+            .div_ceil(SLOTS_PER_PART)
+            .max(1)
+            .next_power_of_two();
+        let offset = self.period / parts * (u64::from(slot.number()) % parts);
         let due = Time(now.0.saturating_sub(offset) / self.period * self.period).plus_nanos(offset + self.period);
         let renewal = self.slots.get_or_insert_with(slot, Renewal::default);
         self.due.remove(&(renewal.due, slot));

@@ -8,8 +8,9 @@ use granary_protocol::replication::messages::Accepted;
 use granary_protocol::slot::Slot;
 
 use super::grains::Kind;
+use super::history::Broken;
 use super::requests::Op;
-use super::{Event, MILLI, SECOND, Whole};
+use super::{Event, MILLI, Rule, SECOND, Whole};
 
 /// Long enough for a host that was removed meanwhile to join again.
 const CATCHING_UP_MOST: u64 = 40 * SECOND;
@@ -55,6 +56,39 @@ impl Whole {
         }
         self.run_until(self.now.plus_nanos(500 * MILLI));
         others.iter().for_each(|at| self.evict(*at));
+        self.await_repair(&missed);
+    }
+
+    /// In a cluster that is large and idle enough to skip summaries, a replica is cut off while its grains are written.
+    /// It is cut off from all hosts, or only from those that have its grain. Returns how many states it has missed.
+    pub fn miss_commits_while_idle(seed: u64, is_isolated: bool, broken_rule: Option<Rule>) -> Result<usize, Broken> {
+        let mut world = Whole::settled(seed, 8, broken_rule)?;
+        world.run_until(world.now.plus_nanos(10 * SECOND));
+        let is_stored = |grain: &GrainId| world.grains.kind(*grain) == Kind::Stored;
+        let stored: Vec<GrainId> = world.grains.called().into_iter().filter(is_stored).collect();
+        let grain = world.dice.pick(&stored).ok_or("no grain is stored")?;
+        let config = world.history.config().ok_or("there is no configuration")?;
+        let replicas: Vec<usize> = config
+            .replicas(Slot::of(grain))
+            .iter()
+            .map(|it| world.index(*it))
+            .collect();
+        let (writer, away) = (replicas[0], replicas[2]);
+        let others = (0..world.hosts.len()).filter(|at| *at != away && (is_isolated || replicas.contains(at)));
+        world.cuts = others.flat_map(|other| [(other, away), (away, other)]).collect();
+        world.ask(writer, grain, Op::Add);
+        world.run_until(world.now.plus_nanos(SECOND));
+        // An activation would send its commit again.
+        world.evict(writer);
+        world.run_until(world.now.plus_nanos(4 * SECOND));
+        world.cuts.clear();
+        let missed = world.missing();
+        world.await_repair(if is_isolated { &missed } else { &[] });
+        world.broken.map_or(Ok(missed.len()), Err)
+    }
+
+    /// Waits until no replica lacks anything. The cluster must report lag for as long as one of `missed` does.
+    fn await_repair(&mut self, missed: &[Behind]) {
         let end = self.now.plus_nanos(CATCHING_UP_MOST);
         while self.broken.is_none() {
             let (missing, is_whole) = (self.missing(), !self.is_lagging() && self.unserved().is_empty());

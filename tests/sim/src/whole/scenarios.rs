@@ -57,6 +57,29 @@ impl Whole {
         world.broken.map_or(Ok(world.traffic.take_most()), Err)
     }
 
+    /// The summaries of a minute without any call. Fails if a slot is said to lag, or a host lacks another's load report.
+    pub fn stay_idle(seed: u64, hosts: u8) -> Result<Cost, Broken> {
+        let mut world = Whole::settled(seed, hosts, None)?;
+        world.run_until(world.now.plus_nanos(5 * SECOND));
+        world.traffic.take_most();
+        for _ in 0..240 {
+            world.run_until(world.now.plus_nanos(250 * MILLI));
+            if world.is_lagging() || !world.hosts.iter().all(|host| world.knows_all_loads(host)) {
+                return Err(format!("a slot lags or a load report is missing at {:?}", world.now));
+            }
+        }
+        world.broken.map_or(Ok(world.traffic.take_most()), Err)
+    }
+
+    fn knows_all_loads(&self, viewer: &Host) -> bool {
+        viewer.cluster.as_ref().is_some_and(|cluster| {
+            let loads = cluster.protocols().routing().directory().loads();
+            self.hosts
+                .iter()
+                .all(|host| loads.load_report(self.now, host.id).is_some())
+        })
+    }
+
     pub(super) fn settled(seed: u64, hosts: u8, broken_rule: Option<Rule>) -> Result<Whole, Broken> {
         let mut world = Whole::new(seed, hosts, broken_rule);
         world.loss_permille = 0;

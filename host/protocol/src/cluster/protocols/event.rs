@@ -7,6 +7,7 @@ use granary_core::id::{Ballot, GrainId, HostId};
 use crate::cluster::event::{ClusterRecord, PeerMessage};
 use crate::cluster::garbage::Turn;
 use crate::configuration::config::{Config, ConfigNumber, Member};
+use crate::format_level::FormatLevel;
 use crate::membership::MemberChange;
 use crate::placement::LoadReport;
 use crate::replication::messages::{CommitHash, GrainState};
@@ -56,8 +57,10 @@ pub enum Input {
     },
     /// Membership sees a member change.
     Seen(MemberChange),
-    /// This host's load metrics, for all members.
+    /// This host's load metrics. Give them in every [round](crate::fanout::ROUND_NANOS).
     Load(LoadReport),
+    /// The cluster is at this format level.
+    FormatLevel(FormatLevel),
     /// Activate a grain on this host.
     Activate {
         /// The grain to activate.
