@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use granary_tests::{Cluster, Host, Request, postgres, wait};
 
 /// The host's own threads; [`TASKS`] are tasks that stand for one.
-const THREADS: [&str; 12] = [
+const THREADS: [&str; 13] = [
     "checkpointer",
     "cluster-codec",
     "cluster-journal",
     "cluster-reads",
+    "cluster-task",
     "disk-room",
     "interrupt-tick",
     "log-spares",
@@ -19,15 +20,17 @@ const THREADS: [&str; 12] = [
     "net",
     "postgres",
 ];
-const TASKS: [&str; 11] = [
+const TASKS: [&str; 13] = [
     "cluster",
     "compaction",
     "heartbeat",
     "idle",
     "keys",
     "net-accept",
+    "net-frames",
     "net-peer",
     "net-renewal",
+    "net-watchdog",
     "replies",
     "revisions",
     "tables",
@@ -47,7 +50,7 @@ const EXIT_STATUS: &str = "exit status: 70";
 
 #[test]
 fn a_host_of_which_a_thread_has_died_ends() {
-    let mut cluster = Cluster::start(2);
+    let mut cluster = Cluster::start_with(2, &["--cluster-threads", "2"]);
     let host = &mut cluster.hosts[1];
     assert_eq!(unknown(host), BTreeSet::new(), "threads that this test doesn't kill");
     let absent: &[&str] = if postgres::is_selected() {

@@ -16,7 +16,11 @@ const EACH: u64 = 20;
 #[test]
 fn hosts_are_killed_in_turn_and_nothing_acknowledged_is_lost() {
     let mut random = Random::new(seed::of_this_run());
-    let mut cluster = Cluster::start(3);
+    // Each layout of the threads runs on one host, however many cores the machine has.
+    let mut cluster = Cluster::start_first(&[]);
+    cluster.join_with(&["--cluster-threads", "2"]);
+    cluster.join_with(&["--cluster-threads", "4"]);
+    cluster.settle();
     cluster.deploy("counter");
     let writers = Writers::start(&cluster, 8, 6, &mut random);
     for round in 0..soak::or(3, 6) {

@@ -73,7 +73,7 @@ pub(super) enum ClusterCommand {
         /// The frame's share of what may wait, given back when the frame is taken.
         held: Held,
     },
-    /// The messages of a large frame.
+    /// The verified messages of a frame.
     Decoded {
         inputs: Vec<Input>,
         _held: Held,
@@ -172,6 +172,8 @@ pub(super) struct Counts {
     pub(super) journal_bytes: AtomicU64,
     /// Rounds of the cluster task that took longer than they may.
     pub(super) busy: AtomicU64,
+    /// Rises when a round begins and when it ends, and so is odd during one.
+    pub(super) round_edges: AtomicU64,
     /// Activations, each counted from the request to open it until its end.
     pub(super) activations: AtomicUsize,
     /// Slots in which some replica may lack committed states.

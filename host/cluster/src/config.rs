@@ -12,6 +12,10 @@ use super::secret::Secret;
 use super::startup::Startup;
 use super::wire::WireVersion;
 
+/// Beyond this, the sequential cluster task is the limit.
+const DEFAULT_THREADS_LIMIT: usize = 8;
+const THREADS_LIMIT: usize = 64;
+
 /// How a host takes part in a cluster. A host without this is alone: it has no copies elsewhere and listens for nobody.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
@@ -44,6 +48,8 @@ pub struct ClusterConfig {
     pub balances: bool,
     /// Whether a host that is told to stop drains first if slots would lose their quorum without it.
     pub drains_on_stop: bool,
+    /// Threads for replication and the network. The default is one for every two cores, up to eight.
+    pub threads: usize,
     /// The newest form of messages that this host speaks. Only a test has a reason for an older one.
     pub wire: WireVersion,
 }
@@ -65,6 +71,8 @@ impl ClusterConfig {
             join_after: Duration::from_secs(3),
             balances: true,
             drains_on_stop: false,
+            threads: std::thread::available_parallelism()
+                .map_or(1, |cores| (cores.get() / 2).clamp(1, DEFAULT_THREADS_LIMIT)),
             wire: WireVersion::default(),
         }
     }
@@ -88,6 +96,12 @@ impl ClusterConfig {
             return Err(format!(
                 "invalid --zone: expected at most {ZONE_LIMIT} bytes, got {}",
                 self.zone.len()
+            ));
+        }
+        if !(1..=THREADS_LIMIT).contains(&self.threads) {
+            return Err(format!(
+                "invalid --cluster-threads: expected a number from 1 to {THREADS_LIMIT}, got {}",
+                self.threads
             ));
         }
         if !(1..=WEIGHT_LIMIT).contains(&self.weight) {

@@ -47,7 +47,7 @@ use super::persistence::journal::Journal;
 use super::persistence::reader::Reader;
 use super::shared::backend::Shared;
 use super::shared::link::Link;
-use super::task::{ClusterTask, Codec};
+use super::task::{self, ClusterTask, Codec};
 use super::transport::quic::Held;
 use super::transport::{self, CallError, Transport};
 use super::wakeups::Wakeups;
@@ -124,7 +124,7 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
                 link: link.clone(),
                 local: start.storage.clone(),
                 commands: handle.commands.clone(),
-                net: start.wakeups.net().clone(),
+                net: start.wakeups.cluster().clone(),
                 proposals: Vec::new(),
                 gathers_until: None,
             };
@@ -148,7 +148,7 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
     let driver = Arc::new(Mutex::new(cluster_task));
     handle.driver.get_or_init(|| Arc::downgrade(&driver));
     let run = ClusterTask::run(driver, inbox.0, wakeups.clone());
-    Ok(wakeups.net().spawn(threads::task("cluster", run)))
+    Ok(wakeups.cluster().spawn(threads::task("cluster", run)))
 }
 
 /// Replays what the host has on its disk. Also returns the host as a member, if it is still to found its cluster.
@@ -216,8 +216,9 @@ impl Handle {
     pub(super) fn frame(&self, from: HostId, frame: Bytes, held: Held) {
         let counts = &self.counts;
         let is_behind = counts.journal_bytes.load(Ordering::Relaxed) > JOURNAL_BYTES_MOST;
-        if counts.frames.fetch_add(1, Ordering::Relaxed) < FRAMES_MOST && !is_behind {
-            self.send(ClusterCommand::Frame { from, frame, held });
+        let waiting = counts.frames.fetch_add(1, Ordering::Relaxed);
+        if waiting < FRAMES_MOST && !is_behind {
+            self.send(task::receive(from, frame, held, waiting));
         } else {
             counts.frames.fetch_sub(1, Ordering::Relaxed);
             counts.dropped.fetch_add(1, Ordering::Relaxed);
@@ -389,7 +390,9 @@ impl Handle {
     }
 
     pub(crate) fn set_format_level(&self, level: FormatLevel) {
-        self.format_level.store(level.0, Ordering::Release);
+        if self.format_level.swap(level.0, Ordering::AcqRel) != level.0 {
+            self.tell(Input::FormatLevel(level));
+        }
     }
 
     /// Returns whether the cluster task takes a command within `timeout`.

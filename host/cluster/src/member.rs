@@ -137,6 +137,7 @@ impl ClusterMember {
             folder: folder.clone(),
             memory: settings.memory,
             wire: config.wire,
+            threads: config.threads,
         })?;
         if handle.link().is_none() {
             quic.recall_lives();

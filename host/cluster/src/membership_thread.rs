@@ -35,7 +35,9 @@ use super::handle::{FOLDER, Handle};
 use super::transport::Transport;
 
 /// Time between two load reports.
-const BEAT: Duration = Duration::from_millis(500);
+const BEAT: Duration = Duration::from_nanos(granary_protocol::fanout::ROUND_NANOS);
+/// A round of the cluster task that lasts longer counts as a failure of this host.
+const BLOCKED_NANOS: u64 = 1_000_000_000;
 /// How many datagrams may wait for the thread; further ones are lost, as on any network.
 const WAITING_MOST: usize = 4096;
 /// How many addresses from the previous run serve as seeds. Stops a long address book from causing a storm of dials.
@@ -160,6 +162,8 @@ struct MembershipThread {
     clock: Clock,
     load_report: Box<dyn Fn() -> LoadReport + Send>,
     load_report_at: Time,
+    /// The cluster task's count of rounds, and since when it has been that.
+    round: (u64, Time),
     configured: ConfigNumber,
     book: Book,
     seeds: Seeds,
@@ -188,6 +192,7 @@ impl MembershipThread {
             clock: start.clock,
             load_report: start.load_report,
             load_report_at: now,
+            round: (0, now),
             configured: ConfigNumber(0),
             book,
             seeds,
@@ -269,11 +274,26 @@ impl MembershipThread {
         }
     }
 
+    /// On a thread of its own, a blocked cluster task leaves the network running. The host must fall silent nonetheless,
+    /// or its peers would not take its grains over.
+    fn is_cluster_task_blocked(&mut self) -> bool {
+        let (now, edges) = (self.clock.time(), &self.cluster_task.counts().round_edges);
+        let edges = edges.load(Ordering::Relaxed);
+        if edges != self.round.0 {
+            self.round = (edges, now);
+        }
+        edges % 2 == 1 && now.nanos_since(self.round.1) > BLOCKED_NANOS
+    }
+
     fn step(&mut self, input: Input) {
-        let mut out = Vec::new();
+        let (mut out, is_blocked) = (Vec::new(), self.is_cluster_task_blocked());
+        if is_blocked && matches!(input, Input::Received { .. }) {
+            return;
+        }
         self.machine.handle(self.clock.time(), input, &mut out);
         for output in out {
             match output {
+                Output::Send { .. } if is_blocked => {}
                 Output::Send { to, address, datagram } => {
                     self.transport.learn(to, address);
                     self.transport.datagram(to, datagram.into());
@@ -367,7 +387,12 @@ mod tests {
     }
 
     /// A host that finds the other one in its book.
-    fn start(n: u8, data: &std::path::Path, other: &Arc<OnceLock<MembershipHandle>>) -> MembershipHandle {
+    fn start(
+        n: u8,
+        data: &std::path::Path,
+        other: &Arc<OnceLock<MembershipHandle>>,
+        cluster_task: Handle,
+    ) -> MembershipHandle {
         let folder = data.join(FOLDER);
         std::fs::create_dir(&folder).unwrap();
         keep_book(&folder, [(host(3 - n), address(9))].into_iter()).unwrap();
@@ -386,7 +411,7 @@ mod tests {
                 from: host(n),
                 to: other.clone(),
             }),
-            cluster_task: channel_to_task().0,
+            cluster_task,
             clock: Clock::start(),
             load_report: Box::new(LoadReport::default),
         });
@@ -406,8 +431,8 @@ mod tests {
         let folders = [1, 2].map(|_| tempfile::tempdir().unwrap());
         let routes: [Arc<OnceLock<MembershipHandle>>; 2] = Default::default();
         let (a, b) = (
-            start(1, folders[0].path(), &routes[1]),
-            start(2, folders[1].path(), &routes[0]),
+            start(1, folders[0].path(), &routes[1], channel_to_task().0),
+            start(2, folders[1].path(), &routes[0], channel_to_task().0),
         );
         assert!(routes[0].set(a.clone()).is_ok() && routes[1].set(b.clone()).is_ok());
         // The other host's address isn't the one in the book, so the book is written.
@@ -422,5 +447,21 @@ mod tests {
             let written = std::fs::read_to_string(folder.path().join(FOLDER).join("hosts.new"));
             assert!(written.unwrap().contains("7778"));
         }
+    }
+
+    #[tokio::test]
+    async fn a_host_counts_as_dead_while_its_cluster_task_is_blocked() {
+        let folders = [1, 2].map(|_| tempfile::tempdir().unwrap());
+        let (routes, cluster_task): ([Arc<OnceLock<MembershipHandle>>; 2], _) =
+            (Default::default(), channel_to_task().0);
+        let a = start(1, folders[0].path(), &routes[1], cluster_task.clone());
+        let b = start(2, folders[1].path(), &routes[0], channel_to_task().0);
+        assert!(routes[0].set(a.clone()).is_ok() && routes[1].set(b.clone()).is_ok());
+        until("it is seen", || b.view().is_active(host(1))).await;
+        cluster_task.counts().round_edges.fetch_add(1, Ordering::Relaxed);
+        until("it is declared dead", || !b.view().is_active(host(1))).await;
+        cluster_task.counts().round_edges.fetch_add(1, Ordering::Relaxed);
+        until("it is back", || b.view().is_active(host(1))).await;
+        [a, b].iter().for_each(MembershipHandle::stop);
     }
 }

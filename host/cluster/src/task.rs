@@ -1,7 +1,7 @@
 //! The task that runs the cluster's machine for this host.
 //!
 //! The task takes commands in rounds, gives them to the machine (`granary_protocol::cluster`) and does what that says. It
-//! shares the network's thread: a frame gets in and out without waking anybody, and guests that compute don't keep the
+//! runs on the network's thread or on one of its own, so guests that compute don't keep the
 //! host from renewing its ballots. So nothing here may wait. Commits go to the log's thread, records to the journal's,
 //! reads to the [reader](super::persistence::reader).
 //!
@@ -36,6 +36,7 @@ use tokio::time::Instant;
 pub(super) use self::codec::Codec;
 use self::codec::Job;
 use self::frames::LARGE_BYTES;
+pub(super) use self::frames::receive;
 use self::listeners::Listeners;
 use super::backend::Backend;
 use super::commands::Counts;
@@ -132,7 +133,10 @@ impl ClusterTask {
             let (rest, hold) = {
                 let _inside = wakeups.workers().enter();
                 let mut this = this.lock().expect("a panic here ends the host");
-                (this.round(&mut commands), this.hold.take())
+                this.counts.round_edges.fetch_add(1, Ordering::Relaxed);
+                let rest = this.round(&mut commands);
+                this.counts.round_edges.fetch_add(1, Ordering::Relaxed);
+                (rest, this.hold.take())
             };
             let Some(rest) = rest else { return };
             if let Some(hold) = hold {
@@ -233,7 +237,10 @@ impl ClusterTask {
     fn take(&mut self, now: Time, command: ClusterCommand) {
         match command {
             ClusterCommand::Frame { from, frame, held } => self.take_frame(now, from, frame, held),
-            ClusterCommand::Decoded { inputs, _held } => inputs.into_iter().for_each(|input| self.step(now, input)),
+            ClusterCommand::Decoded { inputs, _held } => {
+                self.counts.frames.fetch_sub(1, Ordering::Relaxed);
+                inputs.into_iter().for_each(|input| self.step(now, input));
+            }
             ClusterCommand::Durable => {
                 let upto = self.storage.durable();
                 self.step(now, Input::LogDurable(upto));
@@ -256,19 +263,18 @@ impl ClusterTask {
     }
 
     fn take_frame(&mut self, now: Time, from: HostId, frame: Bytes, held: Held) {
-        self.counts.frames.fetch_sub(1, Ordering::Relaxed);
-        if frame.len() > LARGE_BYTES {
-            return self.offload(Job::Receive { from, frame, held });
-        }
-        for message in frames::unpack(from, &frame) {
-            self.step(now, Input::Received { from, message });
+        if frame.len() <= LARGE_BYTES {
+            self.take(now, frames::decode(from, &frame, held));
+        } else if !self.offload(Job::Receive { from, frame, held }) {
+            self.counts.frames.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
-    fn offload(&self, job: Job) {
-        if !self.codec.submit(job) {
-            self.counts.dropped.fetch_add(1, Ordering::Relaxed);
-        }
+    /// Returns false if the job was dropped.
+    fn offload(&self, job: Job) -> bool {
+        let is_queued = self.codec.submit(job);
+        self.counts.dropped.fetch_add(u64::from(!is_queued), Ordering::Relaxed);
+        is_queued
     }
 
     /// Takes the commands of this host's own activations, router and tools.

@@ -89,7 +89,11 @@ impl Side {
             founds: founds.then_some(member),
             storage: storage.clone(),
             transport: Arc::new(transport),
-            wakeups: wakeups::Wakeups::new(tokio::runtime::Handle::current(), tokio::runtime::Handle::current()),
+            wakeups: wakeups::Wakeups::new(
+                tokio::runtime::Handle::current(),
+                tokio::runtime::Handle::current(),
+                tokio::runtime::Handle::current(),
+            ),
             clock: Clock::start(),
             seed: 7,
             config: &ClusterConfig::new("127.0.0.1:1".parse().unwrap()),

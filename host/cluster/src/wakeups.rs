@@ -32,6 +32,8 @@ thread_local! {
 pub(crate) struct Wakeups {
     workers: Handle,
     net: Handle,
+    /// That of the cluster task, which may be the network's. Its thread counts as a network thread.
+    cluster: Handle,
     /// Whether the timer runs. It changes only under the lock.
     is_loaded: AtomicBool,
     state: Mutex<State>,
@@ -70,7 +72,7 @@ struct Delaying {
 }
 
 impl Wakeups {
-    pub(crate) fn new(workers: Handle, net: Handle) -> Arc<Wakeups> {
+    pub(crate) fn new(workers: Handle, net: Handle, cluster: Handle) -> Arc<Wakeups> {
         let state = State {
             delayed: Vec::new(),
             has_pass: false,
@@ -80,6 +82,7 @@ impl Wakeups {
         Arc::new(Wakeups {
             workers,
             net,
+            cluster,
             is_loaded: AtomicBool::new(false),
             state: Mutex::new(state),
         })
@@ -96,6 +99,10 @@ impl Wakeups {
 
     pub(crate) fn net(&self) -> &Handle {
         &self.net
+    }
+
+    pub(crate) fn cluster(&self) -> &Handle {
+        &self.cluster
     }
 
     /// Whether there is enough traffic for batches to form.
@@ -247,7 +254,7 @@ mod tests {
     fn setup(delay: Delay) -> ([Runtime; 2], Arc<Wakeups>, Waker, impl Fn() -> u32 + Clone) {
         let [workers, net] = [(); 2].map(|()| Builder::new_current_thread().enable_time().build().unwrap());
         let (wakeups, woken) = (
-            Wakeups::new(workers.handle().clone(), net.handle().clone()),
+            Wakeups::new(workers.handle().clone(), net.handle().clone(), net.handle().clone()),
             Arc::new(Woken::default()),
         );
         let inner = Waker::from(woken.clone());

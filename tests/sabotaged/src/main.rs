@@ -1,8 +1,8 @@
 //! A host that breaks a promise on purpose, to prove that the tests of durability can fail.
 //!
 //! `sabotaged up --data DIR --listen ADDR [--dirty-tracking HOW] [--cluster-listen ADDR] [--cluster-advertise ADDR]
-//! [--cluster-join-after MS] [--join TOKEN] [--storage URL] [--archive DIR]` serves as `granary up` does, with the fault that
-//! `GRANARY_SABOTAGE` names. A program of its own, so that the product has no such switch.
+//! [--cluster-join-after MS] [--cluster-threads N] [--join TOKEN] [--storage URL] [--archive DIR]` serves as `granary up` does,
+//! with the fault that `GRANARY_SABOTAGE` names. A program of its own, so that the product has no such switch.
 #![allow(clippy::print_stdout, reason = "whoever started it waits for the line on stdout")]
 
 use std::net::SocketAddr;
@@ -59,6 +59,10 @@ fn settings() -> Result<HostConfig, String> {
             },
             "--join" => match &mut config.cluster {
                 Some(cluster) => cluster.join = Some(value),
+                None => return Err("--cluster-listen comes first".to_owned()),
+            },
+            "--cluster-threads" => match &mut config.cluster {
+                Some(cluster) => cluster.threads = value.parse().map_err(|_| "--cluster-threads must be a number")?,
                 None => return Err("--cluster-listen comes first".to_owned()),
             },
             "--cluster-join-after" => {}

@@ -1,5 +1,6 @@
 //! The CPU time of process trees, from `/proc`.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use rustix::io::Errno;
@@ -43,19 +44,26 @@ pub(crate) fn total_us(pids: &[u32]) -> Outcome<f64> {
 
 /// The CPU time that a process's threads of this name have used.
 pub(crate) fn threads_us(pid: u32, name: &str) -> Outcome<f64> {
-    let mut ticks = 0;
+    let named = by_thread_us(pid)?.into_iter().filter(|((_, own), _)| own == name);
+    Ok(named.map(|(_, us)| us).sum())
+}
+
+/// The CPU time that each thread of a process has used, by its ID and name.
+pub(crate) fn by_thread_us(pid: u32) -> Outcome<BTreeMap<(u32, String), f64>> {
+    let mut threads = BTreeMap::new();
     for task in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-        // Another thread may have just exited.
+        // The thread may have just exited.
         let stat = std::fs::read_to_string(task?.path().join("stat")).unwrap_or_default();
-        if stat.contains(&format!("({name})")) {
-            let fields = stat
-                .rsplit_once(") ")
-                .into_iter()
-                .flat_map(|(_, fields)| fields.split(' '));
-            ticks += fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
-        }
+        let Some(((id, name), fields)) = stat
+            .rsplit_once(") ")
+            .and_then(|(head, rest)| Some((head.split_once(" (")?, rest)))
+        else {
+            continue;
+        };
+        let ticks: Result<u64, _> = fields.split(' ').skip(11).take(2).map(str::parse::<u64>).sum();
+        threads.insert((id.parse()?, name.to_owned()), ticks? as f64 * TICK_US);
     }
-    Ok(ticks as f64 * TICK_US)
+    Ok(threads)
 }
 
 fn tree_ticks(root: &Stat, all: &[Stat]) -> u64 {

@@ -38,6 +38,7 @@ mod snapshot;
 mod sockets;
 mod stored;
 mod table;
+mod threads;
 
 use std::process::ExitCode;
 
@@ -63,6 +64,7 @@ const DETAILS: &[Detail] = &[
     ("balance", balance::measure),
     ("relief", relief::measure),
     ("scale", scale::measure),
+    ("threads", threads::measure),
     ("stored", stored::measure),
     ("idle", idle::measure),
     ("slots", slots::measure),

@@ -79,6 +79,14 @@ pub(crate) struct Membership {
         value_name = "DURATION"
     )]
     join_after: Option<String>,
+    /// Threads for replication and the network [default: one for every two cores, up to 8]
+    #[arg(
+        id = "cluster_threads",
+        long = "cluster-threads",
+        env = "GRANARY_CLUSTER_THREADS",
+        value_name = "N"
+    )]
+    threads: Option<usize>,
     /// Exclude this host from load balancing, as both source and destination
     #[arg(long, env = "GRANARY_NO_BALANCE")]
     no_balance: bool,
@@ -134,6 +142,7 @@ impl Membership {
         config.weight = self.weight.or(file.weight).unwrap_or(config.weight);
         config.balances = !(self.no_balance || file.no_balance);
         config.drains_on_stop = self.drain_on_stop || file.drain_on_stop;
+        config.threads = self.threads.or(file.threads).unwrap_or(config.threads);
         config.check()?;
         if config.secret.is_some() {
             config.seeds.iter().try_for_each(|seed| check_seed(seed))?;
@@ -254,6 +263,10 @@ mod tests {
             ("SECRET\nseed = ['']", "requires --seed"),
             ("SECRET\nseed = ['granary']\nsize = 0", "from 1 to 256"),
             ("SECRET\nseed = ['http://granary:7777']", "expected NAME or NAME:PORT"),
+            (
+                "threads = 0",
+                "invalid --cluster-threads: expected a number from 1 to 64",
+            ),
             ("SECRET\nalone = true", "--alone cannot be combined"),
         ] {
             let said = settings(text).unwrap_err();

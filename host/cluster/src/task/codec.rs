@@ -10,7 +10,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use bytes::Bytes;
 use granary_base::threads;
 use granary_core::id::HostId;
-use granary_protocol::cluster::{Checked, Input, PeerMessage};
+use granary_protocol::cluster::PeerMessage;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::frames;
@@ -51,13 +51,8 @@ impl Codec {
                         transport.send_bulk(to, frame);
                     }
                     Job::Receive { from, frame, held } => {
-                        let inputs = frames::unpack(from, &frame).map(|message| Input::Checked {
-                            from,
-                            message: Checked::new(message),
-                        });
-                        let inputs = inputs.collect();
                         // The cluster task may have stopped.
-                        let _ = commands.send(ClusterCommand::Decoded { inputs, _held: held });
+                        let _ = commands.send(frames::decode(from, &frame, held));
                     }
                 }
             }

@@ -1,10 +1,12 @@
-//! Packs the messages for one peer into frames of bounded size.
+//! Packs the messages for one peer into frames of bounded size, and unpacks a peer's frames.
 
 use bytes::Bytes;
 use granary_core::id::HostId;
-use granary_protocol::cluster::PeerMessage;
+use granary_protocol::cluster::{Checked, Input, PeerMessage};
 use granary_protocol::replication::messages::{Handover, Message};
 
+use crate::commands::ClusterCommand;
+use crate::transport::quic::Held;
 use crate::wire;
 
 /// Frames above this size take more than a millisecond to process.
@@ -14,6 +16,8 @@ const BULK_BYTES: usize = 64 << 10;
 /// Messages share a frame up to this size; a longer message has its own. The receiver handles a frame in one step, and
 /// the transport drops a frame that is too long.
 const FRAME_BYTES: usize = 256 << 10;
+/// Decoded frames that may wait for the cluster task. They take several times the memory that is accounted for them.
+const DECODED_FRAMES: usize = 128;
 
 /// Encodes messages, and gives each frame to `send` along with whether it is a bulk frame. Returns the messages that
 /// are too large to encode on this thread.
@@ -41,13 +45,27 @@ pub(super) fn pack(mut messages: Vec<PeerMessage>, mut send: impl FnMut(Bytes, b
     large
 }
 
-/// Decodes a frame. One that cannot be read is logged and has no messages.
-pub(super) fn unpack(from: HostId, frame: &[u8]) -> impl Iterator<Item = PeerMessage> + use<> {
+/// Returns the command for a frame that has arrived behind `waiting` others. The caller's thread decodes and verifies an
+/// ordinary one, which several threads can do at once.
+pub(crate) fn receive(from: HostId, frame: Bytes, held: Held, waiting: usize) -> ClusterCommand {
+    match frame.len() <= BULK_BYTES && waiting < DECODED_FRAMES {
+        true => decode(from, &frame, held),
+        false => ClusterCommand::Frame { from, frame, held },
+    }
+}
+
+/// Decodes and verifies a frame. One that cannot be read is logged and has no messages.
+pub(super) fn decode(from: HostId, frame: &[u8], held: Held) -> ClusterCommand {
     let messages = wire::unframe(frame);
     if messages.is_none() {
         tracing::warn!(%from, bytes = frame.len(), "cannot decode a frame; the peer may run a different release");
     }
-    messages.into_iter().flatten()
+    let inputs = messages.unwrap_or_default().into_iter().map(|message| Input::Checked {
+        from,
+        message: Checked::new(message),
+    });
+    let inputs = inputs.collect();
+    ClusterCommand::Decoded { inputs, _held: held }
 }
 
 fn is_transfer(message: &PeerMessage) -> bool {

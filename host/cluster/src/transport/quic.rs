@@ -3,8 +3,8 @@
 //! ```text
 //!   endpoint     one UDP socket; implements `Transport`
 //!   peer_connection  a connection that this host has dialled: frames in order, datagrams, questions
-//!   batch        small calls that share a stream; runtime: the thread, and when it is woken
-//!   port_check   whether a silent host's process is gone
+//!   batch        small calls that share a stream; runtime: the threads, and when they are woken
+//!   port_check   whether a silent host's process is gone; watchdog: when a silent connection is closed
 //!   lane         size classes, each with its own connection; send_budget: how many bytes of frames may wait
 //!   dial         the path to a peer, direct or relayed; link: an authenticated connection on either
 //!   relay        circuits through a third host; tunnel: the end-to-end connection inside one
@@ -21,7 +21,7 @@
 //! ```
 //!
 //! Each host sends on connections that it has dialled, and receives on those that others have dialled. So two hosts
-//! never have to agree on which of two connections stays. The network has a thread of its own: guests that compute must
+//! never have to agree on which of two connections stays. The network has threads of its own: guests that compute must
 //! not make this host look dead.
 //!
 //! **Not here:** what frames mean.
@@ -61,6 +61,7 @@ mod token_book;
 mod traffic;
 mod tunnel;
 mod verifier;
+mod watchdog;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -85,6 +86,7 @@ use self::strangers::Strangers;
 use self::tls::Credentials;
 use self::token_book::TokenBook;
 use self::traffic::Traffic;
+use self::watchdog::Watchdog;
 use crate::wakeups::Wakeups;
 use crate::wire::WireVersion;
 pub(crate) use allowance::Held;
@@ -128,6 +130,7 @@ pub(crate) struct Quic {
     desk: Arc<Desk>,
     outgoing: Arc<Outgoing>,
     traffic: Traffic,
+    watchdog: Watchdog,
     relay: Relay,
     events: OnceLock<Arc<dyn Events>>,
     wakeups: Arc<Wakeups>,

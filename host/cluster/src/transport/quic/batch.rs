@@ -138,7 +138,7 @@ impl PeerConnection {
     }
 
     async fn exchange(&self, link: &Link, calls: &mut Vec<Call>) -> Result<(), CallError> {
-        let connection = &link.connection;
+        let (connection, _request) = (&link.connection, link.request());
         let unsent = |error: &dyn std::error::Error| CallError::NotSent(error.to_string());
         let (mut send, mut receive) = connection.open_bi().await.map_err(|error| unsent(&error))?;
         calls.retain(|call| !call.reply.is_closed());

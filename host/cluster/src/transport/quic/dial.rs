@@ -24,8 +24,6 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 const HEAD_START: Duration = Duration::from_millis(500);
 /// Time between two searches for a relay.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(400);
-/// Time between two checks of an established connection.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Unacknowledged bytes of a long or huge lane. Bounds the queues that a transfer builds up in the network and in the
 /// peer's socket, which probes share.
 const BULK_WINDOW: u64 = 4 << 20;
@@ -72,11 +70,11 @@ impl Dialler {
             is_stalled
         };
         loop {
-            sleep(CHECK_INTERVAL).await;
+            self.quic.watchdog.next_sample().await;
             if check() {
                 let recovered = async {
                     while check() {
-                        sleep(CHECK_INTERVAL).await;
+                        self.quic.watchdog.next_sample().await;
                     }
                 };
                 let dialled = tokio::select! {

@@ -33,7 +33,7 @@ use super::names::{cluster_name, host_name};
 use super::peer_connection::PeerConnection;
 use super::peers::Peers;
 use super::relay::{Relay, report_links};
-use super::runtime::{BatchingRuntime, start_thread};
+use super::runtime::{BatchingRuntime, start_threads};
 use super::send_budget::Outgoing;
 use super::strangers::Strangers;
 use super::tls::{Credentials, host_of};
@@ -41,6 +41,7 @@ use super::token::JoinToken;
 use super::token_book::TokenBook;
 use super::traffic;
 use super::traffic::Traffic;
+use super::watchdog::Watchdog;
 use super::{HeldBytes, Quic, Shown};
 use super::{batch, identity, mirror};
 use crate::transport::{CallError, RpcFuture, Transport};
@@ -86,6 +87,8 @@ pub(crate) struct QuicSettings {
     pub(crate) memory: u64,
     /// The newest form of messages that is spoken.
     pub(crate) wire: WireVersion,
+    /// For the network and the cluster task together.
+    pub(crate) threads: usize,
 }
 
 /// Why the network doesn't start.
@@ -117,7 +120,7 @@ impl Quic {
         let known = Known::new(settings.incarnation, settings.draw, settings.durable);
         let credentials = Credentials::new(&settings.identity, known.mine, settings.wire)?;
         let tokens = TokenBook::open(&settings.folder).map_err(BindError::Tokens)?;
-        let (wakeups, stop) = start_thread().map_err(BindError::Thread)?;
+        let (wakeups, stop) = start_threads(settings.threads).map_err(BindError::Thread)?;
         let taken = |error| BindError::Listen(settings.listen, error);
         let socket = UdpSocket::bind(settings.listen).map_err(taken)?;
         let state = UdpSocketState::new((&socket).into());
@@ -168,6 +171,7 @@ impl Quic {
             desk: Arc::default(),
             outgoing: Arc::default(),
             traffic: Traffic::default(),
+            watchdog: Watchdog::default(),
             relay: Relay::new(settings.me),
             events: OnceLock::new(),
             wakeups,
@@ -186,6 +190,7 @@ impl Quic {
         self.spawn(threads::task("net-accept", accept(self.clone())));
         self.spawn(threads::task("net-renewal", renew(self.clone())));
         self.spawn(threads::task("net-links", report_links(self.clone())));
+        self.spawn(threads::task("net-watchdog", self.watchdog.clone().run()));
     }
 
     /// Returns the runtime of the network's thread.
@@ -499,6 +504,7 @@ impl Transport for Quic {
     }
 
     fn check_port(&self, host: HostId) {
+        self.watchdog.probe(host);
         self.start_port_check(host);
     }
 

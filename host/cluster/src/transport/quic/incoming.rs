@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use granary_base::threads;
 use granary_core::id::{HostId, Lsn};
 use granary_protocol::membership::{Doubt, Life};
 use quinn::{Connection, ConnectionError, Incoming, RecvStream, SendStream, TransportErrorCode, VarInt};
@@ -160,7 +161,7 @@ async fn listen(quic: &Arc<Quic>, link: &Arc<Link>, floor: Lsn) -> ConnectionErr
             },
             stream = connection.accept_uni() => match stream {
                 Ok(stream) => {
-                    tokio::spawn(hear_frames(quic.clone(), link.clone(), stream, floor));
+                    tokio::spawn(threads::task("net-frames", hear_frames(quic.clone(), link.clone(), stream, floor)));
                 }
                 Err(error) => return error,
             },

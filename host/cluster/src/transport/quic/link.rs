@@ -8,8 +8,9 @@ use quinn::{Connection, VarInt};
 use super::Quic;
 use super::known::Met;
 use super::message::Writer;
-use super::tls::wire_version;
+use super::tls::{Protocol, QUIET_SINCE, protocol, wire_version};
 use super::traffic::Counted;
+use super::watchdog::{Request, Watched};
 use crate::wire::WireVersion;
 
 /// How a connection reaches its peer.
@@ -39,21 +40,32 @@ pub(super) struct Link {
     pub(super) met: Met,
     pub(super) writer: Writer,
     _counted: Counted,
+    /// Hops, and connections with earlier releases, have QUIC's own short idle timeout instead.
+    watched: Option<Watched>,
 }
 
 impl Link {
     /// Checks that the process at the other end is the one accepted as host `peer`. Otherwise the connection is closed.
     pub(super) fn new(quic: &Quic, peer: HostId, path: Path, connection: Connection) -> Result<Link, String> {
         let address = path.address();
+        // After a restart, the unused connections with the earlier process would linger, and make this one a rival.
+        quic.watchdog.probe(peer);
+        let is_quiet = matches!(protocol(&connection), Some(Protocol::Peers(version)) if version >= QUIET_SINCE);
         Ok(Link {
             met: quic.meet(peer, address, &connection)?,
             _counted: quic.traffic().begin(&connection, address.is_none()),
+            watched: is_quiet.then(|| quic.watchdog.watch(peer, &connection)),
             writer: Writer::default(),
             version: wire_version(&connection),
             connection,
             peer,
             path,
         })
+    }
+
+    /// Hold the result while a response is awaited, so that the wait ends soon if the peer is gone.
+    pub(super) fn request(&self) -> Option<Request> {
+        self.watched.as_ref().map(Watched::request)
     }
 
     /// Returns the relay, unless the link is direct.

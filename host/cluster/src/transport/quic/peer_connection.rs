@@ -136,7 +136,7 @@ impl PeerConnection {
     pub(super) async fn ask(&self, question: Bytes) -> Result<Bytes, CallError> {
         // Holding the link keeps it open for the response, even if a better one replaces it meanwhile.
         let link = self.connected().await.map_err(CallError::NotSent)?;
-        let connection = &link.connection;
+        let (connection, _request) = (&link.connection, link.request());
         let unsent = |error: String| CallError::NotSent(error);
         let (mut send, mut receive) = connection.open_bi().await.map_err(|error| unsent(error.to_string()))?;
         // The other side begins when it has the whole question.
@@ -184,8 +184,8 @@ impl PeerConnection {
         });
     }
 
-    /// Closes the connection to a host that has crashed. The RPCs on it would otherwise wait for the idle
-    /// timeout, and later ones for a dial.
+    /// Closes the connection to a host that has crashed. The RPCs on it would otherwise wait for the
+    /// watchdog, and later ones for a dial.
     pub(super) fn abandon(&self) {
         let failed = ConnectionState::Failed("the host has been declared dead".to_owned());
         if let ConnectionState::Up(link) = self.shared.state.send_replace(failed) {
@@ -306,7 +306,11 @@ impl ConnectionShared {
             let queued = tokio::select! {
                 queued = frames.recv() => queued,
                 better = &mut replacement => return Ok(better),
-                end = connection.closed() => return Err(end),
+                // Only the peer's watchdog sends datagrams this way. Unread ones would pile up.
+                probe = connection.read_datagram() => {
+                    probe?;
+                    continue;
+                }
             };
             // The frame keeps its share of the budget until flow control has let all of it through.
             let Some(queued) = queued else { break };
@@ -330,7 +334,7 @@ impl ConnectionShared {
 /// Keeps a replaced connection open until its frames have arrived.
 async fn retire(mut replaced: Dialled) {
     if replaced.frames.finish().is_ok() {
-        // A stalled connection ends by its idle timeout.
+        // A stalled connection times out.
         let _ = replaced.frames.stopped().await;
     }
 }

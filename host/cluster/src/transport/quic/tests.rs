@@ -8,6 +8,7 @@ mod large;
 mod passing;
 mod proxy;
 mod relayed;
+mod silence;
 mod stopping;
 mod versions;
 
@@ -169,6 +170,8 @@ fn speaking(
     commits: u64,
 ) -> Side {
     let folder = tempfile::tempdir().unwrap();
+    // Most tests then have a host with one network thread and a host with several.
+    let threads = 1 + 3 * usize::from(identity.host.0[0] % 2);
     let quic = Quic::bind(QuicSettings {
         listen: listen.parse().unwrap(),
         advertise: None,
@@ -181,6 +184,7 @@ fn speaking(
         folder: folder.path().to_owned(),
         memory: 16 << 20,
         wire,
+        threads,
     })
     .unwrap();
     let heard = Arc::new(Heard::default());

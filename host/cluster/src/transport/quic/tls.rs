@@ -47,6 +47,11 @@ const HOP_WINDOW: u32 = 256 << 10;
 const IDLE: Duration = Duration::from_secs(3);
 /// Time between signs of life on a quiet connection.
 const KEEP_ALIVE: Duration = Duration::from_millis(800);
+/// From this version on, connections between peers have a watchdog. Their own idle timeout is only a backstop, and their
+/// keep-alive packets only keep firewalls open. QUIC uses the shorter timeout of the two ends.
+pub(super) const QUIET_SINCE: WireVersion = WireVersion::V7;
+const QUIET_IDLE: Duration = Duration::from_secs(30);
+const QUIET_KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Packets that a peer takes before it acknowledges them, fewer than a first congestion window. Frames go one way on a
 /// connection, so each acknowledgement is a datagram of its own.
 const UNACKNOWLEDGED_MOST: u32 = 8;
@@ -123,17 +128,20 @@ impl Credentials {
         let server = QuicServerConfig::try_from(server).map_err(|_: NoInitialCipherSuite| AuthorityError::Damaged)?;
         let mut server = ServerConfig::with_crypto(Arc::new(server));
         server
-            .transport_config(Arc::new(for_strangers()))
+            .transport_config(Arc::new(quiet(for_strangers(), wire)))
             .max_incoming(INCOMING_MOST)
             .incoming_buffer_size(u64::from(STRANGERS_WINDOW))
             .incoming_buffer_size_total(16 * u64::from(STRANGERS_WINDOW));
         let mut hop = quic_client(client.clone(), vec![HOP.to_vec()])?;
         hop.transport_config(Arc::new(for_hops()));
+        let replace = quic_client(client.clone(), vec![REPLACE.to_vec()])?;
+        let mut client = quic_client(client, wire.protocols().collect())?;
+        client.transport_config(Arc::new(quiet(for_peers(), wire)));
         Ok(Credentials {
             server,
+            client,
             hop,
-            replace: quic_client(client.clone(), vec![REPLACE.to_vec()])?,
-            client: quic_client(client, wire.protocols().collect())?,
+            replace,
         })
     }
 }
@@ -196,6 +204,15 @@ fn for_peers() -> TransportConfig {
         .receive_window(VarInt::from_u32(WINDOW))
         .send_window(u64::from(WINDOW))
         .datagram_receive_buffer_size(Some(DATAGRAMS));
+    transport
+}
+
+fn quiet(mut transport: TransportConfig, wire: WireVersion) -> TransportConfig {
+    if wire >= QUIET_SINCE {
+        transport
+            .max_idle_timeout(IdleTimeout::try_from(QUIET_IDLE).ok())
+            .keep_alive_interval(Some(QUIET_KEEP_ALIVE));
+    }
     transport
 }
 
