@@ -1,8 +1,8 @@
 //! The task that runs the cluster's machine for this host.
 //!
 //! The task takes commands in rounds, gives them to the machine (`granary_protocol::cluster`) and does what that says. It
-//! runs on the network's thread or on one of its own, so guests that compute don't keep the
-//! host from renewing its ballots. So nothing here may wait. Commits go to the log's thread, records to the journal's,
+//! runs on the network's thread or on one of its own, so guests that compute don't keep the host from renewing its
+//! ballots. Nothing here may wait. Commits go to the log's thread, records to the journal's,
 //! reads to the [reader](super::persistence::reader).
 //!
 //! **Not here:** rules (the machine), how frames travel (`transport`).

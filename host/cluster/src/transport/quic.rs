@@ -17,6 +17,7 @@
 //!   strangers    who isn't known yet, and how many of them there may be
 //!   join         a new host shows its token and gets a certificate
 //!   traffic      counts bytes
+//!   certificates renews what this host shows
 //!   authority    lets hosts in; identity: who this host is; tls: who is believed; token, token_book: who may join
 //! ```
 //!
@@ -29,6 +30,7 @@
 mod allowance;
 mod authority;
 mod batch;
+mod certificates;
 mod desk;
 mod dial;
 mod endpoint;

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use granary_base::clock::{wall, wall_millis};
@@ -20,11 +20,13 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::allowance::Allowance;
-use super::authority::{AUTHORITY_FILE, Authority};
+use super::authority::Authority;
+use super::batch;
+use super::certificates::renew;
 use super::desk::Desk;
 use super::events::Events;
 use super::files::AuthorityError;
-use super::identity::{Identity, LEAF};
+use super::identity::Identity;
 use super::incoming::{Refusals, accept};
 use super::known::Known;
 use super::lane::Lane;
@@ -43,16 +45,10 @@ use super::traffic;
 use super::traffic::Traffic;
 use super::watchdog::Watchdog;
 use super::{HeldBytes, Quic, Shown};
-use super::{batch, identity, mirror};
 use crate::transport::{CallError, RpcFuture, Transport};
 use crate::wakeups::Wakeups;
 use crate::wire::WireVersion;
 
-/// How often the certificate's age is looked at. The age is by the wall clock, which counts also while the machine
-/// sleeps.
-const RENEWAL_LOOK: Duration = Duration::from_secs(60);
-/// Pause after a renewal that has failed.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 /// Requested size of the socket's receive buffer; the kernel caps it at `net.core.rmem_max`. A large transfer overflows
 /// the default of about 200 KiB, and probes are then dropped with it.
 const RECEIVE_BUFFER: usize = 4 << 20;
@@ -290,66 +286,11 @@ impl Quic {
         self.stop.notify_one();
     }
 
-    /// Makes a new certificate for later connections when the present one has passed half of its time, or the wall
-    /// clock was put back. Returns whether there is a new one.
-    pub(super) fn renew_if_due(&self, now: SystemTime) -> Result<bool, AuthorityError> {
-        let mut shown = self.shown();
-        let age = now.duration_since(shown.made);
-        if age.is_ok_and(|age| age < LEAF.unsigned_abs() / 2) {
-            return Ok(false);
-        }
-        self.show(&mut shown)?;
-        Ok(true)
-    }
-
-    fn show(&self, held: &mut Shown) -> Result<(), AuthorityError> {
-        let credentials = Credentials::new(&held.identity, self.known.mine, self.wire)?;
-        self.endpoint.set_server_config(Some(credentials.server.clone()));
-        (held.credentials, held.made) = (credentials, wall());
-        Ok(())
-    }
-
-    /// Changes this host's identity: writes it first, then shows it on connections that are made from now on. Waits for
-    /// the disk.
-    pub(crate) fn change_identity<T>(
-        &self,
-        change: impl FnOnce(&mut Identity) -> Result<T, AuthorityError>,
-    ) -> Result<T, AuthorityError> {
-        let _one = self.changes.lock().expect("no panic under this lock");
-        let mut identity = self.identity();
-        let changed = change(&mut identity)?;
-        identity.keep(&self.folder)?;
-        let mut held = self.shown();
-        held.identity = identity;
-        self.show(&mut held)?;
-        Ok(changed)
-    }
-
-    /// Lets others in by this authority from now on. Fails with `Damaged` if the authority isn't believed. Waits for
-    /// the disk.
-    pub(crate) fn take_authority(&self, authority: Authority) -> Result<(), AuthorityError> {
-        let _one = self.changes.lock().expect("no panic under this lock");
-        if authority.cluster != self.cluster || !self.identity().believes(&authority.fingerprint()) {
-            return Err(AuthorityError::Damaged);
-        }
-        authority.keep(&self.folder)?;
-        self.shown().authority = Some(authority);
-        Ok(())
-    }
-
     /// Closes the connections with hosts for which `is_one` is true. Hosts that are still believed connect again.
     pub(crate) fn part_from(&self, is_one: impl Fn(HostId) -> bool) {
         let is_theirs = |connection: &Connection| host_of(connection, self.cluster).is_some_and(&is_one);
         self.traffic
             .close(is_theirs, b"the cluster's certificate authority was rotated");
-    }
-
-    fn shown(&self) -> MutexGuard<'_, Shown> {
-        self.credentials.lock().expect("no panic under this lock")
-    }
-
-    pub(super) fn credentials(&self) -> Credentials {
-        self.shown().credentials.clone()
     }
 
     pub(super) fn connect(&self, to: HostId, address: SocketAddr) -> Result<Connecting, String> {
@@ -392,19 +333,6 @@ impl Quic {
 
     pub(super) fn known(&self) -> &Arc<Known> {
         &self.known
-    }
-
-    /// Returns the cluster's authority, if this host has it and still believes it.
-    pub(crate) fn authority(&self) -> Option<Authority> {
-        let held = self.shown();
-        let authority = held.authority.as_ref()?;
-        held.identity
-            .believes(&authority.fingerprint())
-            .then(|| authority.clone())
-    }
-
-    pub(crate) fn identity(&self) -> Identity {
-        self.shown().identity.clone()
     }
 
     pub(crate) fn cluster(&self) -> ClusterId {
@@ -567,38 +495,10 @@ fn is_close_confirmed(connection: &Connection) -> bool {
     connection.stats().frame_rx.connection_close > 0
 }
 
-async fn renew(quic: Arc<Quic>) {
-    loop {
-        // A failed handshake may mean that a clock was set, on either side.
-        let _ = tokio::time::timeout(RENEWAL_LOOK, quic.doubts.notified()).await;
-        match quic.renew_if_due(wall()) {
-            Ok(true) => tracing::info!("renewed this host's certificate"),
-            Ok(false) => {}
-            Err(error) => {
-                tracing::error!(%error, "cannot renew this host's certificate");
-                tokio::time::sleep(RENEWAL_PAUSE).await;
-            }
-        }
-    }
-}
-
 impl fmt::Debug for Quic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Quic")
             .field("advertised", &self.advertised)
             .finish_non_exhaustive()
-    }
-}
-
-impl Quic {
-    /// Repairs the files of the identity and the authority from memory, and returns the names of the damaged ones.
-    pub(crate) fn verify_files(&self) -> Result<Vec<&'static str>, AuthorityError> {
-        let _one = self.changes.lock().expect("no panic under this lock");
-        let mut damaged =
-            Vec::from_iter(mirror::verify(&self.folder, identity::FILE, &self.identity())?.then_some(identity::FILE));
-        if let Some(authority) = self.authority() {
-            damaged.extend(mirror::verify(&self.folder, AUTHORITY_FILE, &authority)?.then_some(AUTHORITY_FILE));
-        }
-        Ok(damaged)
     }
 }

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use granary_core::id::HostId;
-use quinn::{Connection, VarInt};
+use quinn::Connection;
 
 use super::Quic;
 use super::known::Met;
-use super::message::Writer;
+use super::message::{Writer, close_if_open};
 use super::tls::{Protocol, QUIET_SINCE, protocol, wire_version};
 use super::traffic::Counted;
 use super::watchdog::{Request, Watched};
@@ -80,12 +80,5 @@ impl Link {
 impl Drop for Link {
     fn drop(&mut self) {
         close_if_open(&self.connection);
-    }
-}
-
-/// Closing a closed connection would replace the peer's reason, which tells whether its RPCs were delivered.
-pub(super) fn close_if_open(connection: &Connection) {
-    if connection.close_reason().is_none() {
-        connection.close(VarInt::from_u32(0), b"");
     }
 }

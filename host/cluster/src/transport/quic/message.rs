@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use granary_core::id::Lsn;
-use quinn::{RecvStream, SendStream, VarInt, WriteError};
+use quinn::{Connection, RecvStream, SendStream, VarInt, WriteError};
 
 use super::allowance::{Allowance, Held};
 use super::lane::Lane;
@@ -107,4 +107,11 @@ pub(super) fn read_head(head: [u8; HEAD_BYTES]) -> (usize, Lsn) {
     len.copy_from_slice(&head[..4]);
     durable.copy_from_slice(&head[4..]);
     (u32::from_le_bytes(len) as usize, Lsn(u64::from_le_bytes(durable)))
+}
+
+/// Closing a closed connection would replace the peer's reason, which tells whether its RPCs were delivered.
+pub(super) fn close_if_open(connection: &Connection) {
+    if connection.close_reason().is_none() {
+        connection.close(VarInt::from_u32(0), b"");
+    }
 }

@@ -21,7 +21,7 @@ use quinn::{
 use tokio::io::{AsyncReadExt, BufReader};
 use tokio::sync::{mpsc, oneshot};
 
-use super::link::close_if_open;
+use super::message::close_if_open;
 
 /// Stands for the other end, since quinn needs an address. No packet is ever sent to it.
 pub(super) const OTHER_END: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);

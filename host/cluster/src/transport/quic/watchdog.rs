@@ -15,7 +15,7 @@ use granary_protocol::membership::{Silence, SilenceDetector};
 use quinn::Connection;
 use tokio::sync::Notify;
 
-use super::link::close_if_open;
+use super::message::close_if_open;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
