@@ -386,19 +386,21 @@ mod tests {
         }
     }
 
-    /// A host that finds the other one in its book.
+    /// The directory of a host that finds the other one in its book.
+    fn data(n: u8) -> tempfile::TempDir {
+        let data = tempfile::tempdir().unwrap();
+        let folder = data.path().join(FOLDER);
+        std::fs::create_dir(&folder).unwrap();
+        keep_book(&folder, [(host(3 - n), address(9))].into_iter()).unwrap();
+        data
+    }
+
     fn start(
         n: u8,
         data: &std::path::Path,
         other: &Arc<OnceLock<MembershipHandle>>,
         cluster_task: Handle,
     ) -> MembershipHandle {
-        let folder = data.join(FOLDER);
-        std::fs::create_dir(&folder).unwrap();
-        keep_book(&folder, [(host(3 - n), address(9))].into_iter()).unwrap();
-        // The thread that writes the file anew stands still until somebody reads this pipe.
-        let made = Command::new("mkfifo").arg(folder.join("hosts.new")).status();
-        assert!(made.unwrap().success());
         let started = MembershipHandle::start(MembershipSettings {
             data: data.to_owned(),
             me: host(n),
@@ -428,7 +430,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_disk_that_stands_still_does_not_hold_up_the_prober() {
-        let folders = [1, 2].map(|_| tempfile::tempdir().unwrap());
+        let folders = [1, 2].map(data);
+        for folder in &folders {
+            // The thread that writes the file anew stands still until somebody reads this pipe.
+            let pipe = folder.path().join(FOLDER).join("hosts.new");
+            assert!(Command::new("mkfifo").arg(pipe).status().unwrap().success());
+        }
         let routes: [Arc<OnceLock<MembershipHandle>>; 2] = Default::default();
         let (a, b) = (
             start(1, folders[0].path(), &routes[1], channel_to_task().0),
@@ -451,7 +458,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_host_counts_as_dead_while_its_cluster_task_is_blocked() {
-        let folders = [1, 2].map(|_| tempfile::tempdir().unwrap());
+        let folders = [1, 2].map(data);
         let (routes, cluster_task): ([Arc<OnceLock<MembershipHandle>>; 2], _) =
             (Default::default(), channel_to_task().0);
         let a = start(1, folders[0].path(), &routes[1], cluster_task.clone());

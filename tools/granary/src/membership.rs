@@ -264,7 +264,7 @@ mod tests {
             ("SECRET\nseed = ['granary']\nsize = 0", "from 1 to 256"),
             ("SECRET\nseed = ['http://granary:7777']", "expected NAME or NAME:PORT"),
             (
-                "threads = 0",
+                "seed = ['granary']\nthreads = 0",
                 "invalid --cluster-threads: expected a number from 1 to 64",
             ),
             ("SECRET\nalone = true", "--alone cannot be combined"),
