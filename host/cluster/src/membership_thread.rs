@@ -432,7 +432,7 @@ mod tests {
     async fn a_disk_that_stands_still_does_not_hold_up_the_prober() {
         let folders = [1, 2].map(data);
         for folder in &folders {
-            // The thread that writes the file anew stands still until somebody reads this pipe.
+            // The thread that rewrites the file blocks until somebody reads this pipe.
             let pipe = folder.path().join(FOLDER).join("hosts.new");
             assert!(Command::new("mkfifo").arg(pipe).status().unwrap().success());
         }
