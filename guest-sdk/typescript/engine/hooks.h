@@ -27,7 +27,8 @@ JSValue granary_json_string(JSContext *ctx, const uint8_t **position);
 // The caller must hold a reference to `key`.
 int granary_define(JSContext *ctx, JSValueConst target, JSAtom key, JSValue value);
 
-// Calls the method `granary.onCopy` of a typed array, if it has one, with a new copy. Returns -1 after an exception.
+// Calls the method `granary.onCopy` of a typed array, if it has one, with the array that has got a copy of it. That of a
+// buffer is called before it gets a view of anything but bytes. Returns -1 after an exception.
 int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy);
 
 // Whether another task than the current owner has created this function of the script.

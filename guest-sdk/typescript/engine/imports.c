@@ -310,6 +310,8 @@ NATIVE(job_owners) { return granary_job_owners(ctx); }
 
 NATIVE(dependents) { return granary_dependents(ctx, argv[0], JS_ToBool(ctx, argv[1]), JS_ToBool(ctx, argv[2])); }
 
+NATIVE(continuations) { return granary_continuations(ctx, argv[0]); }
+
 NATIVE(runs_code_of) { return JS_NewBool(ctx, granary_runs_code_of(ctx, argv[0], integer(ctx, argv[1]))); }
 
 NATIVE(reassign) { return granary_reassign(argv[0], integer(ctx, argv[1]), integer(ctx, argv[2])), JS_UNDEFINED; }
@@ -383,6 +385,7 @@ static const struct {
     {"jobOwners", 0, job_owners},
     {"dropJobs", 2, drop_jobs},
     {"dependents", 3, dependents},
+    {"continuations", 1, continuations},
     {"runsCodeOf", 2, runs_code_of},
     {"reassign", 3, reassign},
     {"resolvers", 4, resolvers},

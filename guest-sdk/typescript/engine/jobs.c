@@ -175,6 +175,34 @@ JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catch
     return dependents;
 }
 
+// Null unless the handler runs code of the script.
+static const void *continuation_of(JSValueConst handler) {
+    JSClassID kind = JS_GetClassID(handler);
+    if (js_class_has_bytecode(kind)) return JS_VALUE_GET_OBJ(handler)->u.func.function_bytecode;
+    if (kind == JS_CLASS_ASYNC_FUNCTION_RESOLVE) {
+        JSAsyncFunctionData *suspended = JS_VALUE_GET_OBJ(handler)->u.async_function_data;
+        return suspended->is_active ? suspended->func_state.frame.cur_pc : NULL;
+    }
+    if (JS_IsNull(yielded_by(handler))) return NULL;
+    JSValue object = JS_VALUE_GET_OBJ(handler)->u.c_function_data_record->data[0];
+    JSAsyncGeneratorData *generator = JS_GetOpaque(object, JS_CLASS_ASYNC_GENERATOR);
+    return generator->func_state.frame.cur_pc;
+}
+
+JSValue granary_continuations(JSContext *ctx, JSValueConst promise) {
+    JSValue places = JS_NewArray(ctx);
+    JSPromiseData *data = JS_IsException(places) ? NULL : JS_GetOpaque(promise, JS_CLASS_PROMISE);
+    uint32_t count = 0;
+    for (int is_error = 0; data && is_error < 2; is_error++) {
+        struct list_head *link;
+        list_for_each(link, &data->promise_reactions[is_error]) {
+            const void *place = continuation_of(list_entry(link, JSPromiseReactionData, link)->handler);
+            if (place) JS_SetPropertyUint32(ctx, places, count++, js_uint32((uintptr_t)place));
+        }
+    }
+    return places;
+}
+
 void granary_reassign(JSValueConst promise, int64_t from, int64_t to) {
     JSPromiseData *data = JS_GetOpaque(promise, JS_CLASS_PROMISE);
     for (int is_error = 0; data && is_error < 2; is_error++) {

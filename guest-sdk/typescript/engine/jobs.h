@@ -25,6 +25,9 @@ void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason);
 // `sharing_fate` omits those that are settled, and the next job of a queue that ignores this promise's failure.
 JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches, bool sharing_fate);
 
+// An array with a number for each place in the script at which a pending promise continues: an `await`, or a callback.
+JSValue granary_continuations(JSContext *ctx, JSValueConst promise);
+
 // Gives one task's reactions to a pending promise to another.
 void granary_reassign(JSValueConst promise, int64_t from, int64_t to);
 

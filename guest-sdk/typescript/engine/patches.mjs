@@ -133,6 +133,21 @@ export const PATCHES = [
     'memcpy(abuf->data, src_abuf->data + ta->offset, abuf->byte_length); if (granary_copied(ctx, src_obj, obj)) goto fail;',
   ],
   [
+    'src_len << shift);\n            goto done;\n        }',
+    `src_len << shift); if (granary_copied(ctx, src_obj, dst)) goto fail; goto done; }
+        if (granary_copied(ctx, src_obj, dst)) goto fail;`,
+  ],
+  [
+    'abuf = p->u.array_buffer;\n            if (JS_ToIndex(ctx, &offset, argv[1]))',
+    `if (size_log2 > 0 && granary_copied(ctx, argv[0], JS_UNDEFINED)) return JS_EXCEPTION;
+            abuf = p->u.array_buffer; if (JS_ToIndex(ctx, &offset, argv[1]))`,
+  ],
+  [
+    'abuf = js_get_array_buffer(ctx, buffer);\n    if (!abuf)\n        return JS_EXCEPTION;\n    offset = 0;',
+    `abuf = js_get_array_buffer(ctx, buffer);
+    if (!abuf || granary_copied(ctx, buffer, JS_UNDEFINED)) return JS_EXCEPTION; offset = 0;`,
+  ],
+  [
     'for (pos = 0; pos < len; pos++) {\n            count += src[pos] >> 7;',
     `if (len >= 64) count = granary_utf8_length(granary_units(val)) - len;
         else for (pos = 0; pos < len; pos++) {

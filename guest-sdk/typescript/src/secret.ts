@@ -3,7 +3,7 @@
 import { encoded } from './web/encoding.ts';
 import { MARK, SALT, textBeforePlaceholder } from './web/placeholders.ts';
 
-/** engine/hooks.h calls this method of a typed array with each copy that a constructor makes of it. */
+/** See `granary_copied` in engine/hooks.h. */
 const ON_COPY = 'granary.onCopy';
 
 let hasGuardedUnescape = false;
@@ -38,11 +38,15 @@ function guardBytes(text: string, bytes: Uint8Array): void {
 
 /** Code that computes with a key asks for its length or iterates over it. Code that passes it to `importKey` does not. */
 function guard(bytes: Uint8Array): Uint8Array {
+  if (Object.hasOwn(bytes, ON_COPY)) return bytes;
   const refused = { get: refuseReading };
+  // A hash function reads its input as words, or copies it into a block first.
+  const onCopy = (copy: Uint8Array) => (copy.byteLength === bytes.byteLength ? guard(copy) : refuseReading());
+  Object.defineProperty(bytes.buffer, ON_COPY, { value: refuseReading });
   return Object.defineProperties(bytes, {
     length: refused,
     [Symbol.iterator]: refused,
-    [ON_COPY]: { value: guard },
+    [ON_COPY]: { value: onCopy },
     slice: { value: (...range: number[]) => guard(Uint8Array.prototype.slice.call(bytes, ...range)) },
     subarray: { value: (...range: number[]) => guard(Uint8Array.prototype.subarray.call(bytes, ...range)) },
   });

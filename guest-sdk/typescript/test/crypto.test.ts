@@ -87,9 +87,11 @@ test("a placeholder without the project's salt is neither a key nor a credential
 test("code that computes with a placeholder's bytes fails", async () => {
   const [messages] = await inGrain(`const key = bytes(secret('shared'));
     const uses = [async () => key.length, async () => [...key], async () => Array.from(key), async () => new TextEncoder().encodeInto(secret('shared'), new Uint8Array(99)),
-      async () => new Uint8Array(new Uint8Array(key)).length, async () => bytes('AWS4' + secret('shared')).length, async () => unescape(encodeURIComponent(secret('shared')))];
+      async () => new Uint8Array(new Uint8Array(key)).length, async () => bytes('AWS4' + secret('shared')).length, async () => unescape(encodeURIComponent(secret('shared'))),
+      async () => new Uint8Array(128).set(key), async () => new Uint32Array(128).set(key), async () => new DataView(key.buffer), async () => new Uint32Array(key.buffer, 0, 1),
+      async () => { const copy = new Uint8Array(key.byteLength); copy.set(key); copy.set(key); return copy.length }];
     return (await Promise.allSettled(uses.map((use) => use()))).map((use) => use.reason?.message)`);
-  assert.deepEqual(messages, Array(7).fill("a secret's bytes cannot be read: pass them to `crypto.subtle.importKey`"));
+  assert.deepEqual(messages, Array(12).fill("a secret's bytes cannot be read: pass them to `crypto.subtle.importKey`"));
 });
 
 test('a copy of those bytes is still a key, and credentials can still be encoded', async () => {

@@ -252,19 +252,69 @@ test('a cancellation waits for a request, and fails the next one with its retrie
   await assert.rejects(task.result(), { code: 'cancelled' });
 });
 
-test('a retry that gets past a cancellation with another URL is logged, unlike a compensation', async () => {
-  const pause = 'await new Promise((resolve) => setTimeout(resolve, 10));';
-  const undo = 'fetch("https://a.test/undo")';
-  for (const [handler, isLogged] of [
-    [`${pause} await fetch("https://a.test/?attempt=2")`, true],
-    [`await ${undo}; ${pause} await fetch("https://a.test/?attempt=2")`, false],
-    [`${pause} await ctx.shield(() => ${undo})`, false],
-  ] as const) {
-    const { host, task, next } = await start(`try { for (;;) await fetch(${URL}) } catch { ${handler} }`);
-    task.cancel();
-    for (let round = 0; round < 3; round++, host.advance(100)) if (host.requests().length > 0) next().respond({});
-    await task.result();
-    assert.equal(/the cancellation may have no effect/.test(JSON.stringify(host.logs)), isLogged, handler);
+const CLIENT = `let sent = 0;
+  const api = async (path) => { await null; return (await fetch("https://a.test/" + path + "?" + sent++)).text() };
+  const pause = () => new Promise((resolve) => setTimeout(resolve, 10));
+  const queue = (job) => new Promise((resolve, reject) => { pause().then(job).then(resolve, reject) });
+  const generate = async function* (path) { yield await api(path) };`;
+const CALLS = ['api(PATH)', 'queue(() => api(PATH))', 'generate(PATH).next()', 'Promise.all([api(PATH), api(PATH)])'];
+
+/** Cancels the task while it waits or reads a body. Returns the paths that it requests after that, and its logs. */
+async function afterCancellation(code: string, isReading: boolean): Promise<[string[], string]> {
+  const { host, task } = await start(`${CLIENT} ${isReading ? '' : 'await fetch("https://a.test/");'} ${code}`);
+  host.advance(10);
+  const earlier = host.requests();
+  if (isReading) for (const request of earlier) request.stream().write('a');
+  task.cancel();
+  if (!isReading) for (const request of earlier) request.respond({});
+  const paths = new Set<string>();
+  for (let round = 0; round < 8; round++, host.advance(10)) {
+    for (const request of host.requests()) {
+      paths.add(request.url.slice('https://a.test/'.length, request.url.indexOf('?')));
+      request.respond({});
+    }
+  }
+  await assert.rejects(task.result(), { code: 'cancelled' }, code);
+  return [[...paths], JSON.stringify(host.logs)];
+}
+
+test('a retry with another URL does not get past a cancellation', async () => {
+  const retries = [
+    'for (let n = 0; ; n++) try { return await CALL } catch (error) { if (n === 2) throw error }',
+    'for (let n = 0; ; n++) try { return await CALL } catch (error) { if (n === 2) throw error; await pause() }',
+    'const go = async (n) => { try { return await CALL } catch (error) { if (n === 2) throw error; return await go(n + 1) } }; await go(0)',
+    'const go = (n) => CALL.catch((error) => (n === 2 ? Promise.reject(error) : go(n + 1))); await go(0)',
+    `await new Promise((resolve, reject) => { let n = 0;
+      const go = async () => { try { resolve(await CALL) } catch (error) { n++ === 2 ? reject(error) : setTimeout(go, 10) } }; go() })`,
+  ];
+  for (const retry of retries) {
+    for (const call of CALLS) {
+      for (const isReading of [false, true]) {
+        const code = retry.replace('CALL', call.replaceAll('PATH', '"pay"'));
+        const [paths, logs] = await afterCancellation(code, isReading);
+        assert.deepEqual([paths, /Use `ctx.shield` if it compensates/.test(logs)], [[], true], `${isReading} ${code}`);
+      }
+    }
+  }
+});
+
+test('a compensation gets past a cancellation through the same client, also after a delay', async () => {
+  const sagas = [
+    'try { await DO } catch (error) { await UNDO; throw error }',
+    'try { await DO } finally { await pause(); await UNDO }',
+    'await DO.catch((error) => UNDO.then(() => Promise.reject(error)))',
+    'const saga = async () => { try { await DO } catch (error) { return UNDO.then(() => { throw error }) } }; await saga()',
+    'let failure; for (const path of ["pay", "undo"]) try { await (failure ? ctx.shield(() => UNDO) : DO) } catch (error) { failure = error } throw failure',
+  ];
+  for (const saga of sagas) {
+    for (const call of CALLS) {
+      for (const isReading of [false, true]) {
+        const code = saga
+          .replace('UNDO', call.replaceAll('PATH', '"undo"'))
+          .replace('DO', call.replaceAll('PATH', '"pay"'));
+        assert.deepEqual((await afterCancellation(code, isReading))[0], ['undo'], `${isReading} ${code}`);
+      }
+    }
   }
 });
 

@@ -126,6 +126,8 @@ interface Host {
   dropJobs(task: number, reason: unknown): void;
   /** The promises that the reactions to a pending one will settle, or `null` where that is unknown. */
   dependents(promise: Promise<unknown>, withCatches: boolean, sharingFate?: boolean): (Promise<unknown> | null)[];
+  /** A number for each `await` or callback at which a pending promise continues. */
+  continuations(promise: Promise<unknown>): number[];
   /** Gives one task's reactions to a pending promise to another. */
   reassign(promise: Promise<unknown>, from: number, to: number): void;
   /** What code can settle by hand: see engine/jobs.h. `others` counts the data and top-level functions that it has met. */

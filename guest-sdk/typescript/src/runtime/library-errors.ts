@@ -28,7 +28,7 @@ export function asOutcome(task: Task, thrown: unknown): unknown {
   // A package's own class of error may be thrown again after a compensation, many steps later.
   const isLate = task.hasFailedRequest && thrown.constructor !== Error;
   if (!(task.hasHeardServer || isLate) || BUGS.includes(thrown.constructor)) return thrown;
-  if (task.refusedRequests) return new CancelledError();
+  if (task.hasCancelledRequest) return new CancelledError();
   const text = `${thrown.name}: ${thrown.message}`;
   return new EffectError(thrown.name === 'TimeoutError' ? 'deadline' : 'bad_reply', text);
 }

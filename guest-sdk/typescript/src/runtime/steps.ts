@@ -278,7 +278,12 @@ function failCall(task: Task, wait: Wait, cause: CallError): void {
 
 function runUntilIdle(task: Task): void {
   do drainWatching(task);
-  while (runLeftoverJobs(task) || reviewWaits(task) || (!task.outcome && (endCondition(task) || yieldSignals(task))));
+  while (
+    task.runIdleChecks() ||
+    runLeftoverJobs(task) ||
+    reviewWaits(task) ||
+    (!task.outcome && (endCondition(task) || yieldSignals(task)))
+  );
 }
 
 /** Ends one condition at most, since the code that it wakes may make the next one false. */

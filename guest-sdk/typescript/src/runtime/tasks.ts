@@ -113,10 +113,10 @@ export class Task {
   declare hasLosers?: boolean;
   /** Whether this step has got a result of `fetch`, which another attempt would get too. */
   declare hasHeardServer?: boolean;
-  /** The requests that the cancellation has failed, by their fingerprints. */
-  declare refusedRequests?: Set<string>;
-  /** What has followed the last of those, until the task sends another request. */
-  declare sinceRefusal?: 'nothing' | 'sleep' | undefined;
+  /** Whether the cancellation has failed a request of `fetch`. */
+  declare hasCancelledRequest?: boolean;
+  /** What has to wait until its jobs have run, because only then is it known who awaits a new promise. */
+  declare idleChecks?: (() => void)[] | undefined;
   /** Whether a request of `fetch` has failed, or got an error's status. */
   declare hasFailedRequest?: boolean;
   /** How many waits this step has refused to code of ended tasks, in all and by the ends of their chains of promises. */
@@ -152,7 +152,6 @@ export class Task {
     }
     const number = this.inherit(wait);
     if (this.receipt && host.mark()) this.markedWaits = (this.markedWaits ?? new Set()).add(number);
-    if (this.sinceRefusal && wait.request.kind === 'sleep') this.sinceRefusal = 'sleep';
     if (wait.isTimer) return number;
     if (this.substitutes) this.substitutes = undefined;
     // A response's body belongs to a request that has been admitted.
@@ -190,6 +189,20 @@ export class Task {
     // This calls `trackCancellation` if the promise has no handler.
     wait.fail(error);
     if (interruption.isAwaited) this.isCancelPending = false;
+  }
+
+  whenIdle(check: () => void): void {
+    this.idleChecks ??= [];
+    this.idleChecks.push(check);
+  }
+
+  /** Returns whether there were any. */
+  runIdleChecks(): boolean {
+    const checks = this.idleChecks;
+    if (!checks) return false;
+    this.idleChecks = undefined;
+    for (const check of checks) check();
+    return true;
   }
 
   receiveCancellation(): void {

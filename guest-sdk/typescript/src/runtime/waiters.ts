@@ -74,6 +74,21 @@ export function findWaiters(roots: object[], holder: Task, hops: number): Waiter
   return waiters;
 }
 
+/**
+ * The asynchronous call stack of the code that awaits a promise, as the places at which it continues. It is empty unless it
+ * leads to the task's function. Of the promises that a queue or a package settles by hand, it includes only the last.
+ */
+export function asyncStack(promise: Pending, task: Task): number[] {
+  let outer: Pending | undefined;
+  search([promise], NEAR, true, (hits) => {
+    outer = hits.find((hit) => hit.task === task)?.resolver[0];
+    return outer !== undefined;
+  });
+  if (!outer) return [];
+  const promises = new Set([...graphOf(promise, new Set()), ...graphOf(outer, new Set())]);
+  return [...promises].flatMap((each) => host.continuations(each));
+}
+
 /** A task that the callback may wake, by any way. */
 export function findWakeable(callback: object): Task | undefined {
   let found: Task | undefined;

@@ -3,7 +3,7 @@
 // **Not here:** the body's stream (body-stream.ts).
 
 import { CancelledError, EffectError } from '../errors.ts';
-import { host, LOG_WARN } from '../runtime/host.ts';
+import { host } from '../runtime/host.ts';
 import { causedByServer } from '../runtime/library-errors.ts';
 import {
   currentTask,
@@ -14,12 +14,12 @@ import {
   type Wait,
   type WaitRequest,
 } from '../runtime/tasks.ts';
+import { asyncStack } from '../runtime/waiters.ts';
 import { type AbortSignal, onAbort } from './abort.ts';
+import { refusalOfRetry, rememberCancelled, wasCancelled } from './retries.ts';
 
 /** As in Node.js. It applies to the response's head, to each part of its body, and to the task's reading them. */
 export const IDLE_TIMEOUT_MS = 300_000;
-/** Requests whose retries a cancelled task refuses. */
-const REFUSED_LIMIT = 256;
 /** How many unopened bodies each request checks. More than one, so that the checks keep up with the responses. */
 const CHECKED_BODIES = 4;
 
@@ -44,6 +44,8 @@ export class Exchange {
   #unwatch: (() => void) | undefined;
   /** The wait that `#lend` has begun. */
   #loan: number | undefined;
+  /** That of the code which awaited the response, in case a cancellation fails its body. */
+  #stack: number[] | undefined;
 
   /** `target` is the same for a request and its retries. */
   constructor(
@@ -58,14 +60,13 @@ export class Exchange {
     const { task, signal } = this;
     signal?.throwIfAborted();
     closeDropped(task);
-    if (!this.wasShielded && (task.takesCancellation || task.refusedRequests?.has(this.target))) {
-      if (!task.isInBackground) task.isCancelPending = false;
-      throw this.failure(new CancelledError());
-    }
-    if (task.sinceRefusal && !this.wasShielded) warnIfRetry(task);
     this.#unwatch = signal && onAbort(signal, () => this.#abort(signal.reason));
     const { promise, resolve, reject } = Promise.withResolvers<Part>();
-    this.#begin(new PartWait(this, { kind: 'fetch', head, body }, true, resolve, reject, promise));
+    const wait = new PartWait(this, { kind: 'fetch', head, body }, true, resolve, reject, promise);
+    const isRefused = !this.wasShielded && (task.takesCancellation || wasCancelled(task, this.target));
+    if (isRefused && !task.isInBackground) task.isCancelPending = false;
+    this.#begin(wait);
+    if (task.isCancelled && !this.wasShielded) this.#screen(wait, promise, isRefused);
     return promise;
   }
 
@@ -113,6 +114,7 @@ export class Exchange {
 
   /** Ends the pending wait with a part, and returns that. */
   received(part: Part): Part {
+    if (part.more !== undefined && !this.wasShielded) this.#stack ??= this.#stackOfWait();
     this.task.hasHeardServer = true;
     if (part.status >= 400) this.task.hasFailedRequest = true;
     this.#pending = undefined;
@@ -123,10 +125,11 @@ export class Exchange {
 
   /** Ends the pending wait without one, and returns the error for that. */
   failed(cause: unknown, isOfBody: boolean): unknown {
+    const error = this.failure(cause, isOfBody);
     // A pending cancellation refuses a wait before the host knows of it.
     if (!this.#pending) this.close();
     this.#end();
-    return this.failure(cause, isOfBody);
+    return error;
   }
 
   /** The error that `fetch` or the body fails with. */
@@ -139,12 +142,24 @@ export class Exchange {
       const isTransient = cause.code === 'connect_failed' || cause.code === 'timeout';
       return causedByServer(new TypeError(isTransient ? ofNetwork : `fetch failed: ${cause.message}`), cause);
     }
-    if (!task.isCancelled) return cause;
-    // Libraries take a cancellation for a network error, and their retry would get past it.
-    task.refusedRequests ??= new Set();
-    if (task.refusedRequests.size < REFUSED_LIMIT) task.refusedRequests.add(this.target);
-    task.sinceRefusal = 'nothing';
+    if (task.isCancelled) rememberCancelled(task, this.target, this.#stack ?? this.#stackOfWait());
     return cause;
+  }
+
+  #stackOfWait(): number[] {
+    return this.#pending?.promise ? asyncStack(this.#pending.promise, this.task) : [];
+  }
+
+  /** Fails a cancelled task's request before it leaves, if it is refused or turns out to be a retry. */
+  #screen(wait: PartWait, promise: Promise<Part>, isRefused: boolean): void {
+    const { task } = this;
+    task.whenIdle(() => {
+      if (task.waits.get(wait.number) !== wait) return;
+      const error = isRefused ? new CancelledError() : refusalOfRetry(task, asyncStack(promise, task));
+      if (!error) return;
+      task.withdraw(wait.number);
+      wait.fail(error);
+    });
   }
 
   #abort(reason: unknown): void {
@@ -212,20 +227,6 @@ class PartWait implements Wait {
   fail(cause: unknown): void {
     this.reject(this.exchange.failed(cause, this.request.kind === 'body'));
   }
-}
-
-/**
- * A retry with another URL or body cannot be told from a compensation, which must not be refused. But retries back off first,
- * and compensations rarely do.
- */
-function warnIfRetry(task: Task): void {
-  const hasSlept = task.sinceRefusal === 'sleep';
-  task.sinceRefusal = undefined;
-  if (!hasSlept) return;
-  const what = `Task ${task.id} has caught the cancellation of a request, waited, and now sends a different one`;
-  const advice =
-    'If that is a retry, stop retrying on `CancelledError`. If it is a compensation, put it in `ctx.shield`';
-  host.log(LOG_WARN, `${what}, so the cancellation may have no effect. ${advice}.`);
 }
 
 /** Code often looks only at the status. The host would keep such a request until its timeout, and a grain has only 1,024. */
