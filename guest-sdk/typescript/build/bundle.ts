@@ -122,7 +122,7 @@ async function run(
       sourcemap: 'external',
       define: { 'process.env.NODE_ENV': '"production"', __granarySalt: JSON.stringify(process.env.GRANARY_SALT ?? '') },
       alias: { 'granary-sdk': path.join(runtime, 'index.ts') },
-      plugins: [...(intl ? [intl] : []), builtins, ownFiles(typescript, runtime, replaced)],
+      plugins: [...(intl ? [intl] : []), builtins, hostNames, ownFiles(typescript, runtime, replaced)],
       tsconfig: TSCONFIG,
       logLevel,
     });
@@ -137,6 +137,17 @@ async function run(
   const output = (name: string) => outputFiles.find((file) => file.path.endsWith(name))?.text ?? '';
   return { text: output('.js'), map: JSON.parse(output('.js.map')) };
 }
+
+/** The URL package encodes a host name without normalizing it, which would make `u\u0308` another host than `ü`. */
+const hostNames: Plugin = {
+  name: 'granary-host-names',
+  setup(build) {
+    build.onLoad({ filter: /core-js-pure.internals.string-punycode-to-ascii\.js$/ }, ({ path: file }) => ({
+      contents: `${fs.readFileSync(file, 'utf8')}
+        module.exports = ((encode) => (name) => encode(name.normalize('NFKC')))(module.exports);`,
+    }));
+  },
+};
 
 /** Lists the classes of the project's files for src/classes.ts, and compiles their decorators. */
 function ownFiles(typescript: API, runtime: string, replaced?: Map<string, string>): Plugin {

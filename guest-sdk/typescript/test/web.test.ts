@@ -36,6 +36,10 @@ const CASES: Record<string, string[]> = {
     "for (const init of [null, 1, [['a']], ['ab'], { 'a b': 1 }, { '': 1 }, { a: 'x\\ny' }, { a: '€' }, new Map([['a', 'b']])]) see(await attempt(() => [...new Headers(init)]))",
     "return [String(new Headers()), Headers.name, await attempt(() => new Headers().append('a'))]",
   ],
+  URL: [
+    "for (const host of ['bu\\u0308cher.de', 'BÜCHER.de', 'loC𝐀𝐋𝐇𝐨𝐬𝐭', 'ﬁ.test', 'ｶﾞ.test', 'faß.de', 'a℀b']) see(await attempt(() => new URL('https://' + host).host))",
+    'return [URL.name, URLSearchParams.name]',
+  ],
   'Blob and File': [
     "const b = new Blob(['é', new Uint16Array([65]), new Blob(['x']), 1], { type: 'Text/Plain' }); return [b.size, b.type, await b.text()]",
     "const b = new Blob(['abcdef']); for (const args of [[], [1], [-2], [2, -1, 'A/b'], [4, 2], [9]]) see([await b.slice(...args).text(), b.slice(...args).type])",
@@ -44,6 +48,7 @@ const CASES: Record<string, string[]> = {
     "const f = new File(['a'], 'a/b', { lastModified: 7, type: 'é' }); return [f.name, f.lastModified, f.type, f instanceof Blob, String(f)]",
     "for (const make of [() => new Blob('a'), () => new Blob(1), () => new File([])]) see(await attempt(make))",
     "return structuredClone({ b: new Blob(['a']) }).b.text()",
+    "const b = new Blob(['a'], { type: 'a/b' }), [c, d] = structuredClone([b, b]); return [c === b, c === d, c.type]",
   ],
   FormData: [
     "const f = new FormData(); f.append('a', 1); f.append('b', new Blob(['x'])); f.append('a', 2); f.append('c', new Blob([]), 'n'); f.set('a', 3); return fields(f)",
@@ -91,6 +96,9 @@ const CASES: Record<string, string[]> = {
     "await new Promise((resolve) => { const id = setInterval(() => seen.push(0) === 3 && resolve(clearInterval(id)), 1) }); await new Promise((resolve) => setTimeout(resolve, 10)); setTimeout('a')",
   ],
   'TextEncoder and TextDecoder': [
+    "for (const label of [' utf-8\\f', '\\u00a0utf-8', 'utf-8\\v']) see(await attempt(() => new TextDecoder(label).encoding))",
+    "const target = new Uint8Array(1); structuredClone(0, { transfer: [target.buffer] }); return new TextEncoder().encodeInto('a', target)",
+    'return [TextEncoder.name, TextDecoder.name, String(new TextEncoder()), String(new TextDecoder())]',
     "for (const label of [' UTF8\\n', 'utf-16', 'UCS-2', 'utf-16be', 'latin1', 'ascii', 'iso-8859-1', 'utf-32', '']) see(await attempt(() => new TextDecoder(label, null).encoding))",
     "for (const input of [undefined, 'ab', 2, [97], new DataView(bytes('abc').buffer, 1), new SharedArrayBuffer(1)]) see(await attempt(() => new TextDecoder().decode(input, null)))",
     "return [new TextDecoder('utf-8', { fatal: 1 }).fatal, await attempt(() => new TextEncoder().encodeInto('a', new Uint16Array(2)))]",

@@ -11,7 +11,8 @@ const UNITS_PER_CALL = 8192;
 
 export function encodingOf(label: string): Encoding {
   if (label === 'utf-8') return label;
-  const is = (labels: RegExp) => labels.test(label.trim());
+  const trimmed = label.replace(/^[\t\n\f\r ]+|[\t\n\f\r ]+$/g, '');
+  const is = (labels: RegExp) => labels.test(trimmed);
   if (is(/^(utf-?8|unicode-1-1-utf-8|unicode11utf8|(x-)?unicode20utf8)$/i)) return 'utf-8';
   if (is(/^(utf-16(le)?|(iso-10646-)?ucs-2|csunicode|unicode(feff)?)$/i)) return 'utf-16le';
   if (is(/^(utf-16be|unicodefffe)$/i)) return 'utf-16be';

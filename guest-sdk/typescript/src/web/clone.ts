@@ -2,7 +2,7 @@
 
 import { define, TYPED_ARRAY } from '../runtime/fields.ts';
 import { host } from '../runtime/host.ts';
-import { Blob } from './blob.ts';
+import { Blob, File } from './blob.ts';
 import { Body } from './body.ts';
 import { CryptoKey } from './crypto/key.ts';
 import { Event, EventTarget } from './events.ts';
@@ -11,7 +11,13 @@ import { Headers } from './headers.ts';
 
 const ERRORS = [EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
 /** Their state is private, so a copy would be an empty object. */
-const OPAQUE = [Body, Event, EventTarget, FormData, Headers];
+export const opaqueClasses: (abstract new (...args: never[]) => object)[] = [
+  Body,
+  Event,
+  EventTarget,
+  FormData,
+  Headers,
+];
 
 export function structuredClone<T>(value: T, options?: { transfer?: Iterable<ArrayBuffer> } | null): T {
   const transferred = [...(options?.transfer ?? [])];
@@ -34,14 +40,15 @@ function refuse(what: string): never {
 function clone(value: unknown, copies: Map<object, object>): unknown {
   if (typeof value === 'function' || typeof value === 'symbol') refuse(`a ${typeof value}`);
   if (typeof value !== 'object' || value === null) return value;
-  // They cannot be changed, so they can stand for their copies.
-  if (value instanceof Blob || value instanceof CryptoKey) return value;
-  if (OPAQUE.some((type) => value instanceof type)) refuse(`a ${Reflect.get(value, Symbol.toStringTag)}`);
+  // It cannot be changed, so it can stand for its copy.
+  if (value instanceof CryptoKey) return value;
+  if (opaqueClasses.some((type) => value instanceof type)) refuse(`a ${Reflect.get(value, Symbol.toStringTag)}`);
   const known = copies.get(value);
   if (known) return known;
   const kind = host.kindOf(value);
   const copy = create(value, kind, copies);
   copies.set(value, copy);
+  if (copy instanceof Blob) return copy;
   if (copy instanceof Map) {
     for (const [key, member] of value as Map<unknown, unknown>) copy.set(clone(key, copies), clone(member, copies));
   } else if (copy instanceof Set) {
@@ -57,6 +64,9 @@ function clone(value: unknown, copies: Map<object, object>): unknown {
 
 /** A copy without the members that may refer back to it. */
 function create(value: object, kind: string, copies: Map<object, object>): object {
+  if (value instanceof File)
+    return new File([value], value.name, { type: value.type, lastModified: value.lastModified });
+  if (value instanceof Blob) return value.slice(0, value.size, value.type);
   if (kind === 'Object') return {};
   if (kind === 'Array') return new Array((value as unknown[]).length);
   if (kind === 'Map') return new Map();

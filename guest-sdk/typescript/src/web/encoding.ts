@@ -27,7 +27,7 @@ export class TextEncoder {
     const bytes = this.encode(`${text}`.slice(0, target.length + 1));
     let written = Math.min(bytes.length, target.length);
     while (((bytes[written] ?? 0) & 0xc0) === 0x80) written--;
-    target.set(bytes.subarray(0, written));
+    if (written > 0) target.set(bytes.subarray(0, written));
     return { read: host.decodeUtf8(bytes.subarray(0, written), false)?.length ?? 0, written };
   }
 }

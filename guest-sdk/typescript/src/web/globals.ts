@@ -50,8 +50,6 @@ expose({
   console,
   crypto,
   structuredClone,
-  TextDecoder,
-  TextEncoder,
   // The engine's own uses the monotonic clock, which differs between the hosts that a grain lives on.
   performance: { timeOrigin: 0, now: () => Date.now() },
   setTimeout,
@@ -62,7 +60,7 @@ expose({
 });
 exposeClasses({ AbortController, AbortSignal, CustomEvent, Event, EventTarget });
 exposeClasses({ Blob, File, FormData, Headers, Request, Response });
-exposeClasses({ CryptoKey, SubtleCrypto });
+exposeClasses({ CryptoKey, SubtleCrypto, TextDecoder, TextEncoder });
 Math.random = host.random;
 guardLocales();
 prepare();

@@ -7,6 +7,7 @@ import PureParams from 'core-js-pure/actual/url-search-params/index.js';
 // @ts-expect-error: the package has no types
 import internalState from 'core-js-pure/internals/internal-state.js';
 import { classByName, type Link, type Named, serializable } from '../classes.ts';
+import { opaqueClasses } from './clone.ts';
 
 /** A URL and its `searchParams` update each other through the package's internal states. */
 const link: Link = {
@@ -21,6 +22,9 @@ const link: Link = {
 const types: Record<string, new (text: string) => object> = { URL: PureUrl, URLSearchParams: PureParams };
 for (const [name, type] of Object.entries(types)) {
   Object.defineProperty(globalThis, name, { value: type, writable: true, configurable: true });
+  // The bundler may have changed it.
+  Object.defineProperty(type, 'name', { value: name });
+  opaqueClasses.push(type);
   serializable(type, name, { save: String, load: (text) => new type(text) });
   (classByName.get(name) as Named).link = link;
 }
