@@ -20,6 +20,9 @@ use tokio::runtime::Handle;
 const MAX_DELAY: Duration = Duration::from_millis(2);
 /// So many wake-ups within [`MAX_DELAY`] count as load.
 const FREQUENT: u32 = 8;
+/// Load ends after so many periods without a wake-up. Under a CPU quota calls come in bursts, because the host and its peers
+/// are throttled in between, and each burst would otherwise begin without batches.
+const QUIET_PERIODS: u32 = 8;
 /// After so many periods of the timer, load has to show again. A single busy client would otherwise keep it running.
 const PERIODS: u32 = 500;
 
@@ -159,10 +162,14 @@ impl Wakeups {
     }
 
     async fn limit_delays(self: Arc<Self>) {
+        let mut last_busy = 0;
         for period in 1.. {
             tokio::time::sleep(MAX_DELAY).await;
             let mut state = self.lock();
-            let is_loaded = std::mem::take(&mut state.count) > 0 && period < PERIODS;
+            if std::mem::take(&mut state.count) > 0 {
+                last_busy = period;
+            }
+            let is_loaded = period - last_busy < QUIET_PERIODS && period < PERIODS;
             self.is_loaded.store(is_loaded, Ordering::Relaxed);
             wake_all(state);
             if !is_loaded {
@@ -290,6 +297,19 @@ mod tests {
         }
         waker.wake();
         assert_eq!(woken(), 4, "another thread is not delayed");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn load_outlasts_a_pause_between_bursts() {
+        let wakeups = Wakeups::new(Handle::current(), Handle::current(), Handle::current());
+        wakeups.pretend_load();
+        tokio::spawn(wakeups.clone().limit_delays());
+        for _ in 0..3 {
+            tokio::time::sleep(MAX_DELAY * QUIET_PERIODS / 2).await;
+            assert!(wakeups.delay(Waker::noop()));
+        }
+        tokio::time::sleep(MAX_DELAY * QUIET_PERIODS * 2).await;
+        assert!(!wakeups.is_loaded());
     }
 
     #[test]
