@@ -93,6 +93,8 @@ pub struct Handle {
     health: Arc<Mutex<HealthReports>>,
     format_level: Arc<AtomicU8>,
     transport: Arc<OnceLock<Arc<dyn Transport>>>,
+    /// The network's runtime, which may have other threads than the cluster task.
+    net: Arc<OnceLock<tokio::runtime::Handle>>,
     link: Option<Arc<Link>>,
 }
 
@@ -109,6 +111,7 @@ pub fn channel_to_task() -> (Handle, Inbox) {
         health: Arc::default(),
         format_level: Arc::new(AtomicU8::new(FormatLevel::FIRST.0)),
         transport: Arc::default(),
+        net: Arc::default(),
         link: None,
     };
     (handle, Inbox(inbox))
@@ -124,7 +127,7 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
                 link: link.clone(),
                 local: start.storage.clone(),
                 commands: handle.commands.clone(),
-                net: start.wakeups.cluster().clone(),
+                runtime: start.wakeups.cluster().clone(),
                 proposals: Vec::new(),
                 gathers_until: None,
             };
@@ -142,6 +145,7 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
     let reader = Reader::start(storage.clone(), handle.commands.clone())?;
     let codec = Codec::start(&transport, handle.commands.clone())?;
     handle.transport.get_or_init(|| transport.clone());
+    handle.net.get_or_init(|| wakeups.net().clone());
     let (agreed, counts) = (handle.config.clone(), handle.counts.clone());
     let mut cluster_task = ClusterTask::new(backend, (storage, reader, codec), transport, clock, agreed, counts);
     cluster_task.step(now, Input::Start { founds });
@@ -395,13 +399,15 @@ impl Handle {
         }
     }
 
-    /// Returns whether the cluster task takes a command within `timeout`.
+    /// Returns whether the cluster task takes a command within `timeout`, and the network runs a task.
     pub async fn is_responsive(&self, timeout: Duration) -> bool {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Ping(reply));
-        tokio::time::timeout(timeout, answer)
-            .await
-            .is_ok_and(|answer| answer.is_ok())
+        let both = async {
+            answer.await.ok()?;
+            self.net.get()?.spawn(async {}).await.ok()
+        };
+        tokio::time::timeout(timeout, both).await.is_ok_and(|it| it.is_some())
     }
 
     /// Returns the cluster task's status, unless the task doesn't answer in time.
@@ -454,5 +460,26 @@ impl DurableSink for Handle {
 impl std::fmt::Debug for Handle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Handle").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_host_whose_network_thread_is_stuck_is_not_responsive() {
+        let stuck = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        for (net, is_responsive) in [(&tokio::runtime::Handle::current(), true), (stuck.handle(), false)] {
+            let (handle, Inbox(mut inbox)) = channel_to_task();
+            handle.net.get_or_init(|| net.clone());
+            tokio::spawn(async move {
+                while let Some(ClusterCommand::Ping(reply)) = inbox.recv().await {
+                    reply.send(()).unwrap();
+                }
+            });
+            assert_eq!(handle.is_responsive(Duration::from_secs(1)).await, is_responsive);
+        }
+        stuck.shutdown_background();
     }
 }

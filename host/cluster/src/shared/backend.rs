@@ -28,8 +28,8 @@ pub(crate) struct Shared {
     /// Has this host's identity and due index.
     pub(crate) local: Arc<dyn Storage>,
     pub(crate) commands: UnboundedSender<ClusterCommand>,
-    /// The network thread's runtime, so that guests cannot delay a response.
-    pub(crate) net: tokio::runtime::Handle,
+    /// The cluster task's runtime, so that guests cannot delay a response.
+    pub(crate) runtime: tokio::runtime::Handle,
     /// Empty between rounds; kept to save allocations.
     pub(crate) proposals: Vec<Input>,
     /// When to take the proposals that have gathered without waking the task.
@@ -44,7 +44,7 @@ impl Shared {
             move |link: &Link, request: &Arc<Request>| link.store().execute(host, incarnation, request.clone());
         // The first try starts now, not when the cluster task next yields.
         let mut attempt = execute(&link, &request);
-        self.net.spawn(async move {
+        self.runtime.spawn(async move {
             let mut backoff = BACKOFF;
             while !commands.is_closed() {
                 match attempt.await {

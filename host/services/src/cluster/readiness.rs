@@ -57,7 +57,7 @@ impl ClusterService {
             return Err("this host was drained and has left the cluster");
         }
         if !cluster.is_responsive(TIMEOUT).await {
-            return Err("the cluster task is not responding");
+            return Err("the cluster task is not responding, or the network thread is stalled");
         }
         if cluster.check_available().is_err() {
             return Err("the database is unavailable or too slow; see `granary status`");
