@@ -25,6 +25,33 @@ fn a_grain_migrates_from_host_to_host_under_load_without_a_failed_call() {
 }
 
 #[test]
+fn the_reply_to_a_forwarded_call_names_the_grains_host() {
+    let cluster = Cluster::start(3);
+    cluster.deploy("counter");
+    cluster.hosts[0].client().call("counter/a/add", "[1]").integer();
+    for holder in [1, 2] {
+        cluster.migrate(0, "counter/a", holder);
+        for (at, host) in cluster.hosts.iter().enumerate() {
+            let id = cluster.id(at);
+            assert_eq!(
+                host.client().fetch("/healthz").header("granary-host"),
+                Some(id.as_str())
+            );
+            for (method, args) in [("add", "[1]"), ("get", "[]")] {
+                let reply = host.client().call(&format!("counter/a/{method}"), args);
+                reply.integer();
+                let expected = (at != holder).then(|| cluster.id(holder));
+                assert_eq!(
+                    reply.header("granary-grain-host"),
+                    expected.as_deref(),
+                    "{method} at {at}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn a_grain_can_be_inspected_although_two_hosts_each_believe_it_is_on_the_other() {
     let cluster = Cluster::start_with(3, &["--idle-timeout", "2s"]);
     cluster.deploy("counter");

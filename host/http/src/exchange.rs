@@ -298,7 +298,7 @@ fn allow_origin(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(header::VARY, HeaderValue::from_static("origin"));
     let exposed = "granary-request-id, granary-seq, granary-revision, granary-durability, granary-read, granary-host, retry-after, \
-                   www-authenticate, etag, granary-task";
+                   www-authenticate, etag, granary-task, granary-grain-host";
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
 }
 

@@ -39,6 +39,8 @@ pub(super) const TASK: HeaderName = HeaderName::from_static("granary-task");
 pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
 /// The host that answered, in every reply.
 pub(super) const HOST: HeaderName = HeaderName::from_static("granary-host");
+/// The host that a call was forwarded to. A client that sends the grain's next calls there saves that hop.
+const GRAIN_HOST: HeaderName = HeaderName::from_static("granary-grain-host");
 
 /// Where the data folder's owner gets in without a token: in the refusal of a request from the same machine.
 /// Percent-encoded.
@@ -188,6 +190,10 @@ pub(super) fn stamp(headers: &mut HeaderMap, reply: &Reply) {
     headers.insert(SEQ, number(reply.seq.0));
     headers.insert(REVISION, number(reply.revision.0.into()));
     headers.insert(DURABILITY, HeaderValue::from_static(reply.durability.as_str()));
+    if let Some(by) = reply.by {
+        let host = HeaderValue::try_from(by.host.to_string()).expect("hex digits are a header value");
+        headers.insert(GRAIN_HOST, host);
+    }
 }
 
 /// A number as a header, in one allocation: the library's own way takes two.

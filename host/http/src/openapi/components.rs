@@ -60,6 +60,7 @@ fn headers() -> Value {
     json!({
         "granary-request-id": header("Identifies the request in logs and in every grain it reaches", text()),
         "granary-host": header("The host that answered", text()),
+        "granary-grain-host": header("The host of the grain, if the call was forwarded to it", text()),
         "granary-seq": header("Sequence number of the latest commit that the reply reflects", json!({ "type": "integer" })),
         "granary-revision": header("The module revision that handled the call", json!({ "type": "integer" })),
         "granary-durability": header(
@@ -78,9 +79,10 @@ fn named(headers: &[&str]) -> Value {
 }
 
 const OF_ALL: [&str; 2] = ["granary-request-id", "granary-host"];
-const OF_TURNS: [&str; 5] = [
+const OF_TURNS: [&str; 6] = [
     "granary-request-id",
     "granary-host",
+    "granary-grain-host",
     "granary-seq",
     "granary-revision",
     "granary-durability",
