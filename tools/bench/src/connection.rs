@@ -62,6 +62,11 @@ impl Connection {
         Ok((status, head..length))
     }
 
+    /// A header of the last reply; `name` ends with the colon.
+    pub(crate) fn header(&self, name: &[u8]) -> Option<&str> {
+        header(&self.buffer[..reply_length(&self.buffer)?.0], name)
+    }
+
     /// Sends one request; returns the reply's status.
     pub(crate) async fn status(&mut self, request: &[u8]) -> std::io::Result<u16> {
         Ok(self.exchange(request).await?.0)

@@ -158,13 +158,18 @@ pub(crate) fn quantile_ms(sorted_us: &[u32], share: f64) -> f64 {
 
 /// Runs the workload.
 pub(crate) fn run(load: &Load) -> Outcome<Measured> {
+    run_on(load, None)
+}
+
+/// Like [`run`], but random keys are chosen among `subset`, if that is given.
+pub(crate) fn run_on(load: &Load, subset: Option<&[usize]>) -> Outcome<Measured> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, async {
         let mut open = Vec::new();
         for _ in 0..load.connections {
             open.push(Connection::open(load.to).await?);
         }
-        let run = Rc::new(Run::new(load.clone()));
+        let run = Rc::new(Run::new(load.clone(), subset));
         let tasks: Vec<_> = open
             .into_iter()
             .zip(1..)
@@ -196,6 +201,7 @@ pub(crate) fn touch(to: SocketAddr, call: &Call, keys: usize) -> Outcome<Measure
 #[derive(Debug)]
 struct Run {
     load: Load,
+    subset: Option<Vec<usize>>,
     begin: Instant,
     end: Option<Instant>,
     next: Cell<usize>,
@@ -207,13 +213,14 @@ struct Run {
 }
 
 impl Run {
-    fn new(load: Load) -> Run {
+    fn new(load: Load, subset: Option<&[usize]>) -> Run {
         let now = Instant::now();
         let (begin, end) = match load.until {
             Until::Passed { warm_up, time } => (now + warm_up, Some(now + warm_up + time)),
             Until::EachKey | Until::Killed => (now, None),
         };
         Run {
+            subset: subset.map(<[usize]>::to_vec),
             begin,
             end,
             next: Cell::new(0),
@@ -232,9 +239,10 @@ impl Run {
         let mut request = Vec::with_capacity(512);
         loop {
             let number = self.next.replace(self.next.get() + 1);
-            let key = match self.load.until {
-                Until::EachKey if number >= self.load.keys => return Ok(()),
-                Until::EachKey => number,
+            let key = match (self.load.until, &self.subset) {
+                (Until::EachKey, _) if number >= self.load.keys => return Ok(()),
+                (Until::EachKey, _) => number,
+                (_, Some(subset)) => subset[chance.below(subset.len())],
                 _ => chance.below(self.load.keys),
             };
             self.load.call.render(self.load.to, key, number, &mut request);

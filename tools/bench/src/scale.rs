@@ -1,5 +1,5 @@
 //! Whether more hosts serve more calls. Each host has a quarter of a core in a cgroup, which imitates separate machines, and
-//! the same number of connections, as behind a round-robin load balancer.
+//! the same number of connections, as behind a round-robin load balancer. Direct calls follow the header `granary-grain-host`.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::Outcome;
 use crate::cases::BASELINE_VARIABLE;
 use crate::cluster::{cluster_of, processor_us, spread};
+use crate::connection::Connection;
 use crate::cpu_share::CpuShare;
 use crate::cpu_time::threads_us;
 use crate::host::{Server, binary};
@@ -18,7 +19,7 @@ const SHARE: f64 = 0.25;
 const SETUP_SHARE: f64 = 2.0;
 /// Short, so that throttling adds little latency.
 const PERIOD: Duration = Duration::from_millis(10);
-const KEYS: usize = 1000;
+pub(crate) const KEYS: usize = 1000;
 const CONNECTIONS: usize = 64;
 const ROUNDS: usize = 5;
 const RUN: Duration = Duration::from_secs(3);
@@ -64,21 +65,80 @@ impl Limited {
     }
 }
 
+/// The keys that each host gets calls for.
+type Routes = Vec<Vec<usize>>;
+
 /// Runs a closed loop against every host at once.
 pub(crate) fn load_all(hosts: &[Server], load: &Load) -> Outcome<Vec<Measured>> {
+    load_routed(hosts, load, None)
+}
+
+fn load_routed(hosts: &[Server], load: &Load, routes: Option<&Routes>) -> Outcome<Vec<Measured>> {
     std::thread::scope(|scope| {
-        let spawn = |host: &Server| {
+        let spawn = |(at, host): (usize, &Server)| {
             let load = Load {
                 to: host.address(),
                 ..load.clone()
             };
-            scope.spawn(move || load::run(&load).map_err(|error| error.to_string()))
+            let subset = routes.map(|routes| &routes[at][..]);
+            scope.spawn(move || load::run_on(&load, subset).map_err(|error| error.to_string()))
         };
-        let runs: Vec<_> = hosts.iter().map(spawn).collect();
+        let runs: Vec<_> = hosts.iter().enumerate().map(spawn).collect();
         runs.into_iter()
             .map(|run| Ok(run.join().map_err(|_| "the generator panicked")??))
             .collect()
     })
+}
+
+/// Finds each key's host as a client would, from the replies to calls through the first one.
+fn learn_routes(hosts: &[Server], call: &Call) -> Outcome<Routes> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let (mut request, mut ids) = (Vec::new(), Vec::new());
+        for host in hosts {
+            let mut connection = Connection::open(host.address()).await?;
+            call.render(host.address(), 0, 0, &mut request);
+            connection.call(&request).await?;
+            ids.push(
+                connection
+                    .header(b"granary-host:")
+                    .ok_or("a reply names no host")?
+                    .to_owned(),
+            );
+        }
+        let (mut first, mut routes) = (
+            Connection::open(hosts[0].address()).await?,
+            vec![Vec::new(); hosts.len()],
+        );
+        for key in 0..KEYS {
+            call.render(hosts[0].address(), key, 0, &mut request);
+            first.call(&request).await?;
+            let id = first.header(b"granary-grain-host:").unwrap_or(&ids[0]);
+            routes[ids
+                .iter()
+                .position(|it| it == id)
+                .ok_or("a reply names an unknown host")?]
+            .push(key);
+        }
+        match routes.iter().any(Vec::is_empty) {
+            true => Err("no reply has named one of the hosts".into()),
+            false => Ok(routes),
+        }
+    })
+}
+
+/// The load on each host.
+pub(crate) fn random_calls(hosts: &[Server], call: &Call, time: Duration) -> Load {
+    Load {
+        to: hosts[0].address(),
+        call: call.clone(),
+        connections: CONNECTIONS,
+        keys: KEYS,
+        until: Until::Passed {
+            warm_up: time / 5,
+            time,
+        },
+    }
 }
 
 struct Run {
@@ -88,20 +148,10 @@ struct Run {
     network_share: f64,
 }
 
-fn run(hosts: &[Server], call: &Call, time: Duration) -> Outcome<Run> {
+fn run(hosts: &[Server], routes: Option<&Routes>, call: &Call, time: Duration) -> Outcome<Run> {
     let network_us = || -> Outcome<f64> { hosts.iter().map(|host| threads_us(host.pid(), "net")).sum() };
-    let load = Load {
-        to: hosts[0].address(),
-        call: call.clone(),
-        connections: CONNECTIONS,
-        keys: KEYS,
-        until: Until::Passed {
-            warm_up: time / 5,
-            time,
-        },
-    };
     let before = (processor_us(hosts)?, network_us()?);
-    let measured = load_all(hosts, &load)?;
+    let measured = load_routed(hosts, &random_calls(hosts, call, time), routes)?;
     let cpu_us = processor_us(hosts)? - before.0;
     Ok(Run {
         rate: measured.iter().map(Measured::rate).sum(),
@@ -122,7 +172,7 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
         let system = Limited::start(binary, count, "counter")?;
         spread(&system.hosts, &write, KEYS)?;
         // Fills the routing caches.
-        run(&system.hosts, &write, time / 2)?;
+        run(&system.hosts, None, &write, time / 2)?;
         systems.push((name, system));
     }
     let read = Call {
@@ -130,13 +180,25 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
         body: |_, _| "[]".into(),
         ..write.clone()
     };
+    let mut rows = Vec::new();
+    for (name, Limited { hosts, .. }) in &systems {
+        rows.push((name.clone(), hosts, None));
+        if hosts.len() > 1 {
+            rows.push((format!("{name}, direct"), hosts, Some(learn_routes(hosts, &read)?)));
+        }
+    }
     println!("| calls | hosts | calls/s | against the first row | CPU us per call | on the network thread |");
     println!("|---|---|--:|--:|--:|--:|");
     for (workload, call) in [("writes", &write), ("reads", &read)] {
-        let round = |_| -> Outcome<Vec<Run>> { systems.iter().map(|(_, it)| run(&it.hosts, call, time)).collect() };
+        let round = |_| -> Outcome<Vec<Run>> {
+            let runs = rows
+                .iter()
+                .map(|(_, hosts, routes)| run(hosts, routes.as_ref(), call, time));
+            runs.collect()
+        };
         let rounds = (0..rounds).map(round).collect::<Outcome<Vec<_>>>()?;
         let of = |figure: &dyn Fn(&[Run]) -> f64| median(rounds.iter().map(|runs| figure(runs)).collect());
-        for (at, (name, _)) in systems.iter().enumerate() {
+        for (at, (name, ..)) in rows.iter().enumerate() {
             println!(
                 "| {workload} | {name} | {} | {:.2}x | {:.0} | {:.0} % |",
                 thousands(of(&|runs| runs[at].rate)),

@@ -7,13 +7,11 @@ use crate::Outcome;
 use crate::cluster::{cluster_of, spread};
 use crate::cpu_time::by_thread_us;
 use crate::host::Server;
-use crate::load::{Call, Load, Measured, Until};
-use crate::scale::load_all;
+use crate::load::{Call, Measured};
+use crate::scale::{KEYS, load_all, random_calls};
 use crate::table::{median, thousands};
 
 const THREADS: [&str; 3] = ["1", "2", "4"];
-const KEYS: usize = 1000;
-const CONNECTIONS: usize = 64;
 const ROUNDS: usize = 5;
 const RUN: Duration = Duration::from_secs(3);
 
@@ -31,16 +29,8 @@ fn run(hosts: &[Server], call: &Call, time: Duration) -> Outcome<Run> {
             .map(|host| by_thread_us(host.pid()))
             .collect::<Outcome<Vec<_>>>()
     };
-    let warm_up = time / 5;
-    let load = Load {
-        to: hosts[0].address(),
-        call: call.clone(),
-        connections: CONNECTIONS,
-        keys: KEYS,
-        until: Until::Passed { warm_up, time },
-    };
     let before = used()?;
-    let measured = load_all(hosts, &load)?;
+    let measured = load_all(hosts, &random_calls(hosts, call, time))?;
     let (mut total_us, mut shares) = (0.0, BTreeMap::<String, f64>::new());
     for (before, mut threads) in before.iter().zip(used()?) {
         threads

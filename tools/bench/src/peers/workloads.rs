@@ -25,6 +25,7 @@ pub(super) const HEADS: &[&str] = &[
     "rate ratio",
     "CPU ratio",
 ];
+const ROUNDS: usize = 5;
 /// Name, connections and keys.
 const EXISTING_KEYS: [(&str, usize, usize); 3] = [
     ("1,000 keys, 64 connections", 64, 1000),
@@ -128,7 +129,7 @@ pub(super) fn rooms(effort: Effort, subscribers: usize, ours: Rooms, theirs: Roo
     let workload = format!("room, {} subscribers", thousands(subscribers as f64));
     eprintln!("  {workload}");
     let mut rounds = Vec::new();
-    for round in 0..effort.rounds() {
+    for round in 0..if effort.is_quick { 1 } else { ROUNDS } {
         let run = |(name, deliveries): Rooms, run: &str| {
             deliveries(&format!("{round}-{run}")).map_err(|error| format!("{name}: {error}"))
         };
