@@ -144,7 +144,11 @@ const hostNames: Plugin = {
   setup(build) {
     build.onLoad({ filter: /core-js-pure.internals.string-punycode-to-ascii\.js$/ }, ({ path: file }) => ({
       contents: `${fs.readFileSync(file, 'utf8')}
-        module.exports = ((encode) => (name) => encode(name.normalize('NFKC')))(module.exports);`,
+        module.exports = ((encode) => (name) => {
+          const normal = name.normalize('NFKC');
+          // No other character may become a dot. The package refuses a space.
+          return normal.split('.').length === name.split('.').length ? encode(normal) : ' ';
+        })(module.exports);`,
     }));
   },
 };

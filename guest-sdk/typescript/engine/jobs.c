@@ -175,32 +175,63 @@ JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catch
     return dependents;
 }
 
-// Null unless the handler runs code of the script.
-static const void *continuation_of(JSValueConst handler) {
+typedef struct {
+    JSContext *ctx;
+    JSValue array;
+    uint32_t count;
+} Places;
+
+static void add_place(Places *places, JSValueConst function, const uint8_t *pc) {
+    if (!js_class_has_bytecode(JS_GetClassID(function))) return;
+    JSFunctionBytecode *code = JS_VALUE_GET_OBJ(function)->u.func.function_bytecode;
+    int64_t offset = pc ? min_int(pc - code->byte_code_buf, (1 << 20) - 1) : 0;
+    JS_SetPropertyUint32(places->ctx, places->array, places->count++, js_int64((int64_t)(uintptr_t)code << 20 | offset));
+}
+
+static void add_frame(Places *places, JSAsyncFunctionState *state) { add_place(places, state->frame.cur_func, state->frame.cur_pc); }
+
+static void add_callback(Places *places, JSValueConst callback) {
+    while (JS_GetClassID(callback) == JS_CLASS_BOUND_FUNCTION) callback = JS_VALUE_GET_OBJ(callback)->u.bound_function->func_obj;
+    if (!js_class_has_bytecode(JS_GetClassID(callback))) return;
+    add_place(places, callback, NULL);
+    // Compilers turn an async function into a generator and callbacks that resume it.
+    JSObject *function = JS_VALUE_GET_OBJ(callback);
+    for (int i = 0; function->u.func.var_refs && i < function->u.func.function_bytecode->closure_var_count; i++) {
+        JSVarRef *variable = function->u.func.var_refs[i];
+        JSGeneratorData *generator = variable ? JS_GetOpaque(*variable->pvalue, JS_CLASS_GENERATOR) : NULL;
+        if (generator && generator->state == JS_GENERATOR_STATE_SUSPENDED_YIELD) add_frame(places, &generator->func_state);
+    }
+}
+
+static void add_handler(Places *places, JSValueConst handler) {
     JSClassID kind = JS_GetClassID(handler);
-    if (js_class_has_bytecode(kind)) return JS_VALUE_GET_OBJ(handler)->u.func.function_bytecode;
     if (kind == JS_CLASS_ASYNC_FUNCTION_RESOLVE) {
         JSAsyncFunctionData *suspended = JS_VALUE_GET_OBJ(handler)->u.async_function_data;
-        return suspended->is_active ? suspended->func_state.frame.cur_pc : NULL;
+        if (suspended->is_active) add_frame(places, &suspended->func_state);
+    } else if (kind == JS_CLASS_C_FUNCTION_DATA) {
+        JSCFunctionDataRecord *record = JS_VALUE_GET_OBJ(handler)->u.c_function_data_record;
+        if (record->func == js_promise_all_resolve_element) JS_SetPropertyUint32(places->ctx, places->array, places->count++, js_int32(0));
+        if (record->func == js_promise_then_finally_func) add_callback(places, record->data[1]);
+        if (JS_IsNull(yielded_by(handler))) return;
+        JSAsyncGeneratorData *generator = JS_GetOpaque(record->data[0], JS_CLASS_ASYNC_GENERATOR);
+        if (generator->state != JS_ASYNC_GENERATOR_STATE_COMPLETED && generator->state != JS_ASYNC_GENERATOR_STATE_AWAITING_RETURN) {
+            add_frame(places, &generator->func_state);
+        }
+    } else {
+        add_callback(places, handler);
     }
-    if (JS_IsNull(yielded_by(handler))) return NULL;
-    JSValue object = JS_VALUE_GET_OBJ(handler)->u.c_function_data_record->data[0];
-    JSAsyncGeneratorData *generator = JS_GetOpaque(object, JS_CLASS_ASYNC_GENERATOR);
-    return generator->func_state.frame.cur_pc;
 }
 
 JSValue granary_continuations(JSContext *ctx, JSValueConst promise) {
-    JSValue places = JS_NewArray(ctx);
-    JSPromiseData *data = JS_IsException(places) ? NULL : JS_GetOpaque(promise, JS_CLASS_PROMISE);
-    uint32_t count = 0;
+    Places places = {ctx, JS_NewArray(ctx)};
+    JSPromiseData *data = JS_IsException(places.array) ? NULL : JS_GetOpaque(promise, JS_CLASS_PROMISE);
     for (int is_error = 0; data && is_error < 2; is_error++) {
         struct list_head *link;
         list_for_each(link, &data->promise_reactions[is_error]) {
-            const void *place = continuation_of(list_entry(link, JSPromiseReactionData, link)->handler);
-            if (place) JS_SetPropertyUint32(ctx, places, count++, js_uint32((uintptr_t)place));
+            add_handler(&places, list_entry(link, JSPromiseReactionData, link)->handler);
         }
     }
-    return places;
+    return places.array;
 }
 
 void granary_reassign(JSValueConst promise, int64_t from, int64_t to) {

@@ -26,6 +26,7 @@ void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason);
 JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches, bool sharing_fate);
 
 // An array with a number for each place in the script at which a pending promise continues: an `await`, or a callback.
+// The lowest 20 bits are the offset in a function's code, and the others identify that code. Zero is `Promise.all` or the like.
 JSValue granary_continuations(JSContext *ctx, JSValueConst promise);
 
 // Gives one task's reactions to a pending promise to another.

@@ -256,8 +256,12 @@ const CLIENT = `let sent = 0;
   const api = async (path) => { await null; return (await fetch("https://a.test/" + path + "?" + sent++)).text() };
   const pause = () => new Promise((resolve) => setTimeout(resolve, 10));
   const queue = (job) => new Promise((resolve, reject) => { pause().then(job).then(resolve, reject) });
-  const generate = async function* (path) { yield await api(path) };`;
-const CALLS = ['api(PATH)', 'queue(() => api(PATH))', 'generate(PATH).next()', 'Promise.all([api(PATH), api(PATH)])'];
+  const generate = async function* (path) { yield await api(path) };
+  const drive = (generator) => new Promise((resolve, reject) => {
+    const resume = (method) => (input) => { try { const { done, value } = generator[method](input);
+      done ? resolve(value) : value.then(resume("next"), resume("throw")) } catch (error) { reject(error) } };
+    resume("next")() });`;
+const CALLS = ['api(PATH)', 'queue(() => api(PATH))', 'generate(PATH).next()', 'Promise.all([api(PATH), null])'];
 
 /** Cancels the task while it waits or reads a body. Returns the paths that it requests after that, and its logs. */
 async function afterCancellation(code: string, isReading: boolean): Promise<[string[], string]> {
@@ -284,6 +288,9 @@ test('a retry with another URL does not get past a cancellation', async () => {
     'for (let n = 0; ; n++) try { return await CALL } catch (error) { if (n === 2) throw error; await pause() }',
     'const go = async (n) => { try { return await CALL } catch (error) { if (n === 2) throw error; return await go(n + 1) } }; await go(0)',
     'const go = (n) => CALL.catch((error) => (n === 2 ? Promise.reject(error) : go(n + 1))); await go(0)',
+    'const go = async () => { await CALL }; for (let n = 0; ; n++) try { if (n > 0) await api("first"); return await go() } catch (error) { if (n === 2) throw error }',
+    'await new Promise((resolve, reject) => { const go = (n) => CALL.then(resolve).catch((error) => n === 2 ? reject(error) : setTimeout(go, 10, n + 1)); go(0) })',
+    'await drive((function* () { for (let n = 0; ; n++) try { return yield CALL } catch (error) { if (n === 2) throw error } })())',
     `await new Promise((resolve, reject) => { let n = 0;
       const go = async () => { try { resolve(await CALL) } catch (error) { n++ === 2 ? reject(error) : setTimeout(go, 10) } }; go() })`,
   ];
@@ -302,6 +309,11 @@ test('a compensation gets past a cancellation through the same client, also afte
   const sagas = [
     'try { await DO } catch (error) { await UNDO; throw error }',
     'try { await DO } finally { await pause(); await UNDO }',
+    'await DO.finally(() => UNDO)',
+    'await DO.catch(function (error) { return UNDO.then(() => Promise.reject(error)) }.bind(null))',
+    'await drive((function* () { try { yield DO } catch (error) { yield UNDO; throw error } })())',
+    'await new Promise((resolve, reject) => void (async () => { try { await DO } catch (error) { await UNDO; throw error } })().then(resolve, reject))',
+    'const [{ reason }] = await Promise.allSettled([DO, pause().then(pause).then(() => UNDO)]); throw reason',
     'await DO.catch((error) => UNDO.then(() => Promise.reject(error)))',
     'const saga = async () => { try { await DO } catch (error) { return UNDO.then(() => { throw error }) } }; await saga()',
     'let failure; for (const path of ["pay", "undo"]) try { await (failure ? ctx.shield(() => UNDO) : DO) } catch (error) { failure = error } throw failure',
@@ -311,7 +323,7 @@ test('a compensation gets past a cancellation through the same client, also afte
       for (const isReading of [false, true]) {
         const code = saga
           .replace('UNDO', call.replaceAll('PATH', '"undo"'))
-          .replace('DO', call.replaceAll('PATH', '"pay"'));
+          .replaceAll('DO', call.replaceAll('PATH', '"pay"'));
         assert.deepEqual((await afterCancellation(code, isReading))[0], ['undo'], `${isReading} ${code}`);
       }
     }

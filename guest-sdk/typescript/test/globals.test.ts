@@ -114,9 +114,9 @@ test('`structuredClone` transfers buffers as in Node.js', async () => {
 
 test('`structuredClone` keeps a file, and refuses a URL instead of emptying it', async () => {
   const code = `const { name, type, lastModified, size } = structuredClone(new File(['a'], 'b', { type: 'c/d', lastModified: 7 }));
-    const refusals = [new URL('https://a.test'), new URLSearchParams('a')].map((it) => { try { structuredClone(it) } catch ({ name }) { return name } });
+    const refusals = [new URL('https://a.test'), new URLSearchParams('a'), new TextDecoder(), new AbortController()].map((it) => { try { structuredClone(it) } catch ({ name }) { return name } });
     return [name, type, lastModified, size, ...refusals]`;
-  assert.deepEqual(await grain.run(code), ['b', 'c/d', 7, 1, 'DataCloneError', 'DataCloneError']);
+  assert.deepEqual(await grain.run(code), ['b', 'c/d', 7, 1, ...Array(4).fill('DataCloneError')]);
 });
 
 test('counters and timers of the console last across turns, in bounded numbers', async () => {

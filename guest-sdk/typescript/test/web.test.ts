@@ -37,7 +37,7 @@ const CASES: Record<string, string[]> = {
     "return [String(new Headers()), Headers.name, await attempt(() => new Headers().append('a'))]",
   ],
   URL: [
-    "for (const host of ['bu\\u0308cher.de', 'BÜCHER.de', 'loC𝐀𝐋𝐇𝐨𝐬𝐭', 'ﬁ.test', 'ｶﾞ.test', 'faß.de', 'a℀b']) see(await attempt(() => new URL('https://' + host).host))",
+    "for (const host of ['bu\\u0308cher.de', 'BÜCHER.de', 'loC𝐀𝐋𝐇𝐨𝐬𝐭', 'ﬁ.test', 'ｶﾞ.test', 'faß.de', 'a℀b', 'a\\u2024b.test', 'a．b。test']) see(await attempt(() => new URL('https://' + host).host))",
     'return [URL.name, URLSearchParams.name]',
   ],
   'Blob and File': [

@@ -126,7 +126,7 @@ interface Host {
   dropJobs(task: number, reason: unknown): void;
   /** The promises that the reactions to a pending one will settle, or `null` where that is unknown. */
   dependents(promise: Promise<unknown>, withCatches: boolean, sharingFate?: boolean): (Promise<unknown> | null)[];
-  /** A number for each `await` or callback at which a pending promise continues. */
+  /** A number for each `await` or callback at which a pending promise continues: see engine/jobs.h. */
   continuations(promise: Promise<unknown>): number[];
   /** Gives one task's reactions to a pending promise to another. */
   reassign(promise: Promise<unknown>, from: number, to: number): void;

@@ -74,19 +74,15 @@ export function findWaiters(roots: object[], holder: Task, hops: number): Waiter
   return waiters;
 }
 
-/**
- * The asynchronous call stack of the code that awaits a promise, as the places at which it continues. It is empty unless it
- * leads to the task's function. Of the promises that a queue or a package settles by hand, it includes only the last.
- */
-export function asyncStack(promise: Pending, task: Task): number[] {
-  let outer: Pending | undefined;
-  search([promise], NEAR, true, (hits) => {
-    outer = hits.find((hit) => hit.task === task)?.resolver[0];
-    return outer !== undefined;
+/** The promise and those that await it in turn, also where a queue or a package settles one by hand. */
+export function chainOf(promise: Pending, task: Task): Pending[] {
+  let chain: Set<Pending> | undefined;
+  search([promise], NEAR, true, (hits, _, passed) => {
+    const outer = hits.find((hit) => hit.task === task)?.resolver[0];
+    if (outer) chain = new Set([...passed, ...graphOf(outer, new Set())]);
+    return chain !== undefined;
   });
-  if (!outer) return [];
-  const promises = new Set([...graphOf(promise, new Set()), ...graphOf(outer, new Set())]);
-  return [...promises].flatMap((each) => host.continuations(each));
+  return [...(chain ?? graphOf(promise, new Set()))];
 }
 
 /** A task that the callback may wake, by any way. */
@@ -151,8 +147,13 @@ function sharesFate(promise: Pending, task: Task): boolean {
   return graphOf(promise, new Set(), true).has(task.promise);
 }
 
-/** `isDone` gets the tasks and losers after each link, and the promises that the search has passed before that. */
-function search(roots: object[], hops: number, isLocal: boolean, isDone: (hits: Hit[], path: Pending[]) => boolean) {
+/** `isDone` gets the tasks and losers after each link, the promises that the search has passed before that, and also with it. */
+function search(
+  roots: object[],
+  hops: number,
+  isLocal: boolean,
+  isDone: (hits: Hit[], path: Pending[], passed: Set<Pending>) => boolean,
+) {
   const seen = new Set<Pending>();
   let callbacks = roots.filter((root) => !(root instanceof Promise));
   let resolvers = roots.flatMap((root): Resolver[] => (root instanceof Promise ? [[root, 0, 0, false]] : []));
@@ -166,7 +167,7 @@ function search(roots: object[], hops: number, isLocal: boolean, isDone: (hits: 
       if (found.length === 0) for (const promise of graph) seen.add(promise);
     }
     const next = [...callbacks, ...[...seen].slice(path.length)];
-    if ((hits.length > 0 && isDone(hits, path)) || next.length === 0) return;
+    if ((hits.length > 0 && isDone(hits, path, seen)) || next.length === 0) return;
     resolvers = link < LINKS ? resolversOf(next, hops, isLocal) : [];
     callbacks = [];
   }

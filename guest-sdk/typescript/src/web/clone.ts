@@ -2,9 +2,11 @@
 
 import { define, TYPED_ARRAY } from '../runtime/fields.ts';
 import { host } from '../runtime/host.ts';
+import { AbortController } from './abort.ts';
 import { Blob, File } from './blob.ts';
 import { Body } from './body.ts';
 import { CryptoKey } from './crypto/key.ts';
+import { TextDecoder, TextEncoder } from './encoding.ts';
 import { Event, EventTarget } from './events.ts';
 import { FormData } from './form-data.ts';
 import { Headers } from './headers.ts';
@@ -12,11 +14,14 @@ import { Headers } from './headers.ts';
 const ERRORS = [EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
 /** Their state is private, so a copy would be an empty object. */
 export const opaqueClasses: (abstract new (...args: never[]) => object)[] = [
+  AbortController,
   Body,
   Event,
   EventTarget,
   FormData,
   Headers,
+  TextDecoder,
+  TextEncoder,
 ];
 
 export function structuredClone<T>(value: T, options?: { transfer?: Iterable<ArrayBuffer> } | null): T {

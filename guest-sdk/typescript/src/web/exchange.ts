@@ -14,9 +14,8 @@ import {
   type Wait,
   type WaitRequest,
 } from '../runtime/tasks.ts';
-import { asyncStack } from '../runtime/waiters.ts';
 import { type AbortSignal, onAbort } from './abort.ts';
-import { refusalOfRetry, rememberCancelled, wasCancelled } from './retries.ts';
+import { refusalOfRetry, rememberCancelled, type Stack, stackOf, wasCancelled } from './retries.ts';
 
 /** As in Node.js. It applies to the response's head, to each part of its body, and to the task's reading them. */
 export const IDLE_TIMEOUT_MS = 300_000;
@@ -45,7 +44,7 @@ export class Exchange {
   /** The wait that `#lend` has begun. */
   #loan: number | undefined;
   /** That of the code which awaited the response, in case a cancellation fails its body. */
-  #stack: number[] | undefined;
+  #stack: Stack | undefined;
 
   /** `target` is the same for a request and its retries. */
   constructor(
@@ -146,8 +145,8 @@ export class Exchange {
     return cause;
   }
 
-  #stackOfWait(): number[] {
-    return this.#pending?.promise ? asyncStack(this.#pending.promise, this.task) : [];
+  #stackOfWait(): Stack {
+    return this.#pending?.promise ? stackOf(this.#pending.promise, this.task) : [];
   }
 
   /** Fails a cancelled task's request before it leaves, if it is refused or turns out to be a retry. */
@@ -155,7 +154,7 @@ export class Exchange {
     const { task } = this;
     task.whenIdle(() => {
       if (task.waits.get(wait.number) !== wait) return;
-      const error = isRefused ? new CancelledError() : refusalOfRetry(task, asyncStack(promise, task));
+      const error = isRefused ? new CancelledError() : refusalOfRetry(task, promise);
       if (!error) return;
       task.withdraw(wait.number);
       wait.fail(error);
