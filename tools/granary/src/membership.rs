@@ -79,7 +79,7 @@ pub(crate) struct Membership {
         value_name = "DURATION"
     )]
     join_after: Option<String>,
-    /// Threads for replication and the network [default: one for every two cores, up to 8]
+    /// Threads for replication and the network, from 1 to 64 [default: one for every two cores, up to 8]
     #[arg(
         id = "cluster_threads",
         long = "cluster-threads",

@@ -26,6 +26,8 @@ const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(5);
 const LOG_PAUSE: Duration = Duration::from_millis(100);
 /// Code of refused connections; the reason beside it is for the other side's log.
 const STRANGER: VarInt = VarInt::from_u32(1);
+/// quinn's reason for an Initial packet that fails its integrity check.
+const UNDECRYPTABLE: &str = "authentication failed";
 
 /// Takes connections until the endpoint is closed.
 pub(super) async fn accept(quic: Arc<Quic>) {
@@ -56,6 +58,11 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
             if close.error_code == TransportErrorCode::APPLICATION_ERROR =>
         {
             return;
+        }
+        // A late packet of a handshake that has ended here, as from a host that was paused, looks like the first of a new one
+        // and cannot be decrypted. That says nothing about certificates.
+        Ok(Err(ConnectionError::TransportError(error))) if error.reason == UNDECRYPTABLE => {
+            return tracing::debug!(%remote, "ignoring a handshake packet that cannot be decrypted");
         }
         Ok(Err(error)) => {
             quic.doubted();

@@ -10,6 +10,7 @@ mod proxy;
 mod relayed;
 mod silence;
 mod stopping;
+mod strays;
 mod versions;
 
 use std::net::SocketAddr;
