@@ -52,6 +52,30 @@ fn the_reply_to_a_forwarded_call_names_the_grains_host() {
 }
 
 #[test]
+fn a_refused_migration_names_its_cause_and_leaves_the_grain() {
+    let mut cluster = Cluster::start(3);
+    cluster.deploy("counter");
+    cluster.hosts[0].client().call("counter/a/add", "[1]").integer();
+    cluster.migrate(0, "counter/a", 0);
+    let target = cluster.id(2);
+    let migrate = |cluster: &Cluster, kind: &str| {
+        let body = format!(r#"{{"type": "{kind}", "key": "a", "host": "{target}"}}"#);
+        let request = Request::new("POST", "/v1/cluster/migrate").body(body);
+        cluster.hosts[0].owner().send(&request)
+    };
+    migrate(&cluster, "countr").problem(404, "unknown_type");
+
+    cluster.hosts[2].kill();
+    wait::until("the host is known to be down", || {
+        let members = cluster.hosts[0].view()["members"].as_array()?.clone();
+        members.iter().any(|member| member["state"] == "down").then_some(())
+    });
+    let refused = migrate(&cluster, "counter").problem(503, "no_quorum");
+    assert!(refused["detail"].as_str().unwrap().contains("is down"), "{refused}");
+    assert_eq!(cluster.holder("counter/a"), 0);
+}
+
+#[test]
 fn a_grain_can_be_inspected_although_two_hosts_each_believe_it_is_on_the_other() {
     let cluster = Cluster::start_with(3, &["--idle-timeout", "2s"]);
     cluster.deploy("counter");

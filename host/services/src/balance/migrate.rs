@@ -51,6 +51,12 @@ impl BalanceService {
             return Err(CallFailure::before(Code::BadArguments, detail));
         }
         let cluster = self.host.cluster().ok_or_else(alone)?;
+        self.host.parts.modules.find(&grain.kind).await?.deployed()?;
+        // Otherwise the grain would leave its host before the other one is missed.
+        if self.host.peers().1.contains(&to) {
+            let detail = format!("host {to} is down, so `{grain}` stays where it is; `granary status` lists the hosts");
+            return Err(CallFailure::before(Code::NoQuorum, detail));
+        }
         // The owner is asked even if it seems to be `to` already: this host's information may be stale.
         let Some(owner) = self.host.owner(grain).await else {
             return self.migrate_local(cluster, grain, to).await;
