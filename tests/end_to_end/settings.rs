@@ -24,8 +24,12 @@ fn a_host_starts_from_variables_and_windows_files() {
     host.set_variable("GRANARY_NO_DASHBOARD", "1");
     host.set_variable("GRANARY_INSECURE", "");
     host.set_variable("GRANARY_LOG_FORMAT", "JSON");
+    host.set_variable("GRANARY_CLUSTER_THREAD", "2");
+    host.set_variable("GRANARY_PORT", "tcp://10.0.0.1:7777");
     host.start_again();
     host.has_logged(r#""message":"started""#);
+    host.has_logged("did you mean GRANARY_CLUSTER_THREADS?");
+    assert_eq!(host.log().matches("unknown variable").count(), 1, "{}", host.log());
     host.client().fetch("/").expect(404);
     let view = Request::new("GET", "/v1/cluster")
         .header("authorization", &format!("Bearer {TOKEN}"))
@@ -73,7 +77,11 @@ fn an_error_names_the_flag_variable_or_key_that_was_used() {
         ),
         (
             error(&[], ("GRANARY_HTTP_CALLS", "many"), b""),
-            "'many' for 'GRANARY_HTTP_CALLS'",
+            "'many' for 'GRANARY_HTTP_CALLS': expected a whole number",
+        ),
+        (
+            error(&["--cluster-threads", "-1"], none, b""),
+            "'-1' for '--cluster-threads <N>': expected a whole number",
         ),
         (
             error(&["--archive-key-file", "key"], none, b""),

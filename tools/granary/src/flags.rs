@@ -3,6 +3,7 @@
 use std::any::TypeId;
 use std::error::Error;
 use std::ffi::OsStr;
+use std::num::{IntErrorKind, ParseFloatError, ParseIntError};
 
 use clap::builder::{BoolishValueParser, StringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue};
@@ -11,6 +12,8 @@ use clap::{Arg, Command};
 
 /// The cause in the error for a value that is not a boolean.
 pub(crate) const EXPECTED_BOOLEAN: &str = "expected true or false (also 1 or 0, yes or no, on or off)";
+/// The same for a count. It names no range, which differs by setting and is checked later.
+pub(crate) const EXPECTED_COUNT: &str = "expected a whole number without a sign";
 
 /// Makes a command and its subcommands accept any common boolean in a variable and enum values in any case, and name
 /// the variable when its value is wrong.
@@ -58,12 +61,35 @@ fn number<T: Clone + Send + Sync + 'static>(arg: Arg) -> Arg {
         StringValueParser::new().try_map(
             move |text| match command.clone().try_get_matches_from(["--", text.trim()]) {
                 Ok(mut matches) => Ok(matches.remove_one::<T>("value").expect("the argument is required")),
-                Err(error) => Err(error
-                    .source()
-                    .map_or("expected a number".to_owned(), ToString::to_string)),
+                Err(error) => Err(match error.source() {
+                    Some(cause) if cause.downcast_ref().is_some_and(is_malformed) => EXPECTED_COUNT.to_owned(),
+                    Some(cause) if !cause.is::<ParseFloatError>() => cause.to_string(),
+                    _ => "expected a number".to_owned(),
+                }),
             },
         );
-    arg.value_parser(NamingVariable(parser))
+    // Or `-1` would be reported as an unknown flag.
+    arg.value_parser(NamingVariable(parser)).allow_negative_numbers(true)
+}
+
+fn is_malformed(error: &ParseIntError) -> bool {
+    matches!(error.kind(), IntErrorKind::Empty | IntErrorKind::InvalidDigit)
+}
+
+/// Finds the variables among `names` that nothing reads but that nearly spell one of a flag's, each with that one.
+///
+/// Other unknown names are no mistake: Kubernetes sets `GRANARY_PORT` and more for a service called `granary`.
+pub(crate) fn misspelled_variables(command: &Command, names: impl Iterator<Item = String>) -> Vec<(String, String)> {
+    let variables = command.get_arguments().filter_map(|arg| arg.get_env()?.to_str());
+    let known: Vec<&str> = variables.collect();
+    let meant = |name: String| {
+        let upper = name.to_ascii_uppercase();
+        let allowed = if upper.strip_prefix("GRANARY_")?.len() < 10 { 1 } else { 2 };
+        let distances = known.iter().map(|it| (strsim::damerau_levenshtein(it, &upper), *it));
+        let (distance, nearest) = distances.min()?;
+        (distance <= allowed && nearest != name).then(|| (name, nearest.to_owned()))
+    };
+    names.filter_map(meant).collect()
 }
 
 /// A parser whose errors name the environment variable if the value came from it. clap always names the flag.

@@ -36,6 +36,8 @@ pub(crate) struct Settings {
     pub(crate) print_token: bool,
     /// Who gets the spans of traced requests.
     pub(crate) collector: Option<Collector>,
+    /// Variables that have no effect, each with the one that it nearly spells.
+    pub(crate) misspelled: Vec<(String, String)>,
 }
 
 /// Serves until the host is stopped, or another program takes its place. `when_ready` gets the host's URL.
@@ -73,6 +75,9 @@ fn start(
     when_ready: impl FnOnce(&str),
 ) -> Result<(), Failure> {
     let output = logging::start(settings.log)?;
+    for (variable, meant) in &settings.misspelled {
+        tracing::warn!(variable, "ignoring an unknown variable; did you mean {meant}?");
+    }
     runtime()?.block_on(serve(settings, &output, guard, before, when_ready))
 }
 

@@ -196,6 +196,7 @@ impl Up {
             .transpose()
             .map_err(usage)?;
         config.sampling = collector.as_ref().map(|collector| collector.sampling);
+        let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         Ok(Settings {
             config,
             config_text,
@@ -203,6 +204,7 @@ impl Up {
             log,
             print_token,
             collector,
+            misspelled: flags::misspelled_variables(&flags, variables),
         })
     }
 

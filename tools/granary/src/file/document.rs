@@ -8,7 +8,7 @@ use toml::Spanned;
 use toml::de::{DeArray, DeTable, DeValue};
 
 use super::keys::{self, Keys, TOP};
-use crate::flags::{self, EXPECTED_BOOLEAN, holds};
+use crate::flags::{self, EXPECTED_BOOLEAN, EXPECTED_COUNT, holds};
 use crate::sources::Sources;
 
 /// A configuration file that is being read.
@@ -76,7 +76,7 @@ fn convert<'i>(flag: &Arg, written: &'i str, value: &mut Spanned<DeValue<'i>>) -
                 value.get_ref().is_float() || text.parse::<f64>().is_ok(),
                 "expected a number",
             ),
-            false => (text.parse::<u64>().is_ok(), "expected a whole number, 0 or more"),
+            false => (text.parse::<u64>().is_ok(), EXPECTED_COUNT),
         };
         let number = DeValue::parse(written.trim_matches(['"', '\'']))
             .ok()
