@@ -107,7 +107,7 @@ pub enum Caller {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct User {
-    /// The token's `sub`: the identity provider's stable ID for the user.
+    /// The identity provider's stable ID for the user: the token's `sub`, after the provider's `subject-prefix`.
     pub subject: String,
     /// All claims of the token.
     pub claims: Map<String, Value>,
@@ -128,10 +128,17 @@ impl User {
         self
     }
 
-    /// Returns a claim such as `name` or `email`, or `None` if it is missing or not a string.
+    /// Returns a claim such as `email`, or a nested one such as `app_metadata.plan`. `None` if it is missing or not a
+    /// string.
     pub fn claim(&self, name: &str) -> Option<&str> {
-        self.claims.get(name)?.as_str()
+        find_claim(&self.claims, name)?.as_str()
     }
+}
+
+/// A claim by its name, or else by a path with dots. Names may have dots themselves, as URLs do.
+pub(crate) fn find_claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    let below = |(dot, _)| find_claim(claims.get(&path[..dot])?.as_object()?, &path[dot + 1..]);
+    claims.get(path).or_else(|| path.match_indices('.').find_map(below))
 }
 
 /// The operation that a user requests. An authorization hook can take it as an argument; see

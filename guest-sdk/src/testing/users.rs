@@ -88,7 +88,10 @@ fn has_key(user: &User, claim: &str, key: &str) -> bool {
         Value::Number(number) => !number.is_f64() && number.to_string() == key,
         _ => false,
     };
-    match user.claims.get(claim) {
+    if claim == "sub" {
+        return user.subject == key;
+    }
+    match access::find_claim(&user.claims, claim) {
         Some(Value::Array(claims)) => claims.iter().any(is_key),
         claim => claim.is_some_and(is_key),
     }

@@ -26,8 +26,8 @@ pub struct HttpConfig {
     pub insecure: bool,
     /// When given, the port speaks only TLS, and offers HTTP/2.
     pub tls: Option<TlsFiles>,
-    /// The identity provider of end users. When given, every request needs a token, as with `token_file`.
-    pub users: Option<UserConfig>,
+    /// The identity providers of end users. With any, every request needs a token, as with `token_file`.
+    pub users: Vec<UserConfig>,
     /// PEM certificates to trust for the identity provider, in addition to the system's.
     pub ca_file: Option<PathBuf>,
     /// Requests per second of one end user to this host. 100: stops one user from taking the host for themselves.
@@ -114,7 +114,7 @@ impl Default for HttpConfig {
             token_file: None,
             insecure: false,
             tls: None,
-            users: None,
+            users: Vec::new(),
             ca_file: None,
             user_rate: 100,
             dev_key: None,
@@ -144,13 +144,15 @@ impl Default for HttpConfig {
     }
 }
 
-/// The identity provider whose tokens a host accepts.
+/// An identity provider whose tokens a host accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserConfig {
     /// The required `iss`.
     pub issuer: String,
-    /// A token's `aud` must contain one of these.
+    /// A token's `aud` must contain one of these. Without `aud`, its `azp` or `client_id` must be one.
     pub audiences: Vec<String>,
+    /// Precedes a token's `sub` in the user's subject, so that one provider cannot speak for another's users.
+    pub subject_prefix: String,
     /// Where the keys are.
     pub keys: KeySource,
 }
@@ -158,6 +160,8 @@ pub struct UserConfig {
 /// Where the keys for users' tokens come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
+    /// The JSON Web Key Set that this issuer's OpenID Connect discovery document names.
+    Discovery(String),
     /// A JSON Web Key Set at a URL.
     JwksUrl(String),
     /// A JSON Web Key Set in a file.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use granary_base::audit::{Audit, Entry};
 use granary_core::api::Code;
 use serde_json::{Value, json};
@@ -44,11 +45,7 @@ impl Reloads {
                 reload(&api).await;
             }
         };
-        let periodically = async {
-            if let Some(keys) = api.security.users.keys() {
-                keys.keep_fresh().await;
-            }
-        };
+        let periodically = join_all(api.security.users.keys().map(|keys| keys.keep_fresh()));
         tokio::join!(on_order, periodically);
         std::future::pending().await
     }
@@ -60,9 +57,7 @@ pub(super) async fn reload(api: &Arc<Api>) {
     if let Err(error) = read.await {
         tracing::error!(%error, "reload failed");
     }
-    if let Some(keys) = api.security.users.keys() {
-        keys.refresh(Duration::ZERO).await;
-    }
+    join_all(api.security.users.keys().map(|keys| keys.refresh(Duration::ZERO))).await;
 }
 
 /// Reads the token file and the certificate again. May wait for a disk.
@@ -74,7 +69,7 @@ fn read_again(api: &Api) {
     }
     let certificate = api.security.tls.as_ref().map(Tls::reload);
     let (mut about, mut outcome) = match api.security.read_again() {
-        None if certificate.is_some() || api.config.users.is_some() => (Value::Null, "done"),
+        None if certificate.is_some() || !api.config.users.is_empty() => (Value::Null, "done"),
         None => {
             tracing::info!("nothing to reload: no token file is configured");
             (Value::Null, "done")

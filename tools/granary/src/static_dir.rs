@@ -14,7 +14,7 @@ pub(crate) fn check(config: &HostConfig, key_files: &[Option<PathBuf>]) -> Resul
     };
     let invalid = |why: &dyn std::fmt::Display| format!("invalid --static {}: {why}", directory.display());
     directory.read_dir().map_err(|error| invalid(&error))?;
-    let user_secret = http.users.as_ref().and_then(|users| match &users.keys {
+    let user_secrets = http.users.iter().map(|users| match &users.keys {
         KeySource::Secret(path) => Some(path),
         _ => None,
     });
@@ -29,9 +29,8 @@ pub(crate) fn check(config: &HostConfig, key_files: &[Option<PathBuf>]) -> Resul
         archive.as_ref(),
         http.token_file.as_ref(),
         tls_key,
-        user_secret,
     ];
-    let private = private.into_iter().chain(key_files.iter().map(Option::as_ref));
+    let private = private.into_iter().chain(user_secrets).chain(key_files.iter().map(Option::as_ref));
     let root = resolved(directory);
     let overlaps = |path: &&PathBuf| resolved(path).starts_with(&root) || root.starts_with(resolved(path));
     match private.flatten().find(overlaps) {

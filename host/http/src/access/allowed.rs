@@ -4,7 +4,7 @@
 
 use url::Url;
 
-const EXPECTED_ORIGIN: &str = "expected http:// or https:// and a host without a path, such as https://app.example";
+const EXPECTED_ORIGIN: &str = "expected a scheme and a host without a path, such as https://app.example or capacitor://localhost";
 const MISPLACED_WILDCARD: &str = "`*` can only stand for the subdomains of a domain, as in https://*.example.org, or for \
                                   the port, as in http://localhost:*";
 
@@ -47,7 +47,7 @@ impl HostPattern {
 /// An origin whose pages may call this host.
 #[derive(Debug)]
 pub(crate) struct OriginPattern {
-    /// `http://` or `https://`.
+    /// `http://`, `https://`, or the scheme of an app's web view.
     prefix: String,
     host: HostPattern,
     /// `:8080`, or empty for the scheme's default port. `None` matches every port.
@@ -65,15 +65,17 @@ impl OriginPattern {
             EXPECTED_ORIGIN
         };
         let url = Url::parse(without_port.unwrap_or(text)).map_err(|_| invalid)?;
-        let is_bare = url.as_str().strip_suffix('/') == Some(&url.origin().ascii_serialization());
-        if !["http", "https"].contains(&url.scheme()) || !is_bare {
+        let name = url.host_str().filter(|name| !name.is_empty()).ok_or(EXPECTED_ORIGIN)?;
+        let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+        let is_bare = url.as_str().trim_end_matches('/') == format!("{}://{name}{port}", url.scheme());
+        // No page has such an origin.
+        if ["file", "ftp", "ws", "wss"].contains(&url.scheme()) || !is_bare {
             return Err(EXPECTED_ORIGIN);
         }
-        let host = HostPattern(url.host_str().ok_or(EXPECTED_ORIGIN)?.to_owned());
+        let host = HostPattern(name.to_owned());
         if host.has_misplaced_wildcard() {
             return Err(MISPLACED_WILDCARD);
         }
-        let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
         Ok(OriginPattern {
             prefix: format!("{}://", url.scheme()),
             host,
@@ -129,6 +131,11 @@ mod tests {
             ),
             ("http://[0::1]:3000", "http://[::1]:3000", "http://[::1]"),
             (
+                "capacitor://localhost/",
+                "capacitor://localhost",
+                "tauri://localhost http://localhost capacitor://localhost:1 capacitor://other null",
+            ),
+            (
                 "https://bücher.example",
                 "https://xn--bcher-kva.example",
                 "https://bucher.example",
@@ -152,6 +159,8 @@ mod tests {
             "app.example",
             "localhost:3000",
             "ftp://a.example",
+            "tauri://localhost/app",
+            "tauri://",
             "https://a.example/app",
             "https://u@a.example",
         ] {

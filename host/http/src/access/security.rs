@@ -128,15 +128,11 @@ impl Security {
             .transpose()
             .map_err(SecurityError::Tokens)?;
         // Rules for users would mean nothing if leaving the token out gave more rights.
-        let requires_token = tokens.is_some() || (config.users.is_some() && config.dev_key.is_none());
+        let requires_token = tokens.is_some() || (!config.users.is_empty() && config.dev_key.is_none());
         if !address.ip().to_canonical().is_loopback() && !requires_token && !config.insecure {
             return Err(SecurityError::Open(address));
         }
-        let users = Users::open(
-            config.users.as_ref(),
-            config.dev_key.as_ref(),
-            config.ca_file.as_deref(),
-        );
+        let users = Users::open(&config.users, config.dev_key.as_ref(), config.ca_file.as_deref());
         let tls = config.tls.as_ref().map(Tls::open).transpose();
         let origin = |text: &String| OriginPattern::parse(text).map_err(|why| SecurityError::Origin(text.clone(), why));
         Ok(Security {
@@ -202,7 +198,7 @@ impl Security {
         let kinds = match token.and_then(|token| self.service(token)) {
             Some(Bearer { name, rights }) => return Ok((Principal::Token(name), rights)),
             None if !self.requires_token => return Ok((Principal::Anybody, Rights::Callers)),
-            None if self.users.keys().is_some() => "a user's token or a token from its token file",
+            None if self.users.keys().next().is_some() => "a user's token or a token from its token file",
             None => "a token from its token file",
         };
         let detail = format!("this host requires a token: send `authorization: Bearer TOKEN` with {kinds}");

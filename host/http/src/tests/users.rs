@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use axum::routing::get;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use granary_base::clock::wall_millis;
@@ -18,6 +19,7 @@ use crate::{DevKey, HttpConfig, KeySource, UserConfig};
 
 /// Open to the user whose subject is the key.
 const OWN: &str = "/v1/grains/counter/ann/unit";
+const LOGOUT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
 /// An identity provider with one ES256 key, and a directory for its files.
 pub(super) struct Provider {
@@ -56,19 +58,23 @@ impl Provider {
     }
 
     pub(super) fn token(&self, changes: Value) -> String {
+        self.typed_token("JWT", changes)
+    }
+
+    fn typed_token(&self, kind: &str, changes: Value) -> String {
         let sign = |message: &[u8]| self.key.sign(&SystemRandom::new(), message).unwrap().as_ref().to_vec();
-        token_with(&json!({"alg": "ES256", "kid": self.kid}), changes, sign)
+        token_with(&json!({"alg": "ES256", "kid": self.kid, "typ": kind}), changes, sign)
     }
 }
 
 fn config_with(keys: KeySource) -> HttpConfig {
-    let (issuer, audiences) = ("provider".to_owned(), vec!["app".to_owned(), "web".to_owned()]);
     HttpConfig {
-        users: Some(UserConfig {
-            issuer,
-            audiences,
+        users: vec![UserConfig {
+            issuer: "provider".to_owned(),
+            audiences: vec!["app".to_owned(), "web".to_owned()],
+            subject_prefix: String::new(),
             keys,
-        }),
+        }],
         ..HttpConfig::default()
     }
 }
@@ -109,6 +115,12 @@ async fn a_refused_token_is_told_why() {
         (provider.token(json!({"iss": "provider/"})), "--users-issuer"),
         (provider.token(json!({"aud": null})), "`aud` is missing"),
         (provider.token(json!({"aud": []})), "--users-audience"),
+        (provider.token(json!({"aud": null, "azp": "other"})), "`aud` is missing"),
+        (provider.token(json!({"aud": "other", "azp": "app"})), "--users-audience"),
+        (provider.token(json!({"aud": 7, "client_id": "app"})), "`aud`"),
+        (provider.token(json!({"cnf": {"jkt": "x"}})), "bound to a key"),
+        (provider.token(json!({"events": {LOGOUT: {}}})), "reports a logout"),
+        (provider.typed_token("application/Logout+JWT", json!({})), "reports a logout"),
         (provider.token(json!({"sub": null})), "`sub` is missing"),
         (provider.token(json!({"sub": ""})), "1 to 1024 bytes"),
         (provider.token(json!({"pad": "x".repeat(16 << 10)})), "longer than"),
@@ -130,6 +142,61 @@ async fn a_refused_token_is_told_why() {
     assert_eq!(call.idempotency.unwrap().scope, "user:ann");
     let left = served.api.authenticate(&token).await.unwrap().0.expires_in();
     assert!((3000..=3600).contains(&left.unwrap().as_secs()));
+}
+
+#[tokio::test]
+async fn a_token_without_an_audience_names_the_application_otherwise() {
+    let provider = Provider::new();
+    let served = Served::with(provider.config()).await;
+    for claims in [json!({"aud": null, "azp": "web"}), json!({"aud": null, "client_id": "app"})] {
+        assert_eq!(post(&served, OWN, &provider.token(claims)).await.status, 200);
+    }
+}
+
+#[tokio::test]
+async fn no_provider_speaks_for_the_users_of_another() {
+    let (first, second) = (Provider::new(), Provider::new());
+    let mut config = first.config();
+    config.users.push(UserConfig {
+        issuer: "second".to_owned(),
+        subject_prefix: "staff:".to_owned(),
+        ..second.config().users.remove(0)
+    });
+    let served = Served::with(config).await;
+    let (of_first, of_second) = (first.token(json!({})), second.token(json!({"iss": "second"})));
+    let staff = "/v1/grains/counter/staff:ann/unit";
+    for (path, token, status) in [
+        (OWN, &of_first, 200),
+        (staff, &of_second, 200),
+        (OWN, &of_second, 403),
+        (staff, &of_first, 403),
+        (staff, &first.token(json!({"sub": "staff:ann"})), 401),
+        (staff, &first.token(json!({"iss": "second"})), 401),
+        (OWN, &second.token(json!({})), 401),
+        (OWN, &first.token(json!({"iss": "third"})), 401),
+    ] {
+        assert_eq!(post(&served, path, token).await.status, status, "{path} {token}");
+    }
+}
+
+#[tokio::test]
+async fn keys_are_discovered_only_from_a_document_of_the_same_issuer() {
+    let provider = Provider::new();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let origin = format!("http://{}", listener.local_addr().unwrap());
+    let (issuer, keys) = (format!("{origin}/realm/"), provider.jwks());
+    let document = json!({"issuer": issuer, "jwks_uri": format!("{origin}/keys")}).to_string();
+    let routes = axum::Router::new()
+        .route("/realm/.well-known/openid-configuration", get(async move || document))
+        .route("/keys", get(async move || keys));
+    tokio::spawn(async { axum::serve(listener, routes).await });
+    for (issuer, status) in [(issuer.as_str(), 200), (issuer.trim_end_matches('/'), 503)] {
+        let mut config = config_with(KeySource::Discovery(issuer.to_owned()));
+        config.users[0].issuer = issuer.to_owned();
+        let served = Served::with(config).await;
+        let token = provider.token(json!({"iss": issuer}));
+        assert_eq!(post(&served, OWN, &token).await.status, status, "{issuer}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -81,13 +81,19 @@ impl UserRule {
             Some("sub") => &*user.subject == key,
             Some(name) => {
                 let claims: Map<String, Value> = serde_json::from_str(&user.claims).unwrap_or_default();
-                match claims.get(name) {
+                match claim(&claims, name) {
                     Some(Value::Array(claims)) => claims.iter().any(is_key),
                     claim => claim.is_some_and(is_key),
                 }
             }
         }
     }
+}
+
+/// A claim by its name, or else by a path with dots. Names may have dots themselves, as URLs do.
+fn claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    let below = |(dot, _)| claim(claims.get(&path[..dot])?.as_object()?, &path[dot + 1..]);
+    claims.get(path).or_else(|| path.match_indices('.').find_map(below))
 }
 
 /// The users that the rule admits.
@@ -187,7 +193,8 @@ mod tests {
 
     #[test]
     fn the_key_must_equal_the_claim_or_be_in_it() {
-        let claims = json!({"sub": "ann", "org": "x", "id": 7, "teams": ["a", 8, ["b"]], "no": null, "yes": true});
+        let claims = json!({"sub": "ann", "org": "x", "id": 7, "teams": ["a", 8, ["b"]], "no": null, "yes": true,
+            "meta": {"org": "x", "teams": ["a"]}, "https://a.example/own": {"id": 7}, "a.b": "b", "a": {"b": "x"}});
         let user = User {
             subject: "ann".into(),
             claims: claims.to_string().into(),
@@ -202,6 +209,12 @@ mod tests {
             ("no", ""),
             ("yes", ""),
             ("absent", ""),
+            ("meta.org", "x"),
+            ("meta.teams", "a"),
+            ("meta", ""),
+            ("org.x", ""),
+            ("https://a.example/own.id", "7"),
+            ("a.b", "b"),
         ] {
             let contract = contract(ruled(json!({"key": claim})), json!([])).unwrap();
             let is_admitted = |key: &&str| {

@@ -31,7 +31,7 @@ pub(super) fn examine(mut config: HostConfig, folder: &Path) -> Vec<Finding> {
     // which mustn't be this one.
     config.listen = SocketAddr::from(([127, 0, 0, 1], 0));
     config.http.token_file = None;
-    (config.http.tls, config.http.users) = (None, None);
+    (config.http.tls, config.http.users) = (None, Vec::new());
     config.cluster = None;
     match ask(config) {
         Ok((view, took)) => findings.extend([

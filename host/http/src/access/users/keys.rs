@@ -7,17 +7,15 @@ use std::path::Path;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use granary_base::text_file;
 use granary_core::api::Code;
-use granary_core::id::GrainId;
-use granary_outgoing::{Attempts, Client, ClientConfig, Grant, Labels, Owner, Request, Step};
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::discovery::Remote;
 use crate::config::KeySource;
 use crate::error::HttpError;
 
@@ -25,7 +23,6 @@ use crate::error::HttpError;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 /// The least time between two loads, however many tokens name unknown keys.
 const REFETCH_PAUSE: Duration = Duration::from_secs(5);
-const FETCH_TIMEOUT_MS: u64 = 5000;
 /// The most keys in a set. A token without a key id is tried against all of them.
 const KEYS_LIMIT: usize = 100;
 /// The shortest HMAC secret, as RFC 7518 demands for HS256.
@@ -52,7 +49,7 @@ impl Key {
 pub(crate) struct KeySet {
     source: KeySource,
     /// Set if the source is a URL.
-    remote: Option<(Client, Request)>,
+    remote: Option<Remote>,
     /// Empty until a URL has been fetched.
     keys: RwLock<Arc<[Key]>>,
     /// When the last load ended. Held during a load, so that there is one at a time.
@@ -62,7 +59,8 @@ pub(crate) struct KeySet {
 impl KeySet {
     pub(super) fn open(source: &KeySource, ca_file: Option<&Path>) -> Result<KeySet, String> {
         let (remote, keys) = match source {
-            KeySource::JwksUrl(url) => (Some(remote(url, ca_file)?), Vec::new()),
+            KeySource::JwksUrl(url) => (Some(Remote::key_set(url, ca_file)?), Vec::new()),
+            KeySource::Discovery(issuer) => (Some(Remote::discovery(issuer, ca_file)?), Vec::new()),
             _ => (None, read(source)?),
         };
         Ok(KeySet {
@@ -119,60 +117,19 @@ impl KeySet {
     }
 
     async fn load(&self) -> Result<Vec<Key>, String> {
-        let Some((client, request)) = &self.remote else {
-            let source = self.source.clone();
-            let read = tokio::task::spawn_blocking(move || read(&source)).await;
-            return read.map_err(|error| error.to_string())?;
-        };
-        // The operator has chosen the URL, so it may be in a private network.
-        let grant = Grant::new(true, Default::default());
-        let labels = Labels {
-            idempotency_key: crate::access::request_id::fresh().to_string(),
-            traceparent: None,
-        };
-        // No grain shares this client.
-        let owner = Owner {
-            origin: request.origin().clone(),
-            grain: GrainId([0; 16]),
-        };
-        let (slot, mut attempts) = (client.slot(&owner, Some(0)).await, Attempts::default());
-        let ignored = &mut ();
-        let step = client.send(slot, request.clone(), (&grant, &labels), &mut attempts, ignored);
-        let keys = match step.await {
-            Step::Done(outcome) => match outcome.result {
-                Ok(response) if response.status == 200 => jwks(&response.body),
-                Ok(response) => Err(format!("the response has status {}", response.status)),
-                Err(failure) => Err(failure.message),
-            },
-            Step::RetryAfter(_) => Err("no response".to_owned()),
-        };
-        keys.map_err(|why| format!("--users-jwks at {}: {why}", request.origin()))
+        if let Some(remote) = &self.remote {
+            return remote.load(jwks).await;
+        }
+        let source = self.source.clone();
+        let read = tokio::task::spawn_blocking(move || read(&source)).await;
+        read.map_err(|error| error.to_string())?
     }
-}
-
-fn remote(url: &str, ca_file: Option<&Path>) -> Result<(Client, Request), String> {
-    // Without retries, so that a failure is reported with its cause. `keep_fresh` tries again.
-    let head = json!({"method": "GET", "url": url, "timeout_ms": FETCH_TIMEOUT_MS, "at_most_once": true});
-    let request = Request::parse(head.to_string().as_bytes(), Bytes::new());
-    let request = request.map_err(|failure| format!("invalid --users-jwks `{url}`: {}", failure.message))?;
-    if request.origin().as_str().starts_with("http:") && !request.origin().is_evidently_private() {
-        return Err(format!(
-            "invalid --users-jwks `{url}`: anybody on the way could replace the keys; use https://, or download the \
-             keys to a file"
-        ));
-    }
-    let config = ClientConfig {
-        ca_file: ca_file.map(Path::to_owned),
-        requests: 1,
-        ..ClientConfig::default()
-    };
-    Ok((Client::new(&config)?, request))
 }
 
 fn read(source: &KeySource) -> Result<Vec<Key>, String> {
     type Parse = fn(&[u8]) -> Result<Vec<Key>, String>;
     let (flag, path, parse): (&str, &Path, Parse) = match source {
-        KeySource::JwksUrl(_) => unreachable!("a URL is fetched"),
+        KeySource::JwksUrl(_) | KeySource::Discovery(_) => unreachable!("a URL is fetched"),
         KeySource::JwksFile(path) => ("--users-jwks", path, jwks),
         KeySource::PublicKey(path) => ("--users-public-key", path, public_key),
         KeySource::Secret(path) => ("--users-secret-file", path, secret),
