@@ -225,6 +225,8 @@ pub struct Balancer {
     /// For how many ticks in a row this host has been above the mean, by resource.
     above: BTreeMap<Resource, u32>,
     reserved: Room,
+    /// What other hosts have granted last and no grain has used, and until when it may be added to their next grant.
+    unused: BTreeMap<(HostId, Resource), (Amount, Time)>,
     /// Grains that have come lately, or are leaving, and until when they aren't chosen.
     resting: BTreeMap<GrainId, Time>,
     /// The host that has this host's offer, and until when its response counts.
@@ -242,6 +244,7 @@ impl Balancer {
             config: None,
             above: BTreeMap::new(),
             reserved: Room::default(),
+            unused: BTreeMap::new(),
             resting: BTreeMap::new(),
             offered: None,
         }
@@ -254,6 +257,7 @@ impl Balancer {
                 self.loads.update(&load_reports);
                 self.config = Some(config);
                 self.resting.retain(|_, until| *until > now);
+                self.unused.retain(|_, (_, until)| *until > now);
                 for resource in Resource::ALL {
                     self.compare(resource, out);
                 }
@@ -299,7 +303,9 @@ impl Balancer {
             return;
         }
         let level = self.level(resource, mean);
-        let is_urgent = own >= SATURATED && level > mean;
+        let is_urgent = self.is_saturated(self.me) && level > mean;
+        // Giving grains away frees nothing while their share goes to the calls that were queued.
+        let own = if is_urgent { own.max(SATURATED) } else { own };
         let receivers = if is_urgent { SATURATED_RECEIVERS } else { 1 };
         let (mut excess, mut asked) = (self.loads.amount(self.me, resource, own - mean), Vec::new());
         while asked.len() < receivers
@@ -319,10 +325,15 @@ impl Balancer {
     /// The share up to which a host takes grains. That is the mean, unless a host is saturated: its queue hides part of
     /// the demand, so the mean is too low, and the last grains that would relieve it would fit nowhere.
     fn level(&self, resource: Resource, mean: f64) -> f64 {
-        let is_saturated = |host: HostId| self.loads.share(host, resource) >= Some(SATURATED);
+        let is_saturated = |host: HostId| self.is_saturated(host);
         let is_raised =
             resource == Resource::Cpu && mean <= HIGHEST_RAISED_MEAN && self.loads.hosts().any(is_saturated);
         if is_raised { mean + RAISE } else { mean }
+    }
+
+    /// By the host's last report. Its smoothed share falls as soon as it gives grains away, whether or not that has helped.
+    fn is_saturated(&self, host: HostId) -> bool {
+        self.loads.newest(host, Resource::Cpu) >= Some(SATURATED)
     }
 
     /// The better of two random hosts that are below the mean.
@@ -371,7 +382,9 @@ impl Balancer {
         };
         let mut grains = loads(resource, work, self.loads.used(self.me, Resource::Cpu));
         grains.sort_unstable_by_key(|load| (std::cmp::Reverse(load.amount), load.grain));
-        let mut left = granted;
+        // The receiver keeps all of a grant reserved. Otherwise its room would go in pieces that are each too small for a grain.
+        let available = granted + self.unused.remove(&(to, resource)).map_or(0, |(amount, _)| amount);
+        let mut left = available;
         let mut chosen = 0;
         for GrainLoad { grain, amount } in grains {
             if chosen == self.settings.grains || amount == 0 {
@@ -388,7 +401,9 @@ impl Balancer {
             out.push(Output::Migrate { grain, to, why });
         }
         // The next comparison is with what is left, not with an earlier measurement.
-        self.loads.give(self.me, to, resource, granted - left);
+        self.loads.give(self.me, to, resource, available - left);
+        let until = now.plus_nanos(self.settings.reservation_nanos / 2);
+        self.unused.insert((to, resource), (left.min(granted), until));
     }
 
     /// Offers grains to a host that they call.

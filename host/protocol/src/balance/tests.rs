@@ -339,3 +339,14 @@ fn room_is_promised_once_and_only_up_to_the_mean() {
     world.ticks(1, load_report(500, 900), load_report(650, 900));
     assert_eq!(world.tell(asked()), [Output::Grant(0)], "its memory is full");
 }
+
+#[test]
+fn grants_that_are_each_too_small_for_a_grain_add_up_while_they_are_reserved() {
+    let mut world = World::new();
+    let mut grant_after = |seconds, grain| {
+        world.ticks(seconds, load_report(900, 0), load_report(500, 0));
+        world.granted(30_000, &[(grain, 50_000), (9, 850_000)])
+    };
+    assert_eq!((grant_after(3, 1), grant_after(1, 1)), (vec![], vec![1]));
+    assert_eq!((grant_after(1, 2), grant_after(2, 2)), (vec![], vec![]));
+}
