@@ -90,6 +90,8 @@ pub enum Caller {
     },
     /// The result of one of this grain's HTTP requests.
     Callback,
+    /// Somebody without a user's token, who has sent a request to an [HTTP handler](macro@crate::http).
+    Anonymous,
     /// A kind of caller that a later release has added.
     #[serde(other)]
     Other,

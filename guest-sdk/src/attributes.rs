@@ -364,3 +364,34 @@ pub use granary_sdk_macros::task;
 ///
 #[doc(inline)]
 pub use granary_sdk_macros::signal;
+
+/// Makes a method an HTTP handler, which takes a request and returns a response. It requires the feature `http`, whose
+/// module `handlers` has the types, and [edition 2](crate#editions).
+///
+/// ```
+/// # #[cfg(feature = "http")]
+/// # mod example {
+/// use granary_sdk::handlers::{Request, Response};
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Page {
+///     visits: u64,
+/// }
+///
+/// #[grain(edition = 2)]
+/// impl Page {
+///     #[http]
+///     pub fn visit(&mut self, _request: Request) -> Response<String> {
+///         self.visits += 1;
+///         Response::new(format!("{} visits", self.visits))
+///     }
+/// }
+/// # }
+/// ```
+///
+/// A handler can also be a [`#[read]`](macro@crate::read) or a [`#[task]`](macro@crate::task). It gets no requests until an
+/// operator runs `granary mount`, and then gets anybody's, unless it has [`#[users]`](macro@crate::users). Typed clients
+/// do not have it.
+#[doc(inline)]
+pub use granary_sdk_macros::http;

@@ -32,7 +32,7 @@ use crate::tasks::executor::TaskOptions;
 use crate::{CalleeError, Durability, Grain, Placement};
 
 /// Returns the UTF-8 JSON that the module of `G` reports to the host: its [`Description`], with
-/// [`Grain::FORMER_NAMES`] and its tasks, and with [`Grain::EDITION`] and [`Grain::RETRY_FOR`] from edition 2 on.
+/// [`Grain::FORMER_NAMES`], its tasks and handlers, and with [`Grain::EDITION`] and [`Grain::RETRY_FOR`] from edition 2 on.
 ///
 /// ```
 /// # use granary_sdk::prelude::*;
@@ -72,14 +72,19 @@ pub fn json<G: Grain>() -> Vec<u8> {
         };
         serde_json::to_vec(&described).expect("a description is made of texts and schemas only")
     };
-    if const { G::FORMER_NAMES.is_empty() && G::TASKS.is_none() } {
+    if const { G::FORMER_NAMES.is_empty() && G::TASKS.is_none() && G::HANDLERS.is_empty() } {
         return json;
     }
-    extended(&json, G::FORMER_NAMES, G::TASKS).expect("a description is a JSON object with methods")
+    extended(&json, G::FORMER_NAMES, G::TASKS, G::HANDLERS).expect("a description is a JSON object with methods")
 }
 
-/// Adds former names and tasks to a description, because [`Method`] cannot get more fields either.
-fn extended(json: &[u8], names: &[(&str, &str)], tasks: Option<TaskOptions>) -> serde_json::Result<Vec<u8>> {
+/// Adds former names, tasks and handlers to a description, because [`Method`] cannot get more fields either.
+fn extended(
+    json: &[u8],
+    names: &[(&str, &str)],
+    tasks: Option<TaskOptions>,
+    handlers: &[&str],
+) -> serde_json::Result<Vec<u8>> {
     // Raw values keep the schemas exactly as they are.
     type Object = BTreeMap<String, Box<RawValue>>;
     let mut description: Object = serde_json::from_slice(json)?;
@@ -94,6 +99,7 @@ fn extended(json: &[u8], names: &[(&str, &str)], tasks: Option<TaskOptions>) -> 
         for (field, names) in tasks
             .iter()
             .flat_map(|it| [("task", it.methods), ("signal", it.signals)])
+            .chain([("http", handlers)])
         {
             if names.contains(&name.as_str()) {
                 method.insert(field.to_owned(), to_raw_value(&true)?);

@@ -133,6 +133,8 @@ pub trait Grain: Sized + 'static {
     const SKIP_SAVE_CHECK: bool = false;
     /// Each name in a [`#[formerly]`](macro@crate::formerly) attribute, with the method's current name.
     const FORMER_NAMES: &'static [(&'static str, &'static str)] = &[];
+    /// The names of the [`#[http]`](macro@crate::http) methods.
+    const HANDLERS: &'static [&'static str] = &[];
     /// The function that fills the statics shared by all grains of a revision: `#[grain(init = path)]`.
     const INIT_HOOK: Option<fn()> = None;
     /// `None` unless the type has a task.

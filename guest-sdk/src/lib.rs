@@ -181,8 +181,8 @@
 //!
 //! # Feature flags
 //!
-//! No feature is enabled by default. `edition-2` selects the [edition](#editions). Each of the others allows another
-//! crate's types in arguments, results, errors and states.
+//! No feature is enabled by default. `edition-2` selects the [edition](#editions), and `http` adds
+//! [HTTP handlers](macro@http). Each of the others allows another crate's types in arguments, results, errors and states.
 //!
 //! | Feature | Types |
 //! |---|---|
@@ -218,6 +218,8 @@ mod features;
 mod finite;
 mod form;
 mod grain;
+#[cfg(feature = "http")]
+pub mod handlers;
 mod id_counter;
 mod ids;
 mod instance;
@@ -244,8 +246,11 @@ pub use fault::{Fault, FaultKind};
 pub use grain::{Durability, Grain, Placement};
 pub use saved::{SavedState, StateError};
 
+#[cfg(feature = "http")]
+#[doc(no_inline)]
+pub use ::http;
 #[cfg(doc)]
-pub use attributes::{callback, check, formerly, internal, on_join, on_leave, signal, task, topic, users};
+pub use attributes::{callback, check, formerly, http, internal, on_join, on_leave, signal, task, topic, users};
 /// Defines a grain type from an `impl` block of a non-generic struct or enum.
 ///
 /// ```
@@ -427,6 +432,8 @@ pub mod __private {
     pub use crate::error::{guest_error, passed_on};
     pub use crate::features::{HasSchema, Serializable, UuidFeature, has_schema, is_serializable};
     pub use crate::grain::{Checked, Undocumented};
+    #[cfg(feature = "http")]
+    pub use crate::handlers::wire::{WireRequest, WireResponse};
     pub use crate::instance::Instance;
     pub use crate::propagate::{AnyOperand, Operand, TypedCallError, Unchanged, Untyped};
     pub use crate::saved::{FromSaved, Migrated, migrate_older, migrate_one, migrate_other};

@@ -28,6 +28,7 @@
 //! | Expect a message, schedule or callback to fail | [`Host::take_failures`], [`Host::dead_letters`] |
 //! | Run tasks | [`Host::start`], [`Host::tasks`], [`Host::crash_at_every_await`] |
 //! | Respond to HTTP requests | [`Host::respond`] |
+//! | Send a request to an HTTP handler | `Host::request` and `Host::request_as`, with the feature `http` |
 //! | Check events and logs | [`Host::take_events`], [`take_logs`] |
 //! | Act as an end user | [`Host::user`], [`Host::join`] |
 //! | Test upgrades | [`Host::upgrade`], [`load`], [`save`], [`upgrade`] |
@@ -40,6 +41,8 @@ mod caller;
 mod catalog;
 mod effects;
 mod fail;
+#[cfg(feature = "http")]
+mod handlers;
 mod host;
 mod ids;
 mod journal;

@@ -106,7 +106,7 @@ impl Host {
 
     async fn open(config: HostConfig, before: Option<Arc<Handover>>) -> Result<Host, StartError> {
         let memory_bytes = check(&config)?;
-        let config = config.fitted(memory_bytes);
+        let mut config = config.fitted(memory_bytes);
         let before = before.as_deref();
         let mut manifest = before.and_then(restarting::manifest);
         let unread = manifest.as_mut().map(|manifest| std::mem::take(&mut manifest.unread));
@@ -133,9 +133,9 @@ impl Host {
             _ => None,
         };
 
-        let port = restarting::port(&config, before).await;
-        let listening = port.and_then(|port| Ok((port.local_addr()?, port)));
+        let listening = restarting::listen(config.listen, before.map(Handover::port).transpose()).await;
         let (address, port) = listening.map_err(|error| StartError::Listen(config.listen, error))?;
+        let app = restarting::listen_for_app(&mut config.http.app, before).await?;
         let facts = Arc::new(facts(&parts, address));
         let (reloader, reloads) = http::reloader();
         let http = HttpParts {
@@ -155,6 +155,7 @@ impl Host {
             data,
             sockets: Sockets {
                 port,
+                app,
                 owner,
                 connections: before.map_or_else(Vec::new, |before| {
                     restarting::connections(before, address, unread.unwrap_or_default())
@@ -172,6 +173,11 @@ impl Host {
     /// Returns the host's URL.
     pub fn url(&self) -> String {
         self.server.url()
+    }
+
+    /// Returns the URL of the application's listener, if there is one.
+    pub fn app_url(&self) -> Option<String> {
+        self.server.app_url()
     }
 
     /// Returns the host's id in hex digits.
@@ -219,7 +225,11 @@ impl Host {
         let catalog = services.calls.catalog.clone();
         let is_alone = || catalog.parts.cluster().is_none();
         let advertised = member.as_deref().map(ClusterMember::address);
-        let addresses = Addresses::lines(self.address, self.cluster.iter().map(|it| it.listen).chain(advertised));
+        let app = self.sockets.app.as_ref().and_then(|app| app.local_addr().ok());
+        let addresses = Addresses::lines(
+            (self.address, app),
+            self.cluster.iter().map(|it| it.listen).chain(advertised),
+        );
         // The next program, and grains' records for it.
         let (stops, next) = (Notify::new(), OnceLock::new());
         // The order to restart, once there is little left to stop.

@@ -25,6 +25,7 @@ mod deletions;
 mod deploys;
 mod exports;
 mod format_level;
+mod handlers;
 mod joining;
 mod lifetimes;
 mod listing;

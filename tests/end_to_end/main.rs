@@ -28,6 +28,7 @@ mod dry_runs;
 mod errors;
 mod exports;
 mod grains;
+mod handlers;
 mod idempotency;
 mod large_states;
 mod logs;

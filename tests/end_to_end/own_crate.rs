@@ -99,6 +99,7 @@ fn a_new_crate_is_served_and_each_save_of_it() {
     fs::write(counter.join("web/index.html"), "a page").unwrap();
     let mut dev = Dev::start(&counter);
     let url = dev.says("granary ready ");
+    let app = dev.says("application at http://");
     let call = |words: &[&str]| {
         run(Command::new(built::granary())
             .arg("call")
@@ -118,6 +119,14 @@ fn a_new_crate_is_served_and_each_save_of_it() {
     );
     assert!(browser.fetch("/dashboard").text().contains("dashboard/main.js"));
     browser.fetch("/../Cargo.toml").problem(404, "not_found");
+    let mut app_browser = Client::new(app.parse().unwrap());
+    assert_eq!(app_browser.fetch("/").text(), "a page");
+    let sign_in = Request::new("POST", "/v1/dev/token").body(r#"{"subject": "alice"}"#);
+    app_browser.send(&sign_in).expect(200);
+    app_browser
+        .send(&sign_in.header("x-forwarded-for", "192.0.2.1"))
+        .expect(404);
+    app_browser.fetch("/v1/modules").problem(404, "not_found");
     let token = run(Command::new(built::granary()).args(["user-token", "alice", "name=Alice", "--host", &url]));
     let as_user = call(&["counter/alice", "get", "--token", token.ok()]);
     assert!(as_user.expect(1).stderr.contains("this user may not call `get`"));

@@ -1,12 +1,12 @@
 // Each package's own way to stream an answer with a tool, or to charge a card. The tools wait for a signal.
 
 import Anthropic from '@anthropic-ai/sdk';
-import { ctx, grain, read, secret, signal, task } from 'granary-sdk';
+import { ctx, grain, http, read, secret, signal, task } from 'granary-sdk';
 import { EncryptJWT, importPKCS8, jwtVerify, SignJWT } from 'jose';
 import OpenAI from 'openai';
 import Stripe from 'stripe';
 import { plan } from './calendar.ts';
-import { visit } from './routes.ts';
+import { app, visit } from './routes.ts';
 
 const apiKey = secret('api-key');
 const QUESTION = { role: 'user', content: 'Refund order 17' } as const;
@@ -87,6 +87,12 @@ export class Libraries {
   @task
   async hono(): Promise<unknown> {
     return await visit();
+  }
+
+  @http
+  @task
+  async site(request: Request): Promise<Response> {
+    return await app.fetch(request);
   }
 
   async webhook(body: string, signature: string): Promise<string> {

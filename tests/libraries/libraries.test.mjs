@@ -21,7 +21,7 @@ before(async () => {
   const [hostKey, apiKey] = ['host.key', 'api.key'].map(inProject);
   writeFileSync(hostKey, randomBytes(32).toString('hex'), { mode: 0o600 });
   writeFileSync(apiKey, KEY);
-  host = await Host.start('--alone', '--secret-key-file', hostKey);
+  host = await Host.start('--alone', '--secret-key-file', hostKey, '--app-listen', '127.0.0.1:0');
   for (const type of ['agent', 'libraries']) {
     host.deploy(inProject(`.granary/modules/${type}.wasm`));
     host.granary('origin', 'allow', type, servers.origin, '--private');
@@ -224,6 +224,16 @@ test('a binary key is a secret', async () => {
 test('Hono and zod give the same results as in Node.js', async () => {
   const { visit } = await import(inProject('src/routes.ts'));
   assert.deepEqual(await host.call('libraries/web', 'hono'), await visit());
+});
+
+test('a mounted Hono application answers as it does in Node.js', async () => {
+  const { visit } = await import(inProject('src/routes.ts'));
+  host.granary('mount', '/', 'libraries/site');
+  const { url } = await host.get('/v1/mounts');
+  const ofHost = /^(connection|content-length|date|granary-.*|transfer-encoding|x-content-type-options)$/;
+  const own = ([status, headers, body]) => [status, headers.filter(([name]) => !ofHost.test(name)), body];
+  const served = await visit((path, init) => fetch(url + path, { ...init, redirect: 'manual' }));
+  assert.deepEqual(served.map(own), (await visit()).map(own));
 });
 
 test('luxon gives the same results as in Node.js', async () => {

@@ -8,7 +8,7 @@ import { z } from 'zod';
 
 const Order = z.object({ mail: z.email(), site: z.url(), pieces: z.coerce.number().int().min(1) });
 
-const app = new Hono()
+export const app = new Hono()
   .use(cors())
   .get('/orders/:id', (c) => c.json({ id: c.req.param('id'), tags: c.req.queries('tag'), user: getCookie(c, 'user') }))
   .post('/orders', async (c) => {
@@ -27,7 +27,7 @@ const app = new Hono()
     }),
   );
 
-export async function visit(): Promise<unknown[]> {
+export async function visit(send = app.request): Promise<unknown[]> {
   const form = new FormData();
   form.append('file', new Blob(['grüß']), 'a.txt');
   const post = (body: string | FormData) => ({ method: 'POST', body });
@@ -43,7 +43,7 @@ export async function visit(): Promise<unknown[]> {
   ];
   const results: unknown[] = [];
   for (const [path, init] of requests) {
-    const response = await app.request(path, init);
+    const response = await send(path, init);
     results.push([response.status, [...response.headers], await response.text()]);
   }
   return results;

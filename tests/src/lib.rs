@@ -21,6 +21,7 @@ pub mod history;
 pub mod host;
 pub mod ledger;
 pub mod linearizable;
+pub mod mounts;
 pub mod network;
 pub mod occupied;
 pub mod openssl;

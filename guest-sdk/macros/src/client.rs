@@ -26,13 +26,16 @@ pub(crate) fn expand(grain: &GrainBlock) -> TokenStream {
         grain.name
     );
     let call_methods = grain
-        .methods
-        .iter()
+        .callable()
         // An ordinary turn cannot wait for a task.
         .filter(|method| !method.is_task())
         .map(|method| call_method(method, &quote!(#home::#calls)));
-    let prepare_methods = grain.methods.iter().map(prepare_method);
+    // The fields of a type with only HTTP handlers are never read.
+    let unused = grain.callable().next().is_none() && !grain.methods.is_empty();
+    let unused = unused.then(|| quote!(#[allow(dead_code, reason = "the type has no method to call")]));
+    let prepare_methods = grain.callable().map(prepare_method);
     quote! {
+        #unused
         mod #home {
             #[doc = #client_doc]
             #[derive(Debug, Clone)]

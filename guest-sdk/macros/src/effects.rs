@@ -61,7 +61,7 @@ pub(crate) fn associated_types(grain: &GrainBlock) -> TokenStream {
 /// The types that those name.
 pub(crate) fn expand(grain: &GrainBlock) -> TokenStream {
     let (home, messages, callbacks) = names(grain);
-    let writes = grain.methods.iter().filter(|method| method.read.is_none());
+    let writes = grain.callable().filter(|method| method.read.is_none());
     let (callback_methods, message_methods): (Vec<&Method>, Vec<&Method>) =
         writes.partition(|method| method.access == Access::Callback);
     let message_methods = message_methods.into_iter().map(effect_method);

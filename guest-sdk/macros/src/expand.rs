@@ -7,6 +7,7 @@ use syn::{Error, Ident, Item, ItemImpl, Result, Type, parse_quote};
 
 use crate::client;
 use crate::effects::{self, Access};
+use crate::handlers;
 use crate::options::{Migrate, Options, Step};
 use crate::parse::{GrainBlock, Marks, Mistakes};
 use crate::signature::{Method, Param};
@@ -169,10 +170,12 @@ fn acts(grain: &GrainBlock) -> TokenStream {
     let migrate = grain.options.migrate.as_ref().map(migrate);
     let upgrade = &grain.options.upgrade;
     let former_names = crate::formerly::constant(&grain.methods);
+    let handlers = handlers::constant(&grain.methods);
     let tasks = tasks::implementation(grain);
     quote! {
         #upgrade
         #former_names
+        #handlers
         #describe
         #activate
         #dispatch
@@ -368,8 +371,8 @@ pub(crate) fn arguments(method: &Method) -> (TokenStream, Vec<TokenStream>) {
         quote_spanned!(param.ty.span()=> ::granary_sdk::__private::Param::new(#name, #typed.is_required()))
     });
     let args = method.params.iter().map(|Param { ty, .. }| {
-        let typed = typed(ty);
-        quote_spanned!(ty.span()=> #typed.take(&mut args)?)
+        let (typed, decode) = (typed(ty), handlers::request(method));
+        quote_spanned!(ty.span()=> #typed.take(&mut args)? #decode)
     });
     let mutable = (!method.params.is_empty()).then(|| quote!(mut));
     let read = quote!(let #mutable args = ::granary_sdk::__private::Args::read(#name, [#(#params),*], args)?;);
@@ -379,7 +382,7 @@ pub(crate) fn arguments(method: &Method) -> (TokenStream, Vec<TokenStream>) {
 /// The code that encodes what `call` returns.
 pub(crate) fn reply(method: &Method, edition: u32, call: &TokenStream) -> TokenStream {
     let name = method.name();
-    let value = &method.value;
+    let (value, call) = (&method.value, handlers::response(method, call));
     let (reply, reply_result) = match edition {
         1 => (quote!(reply), quote!(reply_result)),
         _ => (quote!(finite_reply), quote!(finite_reply_result)),

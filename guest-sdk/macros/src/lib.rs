@@ -13,6 +13,7 @@ mod effects;
 mod error;
 mod expand;
 mod formerly;
+mod handlers;
 mod log_write;
 mod options;
 mod own_errors;
@@ -126,5 +127,5 @@ macro_rules! inert_attributes {
 }
 
 inert_attributes!(
-    callback, check, formerly, internal, on_join, on_leave, signal, task, topic, users
+    callback, check, formerly, http, internal, on_join, on_leave, signal, task, topic, users
 );

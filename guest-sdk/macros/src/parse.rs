@@ -8,6 +8,7 @@ use syn::{Attribute, Error, Ident, ImplItem, ImplItemFn, ItemImpl, Meta, Path, R
 use crate::docs;
 use crate::effects::restrict;
 use crate::formerly;
+use crate::handlers;
 use crate::options::{NAME_RULE, Options, ReadOptions, is_type_name};
 use crate::presence;
 use crate::signature::{Activate, Method, parse_activate, parse_check, parse_method, plain};
@@ -61,6 +62,11 @@ impl Mistakes {
 }
 
 impl GrainBlock {
+    /// The methods that typed clients have: all but HTTP handlers.
+    pub(crate) fn callable(&self) -> impl Iterator<Item = &Method> {
+        self.methods.iter().filter(|method| !method.is_handler)
+    }
+
     /// Leaves out mistaken functions. Fails if the block isn't a type's own.
     pub(crate) fn parse(options: Options, mut block: ItemImpl, mistakes: &mut Mistakes) -> Result<Self> {
         // Options with a mistake have been replaced by the defaults, which must not cause a second error.
@@ -160,6 +166,7 @@ pub(crate) struct Marks {
     internal: Option<Attribute>,
     callback: Option<Attribute>,
     users: Option<Attribute>,
+    http: Option<Attribute>,
     presence: [Option<Attribute>; 2],
     /// `#[task]` and `#[signal]`.
     task_role: [Option<Attribute>; 2],
@@ -182,6 +189,7 @@ impl Marks {
             internal: take(|attr| is_mark(attr.path(), "internal")),
             callback: take(|attr| is_mark(attr.path(), "callback")),
             users: take(|attr| is_mark(attr.path(), "users")),
+            http: take(|attr| is_mark(attr.path(), "http")),
             presence: [
                 take(|attr| is_mark(attr.path(), "on_join")),
                 take(|attr| is_mark(attr.path(), "on_leave")),
@@ -209,7 +217,8 @@ impl Marks {
         let method = users::open(method, self.users)?;
         let method = presence::hook(method, self.presence, earlier)?;
         let method = formerly::rename(method, &self.formerly)?;
-        tasks::mark(method, self.task_role, options)
+        let method = tasks::mark(method, self.task_role, options)?;
+        handlers::mark(method, self.http, options)
     }
 
     fn check_placement(&self, function: &ImplItemFn) -> Result<()> {
@@ -234,6 +243,14 @@ impl Marks {
             .filter(|_| !matches!(role(function, self), Role::Method))
         {
             let why = "`#[formerly]` must be on a `pub fn` that takes `&self` or `&mut self`";
+            return Err(Error::new_spanned(mark, why));
+        }
+        if let Some(mark) = self
+            .http
+            .as_ref()
+            .filter(|_| !matches!(role(function, self), Role::Method))
+        {
+            let why = "`#[http]` must be on a task, or on a `pub fn` that takes `&self` or `&mut self`";
             return Err(Error::new_spanned(mark, why));
         }
         let signal = self.task_role[1].as_ref();

@@ -32,6 +32,8 @@ pub(crate) struct Method {
     pub(crate) formerly: Vec<syn::LitStr>,
     /// Set for a `#[task]` or `#[signal]` method.
     pub(crate) task_role: Option<TaskRole>,
+    /// Set for an `#[http]` method, whose `params` and `value` then have the types that travel.
+    pub(crate) is_handler: bool,
     pub(crate) takes_context: bool,
     pub(crate) params: Vec<Param>,
     pub(crate) value: Type,
@@ -121,6 +123,7 @@ pub(crate) fn parse_method(
         presence: None,
         formerly: Vec::new(),
         task_role: None,
+        is_handler: false,
         takes_context,
         params,
         value,

@@ -196,7 +196,7 @@ pub(crate) fn client_name(grain: &GrainBlock) -> (Ident, Ident) {
 
 pub(crate) fn client(grain: &GrainBlock) -> TokenStream {
     let (home, name) = client_name(grain);
-    let methods = grain.methods.iter().map(client_method);
+    let methods = grain.callable().map(client_method);
     quote! {
         #[allow(dead_code, unnameable_types, reason = "only `Task` makes this type, and only if a crate asks")]
         mod #home {

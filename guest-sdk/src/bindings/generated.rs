@@ -1523,7 +1523,8 @@ pub mod granary {
             /// - `{"kind": "service", "name": "..."}`: a client with service rights; `name` is the name of its token, or null;
             /// - `{"kind": "grain", "type": "...", "key": "..."}`: a grain that made a call or sent a message;
             /// - `{"kind": "schedule", "name": "..."}`: one of this grain's schedules;
-            /// - `{"kind": "callback"}`: the result of one of this grain's HTTP requests.
+            /// - `{"kind": "callback"}`: the result of one of this grain's HTTP requests;
+            /// - `{"kind": "anonymous"}`: somebody without a user's token, who has sent a request to an HTTP handler.
             ///
             /// Later releases may add kinds and fields.
             #[allow(async_fn_in_trait)]

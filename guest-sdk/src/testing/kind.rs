@@ -20,6 +20,7 @@ pub(super) struct GrainKind {
     pub(super) version: u32,
     pub(super) former_names: &'static [(&'static str, &'static str)],
     pub(super) tasks: Option<TaskOptions>,
+    pub(super) handlers: &'static [&'static str],
     pub(super) type_id: TypeId,
     pub(super) describe: fn() -> Description,
 }
@@ -38,6 +39,7 @@ impl GrainKind {
             version: G::VERSION,
             former_names: G::FORMER_NAMES,
             tasks: G::TASKS,
+            handlers: G::HANDLERS,
             type_id: TypeId::of::<G>(),
             describe: G::describe,
         }

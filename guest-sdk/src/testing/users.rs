@@ -53,7 +53,13 @@ impl Place {
         let description = self.catalog.description(grain).map_err(|_| forbidden())?;
         let method = |name: &str| description.methods.iter().find(|method| method.name == name);
         let topic = |name: &str| description.topics.iter().find(|topic| topic.name == name);
+        let handlers = self.catalog.kind(grain).map_or(&[][..], |kind| kind.handlers);
         let rule = match action {
+            Action::Call(name)
+                if handlers.contains(&name.as_str()) && method(name).is_some_and(|it| it.users.is_none()) =>
+            {
+                return Ok(());
+            }
             Action::Call(name) => method(name).and_then(|method| method.users),
             Action::Subscribe(name) => topic(name).and_then(|topic| topic.users),
         };

@@ -1,7 +1,7 @@
 // Type-checks a script, and reads the methods, fields and topics of the grain types that it exports.
 
 import path from 'node:path';
-import { type SourceFile, SyntaxKind } from 'typescript/ast';
+import { isDecorator, type SourceFile, SyntaxKind } from 'typescript/ast';
 import {
   type API,
   type Checker,
@@ -12,6 +12,7 @@ import {
   type Symbol as TsSymbol,
   type Type,
 } from 'typescript/sync';
+import { REQUEST_SCHEMA, RESPONSE_SCHEMA } from '../src/handler-protocol.ts';
 import type { Setup } from '../src/runtime/handler.ts';
 import type { Schema, Signatures } from '../src/schema.ts';
 import { findGrainClasses, type GrainClass } from './classes.ts';
@@ -19,7 +20,7 @@ import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
 import { HiddenFields } from './private.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
-import { isScriptFile, Origins, STANDARD_LIBRARY } from './sources.ts';
+import { isScriptFile, modifiersOf, Origins, STANDARD_LIBRARY } from './sources.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
@@ -132,7 +133,11 @@ function readMethod(types: Types, method: TsSymbol): Signatures['methods'][0] {
   if (hasModifier(method, SyntaxKind.AbstractKeyword)) throw problem(method, 'a method cannot be abstract');
   const node = declarationOf(method);
   if (node) checkWaits(types.origins, method.name, node);
-  const params = signature.getParameters().map((param, index, all) => {
+  const decorators = modifiersOf(node).filter(isDecorator);
+  const isHandler = decorators.some((decorator) => types.origins.sdkFunction(decorator) === 'http');
+  const [given, result] = [signature.getParameters(), checker.getAwaitedType(signature.getReturnType())];
+  if (isHandler) checkHandler(checker, method, given, result);
+  const readParam = (param: TsSymbol, index: number, all: readonly TsSymbol[]) => {
     const declaration = declarationOf(param);
     const required = !checker.isOptionalParameter(declaration as Parameters<Checker['isOptionalParameter']>[0]);
     // A destructured parameter has no name.
@@ -140,19 +145,29 @@ function readMethod(types: Types, method: TsSymbol): Signatures['methods'][0] {
     const what = `the parameter \`${name}\``;
     const schema = schemaOf(types, checker.getTypeOfSymbol(param), required ? 'input' : 'optional', method, what);
     return { name: name.replace(/^_+(?=.)/, ''), schema, required };
-  });
-  const result = checker.getAwaitedType(signature.getReturnType());
+  };
   const errors = thrown.reachableFrom(node);
   return {
     name: method.name,
     doc: checker.getDocumentationCommentOfSymbol(method),
-    params,
-    result: schemaOf(types, result, 'output', method, 'the result'),
+    params: isHandler ? [{ name: 'request', schema: REQUEST_SCHEMA, required: true }] : given.map(readParam),
+    result: isHandler ? RESPONSE_SCHEMA : schemaOf(types, result, 'output', method, 'the result'),
     error:
       errors.length > 0
         ? explained(method, 'an error', () => new Schemas(checker, 'output', hidden).ofErrors(errors))
         : null,
   };
+}
+
+function checkHandler(checker: Checker, method: TsSymbol, params: readonly TsSymbol[], result?: Type): void {
+  const [request, response] = ['Request', 'Response'].map((name) => {
+    const symbol = checker.resolveName(name, SymbolFlags.Type);
+    return symbol && checker.getDeclaredTypeOfSymbol(symbol);
+  });
+  const fits = (from?: Type, to?: Type) => !from || !to || checker.isTypeAssignableTo(from, to);
+  const [param, ...others] = params.map((symbol) => checker.getTypeOfSymbol(symbol));
+  if (others.length === 0 && fits(request, param) && fits(result, response)) return;
+  throw problem(method, 'an `@http` method takes a `Request` and returns a `Response`');
 }
 
 function schemaOf(

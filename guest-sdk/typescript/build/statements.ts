@@ -11,7 +11,7 @@ import {
 } from 'typescript/ast';
 import type { Checker } from 'typescript/sync';
 
-const NEED_A_METHOD = ['grain', 'send', 'schedule', 'fetch'];
+const NEED_A_METHOD = ['grain', 'send', 'schedule', 'fetch', 'forward'];
 
 export function checkStatements(checker: Checker, file: SourceFile): void {
   const visit = (node: Node): void => {

@@ -1,10 +1,11 @@
 // `ctx`: the current turn's grain, request and caller, and its calls and effects.
 
 import { type Class, className } from './classes.ts';
-import { running, typeName } from './decorators.ts';
+import { grainOptions, running, typeName } from './decorators.ts';
 import { project } from './edition.ts';
 import { accepted } from './errors.ts';
 import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
+import { forwardingResponse } from './forward.ts';
 import { writeArguments } from './output.ts';
 import { call, parameterNames } from './runtime/calls.ts';
 import { decodeArguments } from './runtime/description.ts';
@@ -15,7 +16,7 @@ import { awaitCall, awaitCondition, awaitResponse, awaitSignal, awaitTime } from
 
 /** An end user with a verified token. */
 export interface User {
-  /** The token's `sub`. */
+  /** The token's `sub`, after its provider's `subject-prefix`. */
   subject: string;
   claims: Record<string, unknown>;
 }
@@ -26,7 +27,13 @@ export type Caller =
   | { kind: 'service'; name: string | null }
   | { kind: 'grain'; type: string; key: string }
   | { kind: 'schedule'; name: string }
-  | { kind: 'callback' };
+  | { kind: 'callback' }
+  | GranaryCallers[keyof GranaryCallers];
+
+declare global {
+  /** Further kinds come with `"types": ["grain"]`, so that an older project's exhaustive `switch` still compiles. */
+  interface GranaryCallers {}
+}
 
 /** Durations are in milliseconds. `zone` is an IANA name, and `UTC` by default. */
 export type Timing = { after: number } | { at: Date | number } | { every: number } | { cron: string; zone?: string };
@@ -70,6 +77,9 @@ export type Client<T> = {
 };
 
 type Sender<T> = { [K in MethodNames<T>]: (...args: Args<T[K]>) => void };
+type Handlers<T> = {
+  [K in MethodNames<T> as T[K] extends (request: Request) => Response | Promise<Response> ? K : never]: () => Response;
+};
 type Callbacks<T> = {
   [K in MethodNames<T>]: (...args: Args<T[K]> extends [...infer A, FetchResult] ? A : never) => bigint;
 };
@@ -198,6 +208,16 @@ export const ctx = {
       type,
       (method, args) => void accepted(host.send(typeName(type as Class), key, method, args, delay)),
     );
+  },
+
+  /**
+   * In a stateless type's `@http` method, `return ctx.forward(Room, key).page()` passes the request on to a handler of
+   * another grain. The caller stays the same. Headers that are added to this response are added to the final one.
+   */
+  forward<T>(type: Class<T> | string, key: string): Handlers<T> {
+    requireString(key, "a grain's key");
+    if (!grainOptions.get(running.type)?.stateless) throw new TypeError('only a stateless type can forward a request');
+    return forwarding((handler) => forwardingResponse({ type: typeName(type as Class), key, handler }));
   },
 
   /** Schedules a method of this grain, given its class, replacing any schedule of that name. */

@@ -36,7 +36,7 @@ export interface GrainOptions<T = never> {
 
 /** Conditions that an end user must meet. */
 export interface UserRule {
-  /** The name of a claim that must equal the grain's key, or be an array that contains it. */
+  /** The name or dotted path of a claim that must equal the grain's key, or be an array that contains it. */
   key?: string;
   /** The name of a read method that must return `true`. */
   hook?: string;
@@ -56,6 +56,7 @@ export interface MethodOptions {
   isCallback?: boolean;
   task?: true;
   signal?: true;
+  http?: true;
 }
 
 /** Fits both standard and experimental decorators. */
@@ -124,6 +125,12 @@ export const task = setting({ task: true });
  * argument if it returns nothing. A parameter named `task` selects a task by its ID.
  */
 export const signal = setting({ signal: true });
+
+/**
+ * The method takes a `Request` and returns a `Response`, and may also be a `@read` or a `@task`. It gets no requests until
+ * an operator runs `granary mount`, and then gets anybody's, unless it has `@users`.
+ */
+export const http = setting({ http: true });
 
 /** Only grains and schedules may call the method. */
 export const internal = setting({ visibility: 'internal' });

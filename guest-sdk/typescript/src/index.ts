@@ -18,6 +18,7 @@ export {
   formerly,
   type GrainOptions,
   grain,
+  http,
   internal,
   onJoin,
   onLeave,

@@ -42,6 +42,7 @@ pub mod effects;
 pub mod grains;
 pub mod logs;
 pub mod modules;
+pub mod mounts;
 pub mod problem;
 pub mod queries;
 pub mod states;

@@ -13,7 +13,7 @@ use crate::system::Encoding;
 pub enum Identity {
     /// A client with service rights, and the name of its token if it has one.
     Service(Option<Arc<str>>),
-    /// An end user with a verified token.
+    /// An end user: one with a verified token, or an [anonymous](User::anonymous) one.
     User(Arc<User>),
     /// A grain, by a call or a message.
     Grain(GrainName),
@@ -32,6 +32,23 @@ pub struct User {
     pub claims: Arc<str>,
     /// The token's `exp`, in Unix milliseconds.
     pub expires_ms: u64,
+}
+
+impl User {
+    /// The caller of an HTTP handler who has shown no token. Every restriction on users applies to it. Limits per user go
+    /// by `subject`, which guests do not see.
+    pub fn anonymous(subject: &str) -> User {
+        User {
+            subject: subject.into(),
+            claims: "{}".into(),
+            expires_ms: u64::MAX,
+        }
+    }
+
+    /// A verified token always has claims.
+    pub fn is_anonymous(&self) -> bool {
+        &*self.claims == "{}"
+    }
 }
 
 impl Identity {

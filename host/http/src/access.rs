@@ -32,6 +32,6 @@ pub(super) use needs::Need;
 pub use owner::OwnerSocket;
 pub(super) use rights::{Act, Rights};
 pub use security::SecurityError;
-pub(super) use security::{Principal, Purpose, Security, bearer};
+pub(super) use security::{Principal, Purpose, Security, bearer, bearer_in, host};
 pub use tokens::TokenFileError;
 pub(super) use trail::{About, Trail};

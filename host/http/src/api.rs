@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::State;
@@ -10,16 +11,18 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::IntoResponse;
 use granary_base::audit::Audit;
 use granary_base::spans::Spans;
+use granary_core::admission::Source;
 use granary_core::api::Code;
-use granary_core::id::{RequestId, SpanId};
+use granary_core::id::{GrainName, RequestId, SpanId};
 use granary_core::identity::Identity;
-use granary_runtime::calls::{AdmissionControl, CallTimes};
+use granary_runtime::calls::{AdmissionControl, AdmittedCall, CallTimes};
 use granary_services::deploy::Deployed;
 use tokio::sync::{Semaphore, watch};
 
 use super::access::{Act, Principal, Rights, Security};
 use super::arguments::body::{self, Limits};
 use super::config::HttpConfig;
+use super::connection::arrival::Ends;
 use super::error::HttpError;
 use super::facts::HostFacts;
 use super::headers::Client;
@@ -68,6 +71,8 @@ pub(super) struct Caller {
     /// What the request's parts are parts of, if it's traced.
     pub(super) span: Option<SpanId>,
     pub(super) client: Client,
+    /// The connection, whose peer is a proxy if it is not the client.
+    pub(super) ends: Ends,
     pub(super) by: Principal,
     pub(super) rights: Rights,
 }
@@ -76,7 +81,7 @@ impl Caller {
     /// The caller of a request from `address`.
     pub(super) fn new(
         (id, span): (RequestId, Option<SpanId>),
-        address: IpAddr,
+        (address, ends): (IpAddr, Ends),
         by: Principal,
         rights: Rights,
     ) -> Caller {
@@ -89,6 +94,7 @@ impl Caller {
             id,
             span,
             client: Client { identity, address },
+            ends,
             by,
             rights,
         }
@@ -180,6 +186,34 @@ impl Api {
             }
         }
     }
+}
+
+impl Api {
+    /// Queues a call while the workers are saturated, or refuses it because of load.
+    pub(super) async fn admit_call(&self, grain: &GrainName, timeout: Duration) -> Result<AdmittedCall<'_>, HttpError> {
+        let admitted = self.admission_control.admit(Source::Client, grain, timeout).await;
+        admitted
+            .inspect_err(|_| self.metrics.surplus_refused.inc())
+            .map_err(HttpError::from)
+    }
+
+    /// Records how a call has ended, and delays one that was refused because of load.
+    pub(super) async fn end_call(&self, took: Duration, timeout: Duration, failure: Option<Code>) {
+        self.call_times
+            .count(took, failure.is_some_and(|code| code.status() >= 500));
+        if failure.is_some_and(is_load) {
+            // The connection's next request is not read meanwhile, which is the backpressure.
+            let delay = self.admission_control.refusal_delay().min(timeout.saturating_sub(took));
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
+        }
+    }
+}
+
+/// Whether a call was refused because of load.
+pub(super) fn is_load(code: Code) -> bool {
+    matches!(code, Code::Overloaded | Code::MailboxFull)
 }
 
 impl Drop for Place<'_> {

@@ -274,6 +274,7 @@ mod tests {
             stale_ms: None,
             task: false,
             signal: false,
+            http: false,
             params,
             result: serde_json::Value::Null,
             error: None,

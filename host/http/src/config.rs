@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use granary_core::admission::Settings;
 use granary_services::cluster::HttpAddress;
+use ipnet::IpNet;
 
 use crate::connection::tls::TlsFiles;
 
@@ -36,6 +37,8 @@ pub struct HttpConfig {
     pub dev_key: Option<DevKey>,
     /// A directory whose files are served to anybody, at the paths that are not the host's own.
     pub static_dir: Option<PathBuf>,
+    /// The listener for handlers, static files and end users.
+    pub app: AppConfig,
     /// The longest request body in bytes, except a module's. 8 MiB: stops one request from filling the host's memory.
     pub body_limit: usize,
     /// The longest module in bytes. 16 MiB.
@@ -96,6 +99,11 @@ impl HttpConfig {
         HttpAddress { socket, is_tls }
     }
 
+    /// The URL of the application's listener, if there is one.
+    pub fn app_url(&self) -> Option<String> {
+        self.app.listen.map(|socket| self.url(socket).to_string())
+    }
+
     /// The settings of admission control for this many worker threads.
     pub fn admission(&self, threads: usize) -> Settings {
         let nanos = |target: Duration| u64::try_from(target.as_nanos()).unwrap_or(u64::MAX);
@@ -119,6 +127,7 @@ impl Default for HttpConfig {
             user_rate: 100,
             dev_key: None,
             static_dir: None,
+            app: AppConfig::default(),
             body_limit: 8 << 20,
             module_limit: 16 << 20,
             body_memory_limit: 256 << 20,
@@ -140,6 +149,27 @@ impl Default for HttpConfig {
             default_deadline: Duration::from_secs(10),
             deadline_limit: Duration::from_secs(60),
             drain_timeout: Duration::from_secs(10),
+        }
+    }
+}
+
+/// The application's listener, which is public and never grants service rights.
+#[derive(Clone, Debug)]
+pub struct AppConfig {
+    /// None by default.
+    pub listen: Option<SocketAddr>,
+    /// Requests to handlers per second from one address without a user's token. 100: such requests can create grains.
+    pub rate: u32,
+    /// The peers whose `x-forwarded-for` and `x-forwarded-proto` are believed.
+    pub proxies: Vec<IpNet>,
+}
+
+impl Default for AppConfig {
+    fn default() -> AppConfig {
+        AppConfig {
+            listen: None,
+            rate: 100,
+            proxies: Vec::new(),
         }
     }
 }

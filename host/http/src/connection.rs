@@ -126,7 +126,10 @@ pub(super) async fn turn_away<S: Stream>(api: Arc<Api>, accepted: Accepted<S>, r
 impl Api {
     /// The TLS that a connection must speak, if any.
     pub(super) fn tls_for(&self, ends: Ends) -> Option<&Tls> {
-        self.security.tls.as_ref().filter(|_| ends.entrance == Entrance::Port)
+        self.security
+            .tls
+            .as_ref()
+            .filter(|_| ends.entrance != Entrance::OwnerSocket)
     }
 }
 
@@ -158,7 +161,8 @@ async fn serve_http1<S: Stream>(
             ending = &mut ended, if !is_closing.load(Ordering::Relaxed) => {
                 let is_suspended = ending == Ending::Restart && activity.is_at_rest();
                 // Nothing was read or written since the connection was polled, so what the library has read is all.
-                if is_suspended && api.tls_for(ends).is_none() {
+                // The next process takes every connection that it gets for one of the API's.
+                if is_suspended && api.tls_for(ends).is_none() && ends.entrance != Entrance::App {
                     let http1::Parts { io, read_buf, .. } = connection.into_parts()?;
                     return Some(io.into_inner().at_rest(&read_buf));
                 }

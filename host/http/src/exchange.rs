@@ -5,9 +5,8 @@ use std::time::Instant;
 
 use axum::body::Bytes;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, Request, header};
+use axum::http::{HeaderValue, Method, Request, header};
 use granary_base::spans::{OpenSpan, TraceParent};
-use granary_core::admission::Source;
 use granary_core::api::Code;
 use granary_core::id::{GrainName, RequestId, SpanId};
 use granary_runtime::calls::Queued;
@@ -16,15 +15,16 @@ use hyper::body::Body;
 use tower::ServiceExt;
 
 use super::access::{Need, Principal, Purpose, Trail, remove_ticket, request_id};
-use super::api::{Api, Caller, ROUTED, closed_to_users};
+use super::api::{Api, Caller, ROUTED, closed_to_users, is_load};
 use super::arguments::{body, path};
-use super::connection::arrival::Ends;
+use super::connection::arrival::{Ends, Entrance};
+use super::cors::{allow_origin, preflight_reply};
 use super::dashboard;
 use super::error::HttpError;
 use super::headers;
 use super::metrics::Metrics;
 use super::routes::{grains, invoke};
-use super::{ReplyBody, Response, full, static_files};
+use super::{ReplyBody, Response, app, static_files};
 
 /// Counts a request as long as it's worked on, also when its client goes away.
 struct InFlight<'a>(&'a Metrics);
@@ -83,7 +83,8 @@ where
     if let Some(origin) = allowed_origin {
         allow_origin(headers, origin);
     }
-    if code == Some(Code::Unauthenticated) && ends.peer.ip().to_canonical().is_loopback() {
+    let is_local = ends.peer.ip().to_canonical().is_loopback() && ends.entrance != Entrance::App;
+    if code == Some(Code::Unauthenticated) && is_local {
         headers.extend(api.owner.clone().map(|path| (headers::OWNER_SOCKET, path)));
     }
     if let Some(span) = &mut span {
@@ -144,13 +145,25 @@ where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<axum::BoxError>,
 {
-    let path = parts.uri.path();
+    let (path, mut address) = (parts.uri.path(), ends.peer.ip());
+    if ends.entrance == Entrance::App {
+        address = app::client_address(&api.config.app, address, &parts.headers);
+        let arrival = app::Arrival {
+            id,
+            span,
+            ends,
+            address,
+        };
+        if let Some(response) = Box::pin(app::answer(api, arrival, parts, body, allowed_origin)).await? {
+            return Ok(response);
+        }
+    }
     let static_dir = api
         .config
         .static_dir
         .as_deref()
         .filter(|_| static_files::is_wanted(parts));
-    let purpose = static_dir.map_or_else(|| purpose(parts), |_| Purpose::Page);
+    let purpose = static_dir.map_or_else(|| purpose(parts, ends.entrance), |_| Purpose::Page);
     let pass = api.admit(parts, ends, purpose).await;
     // Without CORS headers, a page could not tell a 401 from a network error.
     let pass = pass.inspect_err(|_| *allowed_origin = api.security.listed_origin(&parts.headers))?;
@@ -162,7 +175,7 @@ where
     if let Some(root) = static_dir {
         return Box::pin(static_files::serve(root, parts)).await;
     }
-    let caller = Caller::new((id, span), ends.peer.ip(), pass.by, pass.rights);
+    let caller = Caller::new((id, span), (address, ends), pass.by, pass.rights);
     if let Some(grain) = path.strip_prefix(path::PREFIX) {
         return match path::parse(grain)? {
             path::Target::Method(grain, method) => call(api, &caller, parts, (grain, &method), body).await,
@@ -188,31 +201,19 @@ where
     let arrived = tokio::time::Instant::now();
     // An invalid header is reported later, after the caller's rights have been checked.
     let timeout = headers::timeout(&parts.headers, &api.config).unwrap_or(api.config.default_deadline);
-    let is_load = |error: &HttpError| matches!(error.code(), Code::Overloaded | Code::MailboxFull);
-    let called = match api.admission_control.admit(Source::Client, &grain, timeout).await {
+    let called = match api.admit_call(&grain, timeout).await {
         Ok(mut admitted) => {
             // Boxed, so that a connection or a queued call does not hold this state, nor push it out of the CPU cache.
             let called = Box::pin(invoke::call(api, caller, parts, (grain, method), body, &mut admitted)).await;
-            if !called.as_ref().is_err_and(is_load) {
+            if !called.as_ref().is_err_and(|error| is_load(error.code())) {
                 admitted.answered();
             }
             called
         }
-        Err(refusal) => {
-            api.metrics.surplus_refused.inc();
-            Err(refusal.into())
-        }
+        Err(refusal) => Err(refusal),
     };
-    let (took, error) = (arrived.elapsed(), called.as_ref().err());
-    let has_failed = error.is_some_and(|error| error.code().status() >= 500);
-    api.call_times.count(took, has_failed);
-    if error.is_some_and(is_load) {
-        // The connection's next request is not read meanwhile, which is the backpressure.
-        let delay = api.admission_control.refusal_delay().min(timeout.saturating_sub(took));
-        if !delay.is_zero() {
-            tokio::time::sleep(delay).await;
-        }
-    }
+    let (took, failure) = (arrived.elapsed(), called.as_ref().err().map(HttpError::code));
+    api.end_call(took, timeout, failure).await;
     // The wait for a task is no load, and no call's latency.
     let started = called
         .as_ref()
@@ -275,13 +276,15 @@ where
 }
 
 /// The purpose of a request. Balancers that were told nothing else ask `OPTIONS /`.
-fn purpose(parts: &Parts) -> Purpose {
+fn purpose(parts: &Parts, entrance: Entrance) -> Purpose {
     let is_question = parts.method == Method::OPTIONS;
     match parts.uri.path() {
         _ if is_question && parts.headers.contains_key(header::ORIGIN) => Purpose::Preflight,
         "/healthz" | "/readyz" => Purpose::Probe(parts.version),
         // A browser cannot set headers on a WebSocket, which therefore asks for the token in its first message.
         "/v1/socket" if is_bare_upgrade(parts) => Purpose::Page,
+        // Under `granary dev`, a page signs in there.
+        "/v1/dev/token" if entrance == Entrance::App => Purpose::Page,
         "/" if is_question => Purpose::Probe(parts.version),
         "/" | "/dashboard" => Purpose::Page,
         path if path.starts_with(dashboard::FOLDER) => Purpose::Page,
@@ -292,31 +295,6 @@ fn purpose(parts: &Parts) -> Purpose {
 fn is_bare_upgrade(parts: &Parts) -> bool {
     let has = |name| parts.headers.contains_key(name);
     has(header::UPGRADE) && !has(header::AUTHORIZATION) && parts.uri.query().is_none()
-}
-
-fn allow_origin(headers: &mut HeaderMap, origin: HeaderValue) {
-    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(header::VARY, HeaderValue::from_static("origin"));
-    let exposed = "granary-request-id, granary-seq, granary-revision, granary-durability, granary-read, granary-host, retry-after, \
-                   www-authenticate, etag, granary-task, granary-grain-host";
-    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
-}
-
-/// The reply to a browser that asks whether a page may send a request. The page's origin was checked before.
-fn preflight_reply(request: &HeaderMap) -> Response {
-    let mut response = Response::new(full(Bytes::new()));
-    *response.status_mut() = axum::http::StatusCode::NO_CONTENT;
-    let headers = response.headers_mut();
-    let methods = HeaderValue::from_static("GET, HEAD, POST, PUT, DELETE");
-    headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
-    // The origin is trusted, so it may send any header, including those that tracing libraries add by themselves.
-    let usual = "authorization, content-type, idempotency-key, granary-timeout, granary-read, traceparent, tracestate, \
-                 last-event-id";
-    let requested = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
-    let allowed = requested.unwrap_or(HeaderValue::from_static(usual));
-    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, allowed);
-    headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("600"));
-    response
 }
 
 /// A path as logs and traces have it: a caller decides how long it is.

@@ -3,8 +3,9 @@
 //! For fuzz targets, and for this folder's own tests, which feed it seeded nonsense.
 
 use axum::http::{HeaderValue, header};
-use granary_core::id::GrainId;
+use granary_core::id::{GrainId, GrainType};
 use granary_core::idempotency;
+use granary_runtime::type_config::{Mount, Pattern};
 use granary_schema::description::{Contract, Method, MethodKind, Param};
 use serde_json::value::RawValue;
 
@@ -58,11 +59,12 @@ pub fn http_arguments(bytes: &[u8]) {
     }
 }
 
-/// Reads bytes as a text file, and each of its lines as a duration, an allowed origin and an allowed host.
+/// Reads bytes as a text file, and each of its lines as a duration, an allowed origin, an allowed host and a mount.
 ///
 /// # Panics
 ///
-/// When a duration is not a whole number of milliseconds, or a pattern matches a name that it does not mention.
+/// When a duration is not a whole number of milliseconds, a pattern matches a name that it does not mention, or a
+/// mount is not read back as it is stored.
 #[doc(hidden)]
 pub fn settings(bytes: &[u8]) {
     let text = granary_base::text_file::decode(bytes).unwrap_or_default();
@@ -72,6 +74,12 @@ pub fn settings(bytes: &[u8]) {
                 granary_base::duration::parse(&format!("{}ms", time.as_millis())),
                 Ok(time)
             );
+        }
+        let (path, key) = line.split_once(' ').unwrap_or((line, "key"));
+        let kind = GrainType::new("t").expect("the name is valid");
+        let mount = |path: &str, key: &str| Mount::new(Pattern::parse(path)?, kind.clone(), key, String::new());
+        if let Ok(parsed) = mount(path, key) {
+            assert_eq!(mount(&parsed.pattern.to_string(), &parsed.key_template()), Ok(parsed));
         }
         let origin = OriginPattern::parse(line).ok();
         // Derived from the input, so that a fuzzer cannot copy it into a pattern.
@@ -114,6 +122,7 @@ fn plain() -> Method {
         stale_ms: None,
         task: false,
         signal: false,
+        http: false,
         params: vec![
             param("a", "integer", true),
             param("b", "string", false),

@@ -15,6 +15,7 @@
 //! | `/v1/cluster`, `/v1/cluster/token`, `.../rotate`, `.../migrate`, `.../restart` | GET, POST | `cluster` |
 //! | `/v1/cluster/drain`, `.../recover`, `.../hosts/{host}` | POST, DELETE | `members` |
 //! | `/v1/tickets`, `/v1/dev/token` | POST | `credentials` |
+//! | `/v1/mounts`, `/v1/mounts/{path}` | GET, PUT, DELETE | `mounts` |
 //! | `/v1/cluster/backup`, `/v1/cluster/resume` | POST | `backup` |
 //! | `/healthz`, `/readyz`, `/metrics` | GET | `admin` |
 //! | `/v1/logs`, `/v1/activity` | GET | `logs`, `activity` |
@@ -26,14 +27,18 @@
 //! since a key may hold any character and calls are the hot path; axum routes the rest. Code that refuses a request
 //! returns a `CallFailure`; `error` alone turns that into a status and a document.
 //!
+//! Requests to the application's listener go to `app` first, which passes only the routes for end users on.
+//!
 //! **Not here:** what a call does. This module knows calls, operations and modules by their interfaces, and nothing of
 //! guests or storage.
 
 mod access;
 mod api;
+mod app;
 mod arguments;
 mod config;
 mod connection;
+mod cors;
 mod dashboard;
 mod error;
 mod exchange;
@@ -61,7 +66,7 @@ use axum::body::Bytes;
 use http_body_util::{Either, Full};
 
 pub use access::{OwnerSocket, SecurityError, TokenFileError};
-pub use config::{DevKey, HttpConfig, KeySource, UserConfig};
+pub use config::{AppConfig, DevKey, HttpConfig, KeySource, UserConfig};
 pub use connection::Ending;
 pub use connection::tls::TlsFiles;
 pub use facts::HostFacts;

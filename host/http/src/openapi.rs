@@ -27,7 +27,7 @@ pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
         for method in description
             .methods
             .iter()
-            .filter(|method| method.visibility.is_public())
+            .filter(|method| method.visibility.is_public() && !method.http)
         {
             let operations = Services::new(kind, method, &mut schemas);
             paths.insert(

@@ -27,6 +27,7 @@ pub(super) mod invoke;
 pub(super) mod logs;
 mod members;
 pub(super) mod modules;
+mod mounts;
 mod openapi;
 pub(super) mod queries;
 mod restore;
@@ -67,6 +68,8 @@ pub(super) fn table(api: Arc<Api>) -> Router {
             "/v1/config/{type}/{section}/{name}",
             put(type_config::put).delete(type_config::delete),
         )
+        .route("/v1/mounts", get(mounts::list))
+        .route("/v1/mounts/{path}", put(mounts::put).delete(mounts::delete))
         .route("/v1/cluster", get(cluster::view))
         .route("/v1/cluster/token", post(cluster::token))
         .route("/v1/cluster/rotate", post(cluster::rotate))

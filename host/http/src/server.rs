@@ -45,6 +45,8 @@ pub enum ServeError {
 pub struct Sockets {
     /// Where HTTP listens.
     pub port: TcpListener,
+    /// The application's listener.
+    pub app: Option<TcpListener>,
     /// The socket by which the data folder's owner comes in.
     pub owner: OwnerSocket,
     /// Connections by the port.
@@ -103,11 +105,17 @@ impl Server {
         self.api.config.url(self.api.facts.address).to_string()
     }
 
+    /// The URL of the application's listener, if there is one.
+    pub fn app_url(&self) -> Option<String> {
+        self.api.config.app_url()
+    }
+
     /// Answers requests until `end` is ready, then lets the open ones end, for `drain_timeout` at most. Returns the
     /// sockets if the host restarts.
     pub async fn serve(self, sockets: Sockets, end: impl Future<Output = Ending> + Send) -> Option<Sockets> {
         let entrances = Entrances {
             port: sockets.port,
+            app: sockets.app,
             owner: sockets.owner,
             left: sockets.connections,
         };
@@ -123,6 +131,7 @@ impl Server {
         };
         Some(Sockets {
             port: entrances.port,
+            app: entrances.app,
             owner: entrances.owner,
             connections: at_rest.into_iter().filter_map(by_port).chain(entrances.left).collect(),
         })

@@ -5,7 +5,7 @@
 //!
 //! - the memory file with the memories of grains that have an instance,
 //! - the [`Manifest`]: which memory is whose, what else a grain needs to go on, and the parked grains,
-//! - the sockets: the port, the owner's socket, and connections at rest,
+//! - the sockets: the port, the owner's socket, the application's listener, and connections at rest,
 //! - the previous binary with its arguments and the text of its configuration file, for a fallback.
 //!
 //! ```text
@@ -39,6 +39,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use granary_core::resident::EncodedGrain;
 use rustix::fs::{FileType, MemfdFlags, fstat, memfd_create};
+use rustix::net::sockopt::socket_acceptconn;
 
 pub use self::check::{Checked, Successor, asked, confirm, inventory};
 pub use self::manifest::{Manifest, ManifestError};
@@ -68,6 +69,8 @@ pub struct Handover {
     program: OwnedFd,
     arguments: OwnedFd,
     connections: Mutex<Vec<OwnedFd>>,
+    /// The application's listener. It follows the connections in the socket, where older releases ignore it.
+    app: Option<OwnedFd>,
     /// The text of the configuration file that `program` started with. Older releases send none. It follows the
     /// connections in the socket, where those releases ignore it.
     config_text: OnceLock<OwnedFd>,
@@ -80,7 +83,7 @@ impl Handover {
     pub fn new(
         manifest: &Manifest<EncodedGrain>,
         memories: BorrowedFd<'_>,
-        port: OwnedFd,
+        (port, app): (OwnedFd, Option<OwnedFd>),
         owner: OwnedFd,
         connections: Vec<OwnedFd>,
     ) -> io::Result<Handover> {
@@ -92,6 +95,7 @@ impl Handover {
             program: File::open("/proc/self/exe")?.into(),
             arguments: arguments()?,
             connections: Mutex::new(connections),
+            app,
             config_text: OnceLock::new(),
             is_last: false,
         })
@@ -124,6 +128,10 @@ impl Handover {
             true => files.pop_if(is_file),
             false => None,
         };
+        let app = match files.len() > FIXED_FILES {
+            true => files.pop_if(|socket| socket_acceptconn(socket).unwrap_or(false)),
+            false => None,
+        };
         let mut files = files.into_iter();
         let mut next = || files.next().ok_or(io::ErrorKind::UnexpectedEof);
         Ok(Some(Handover {
@@ -134,6 +142,7 @@ impl Handover {
             program: next()?,
             arguments: next()?,
             connections: Mutex::new(files.collect()),
+            app,
             config_text: config_text.map_or_else(OnceLock::new, OnceLock::from),
             is_last,
         }))
@@ -174,6 +183,11 @@ impl Handover {
     /// The socket that listens for HTTP.
     pub fn port(&self) -> io::Result<OwnedFd> {
         self.port.try_clone()
+    }
+
+    /// The application's listener, if there was one.
+    pub fn app(&self) -> io::Result<Option<OwnedFd>> {
+        self.app.as_ref().map(OwnedFd::try_clone).transpose()
     }
 
     /// The owner's socket.
@@ -228,7 +242,8 @@ impl Handover {
             &self.arguments,
         ];
         let send = |connections: &[OwnedFd]| {
-            let files = fixed.into_iter().chain(connections).chain(self.config_text.get());
+            let files = fixed.into_iter().chain(connections).chain(&self.app);
+            let files = files.chain(self.config_text.get());
             descriptors::send(&files.map(AsFd::as_fd).collect::<Vec<_>>())
         };
         let socket = send(&connections).or_else(|error| {

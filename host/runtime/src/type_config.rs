@@ -1,10 +1,11 @@
-//! What an operator sets for each type: configuration values, secrets and allowed origins.
+//! What an operator sets for each type: configuration values, secrets and allowed origins, and the mounts of handlers.
 //!
 //! All of it is one versioned table, which every host keeps in memory and in a file. A standalone host changes the file
 //! directly. In a cluster the table is agreed on first, and the file is a copy for the next start.
 //!
 //! **Not here:** the table's rules (`table`), encryption (`secrets`), replication (`replicated`).
 
+mod mounts;
 mod pause;
 mod replicated;
 mod rotation;
@@ -24,6 +25,7 @@ pub use granary_outgoing::Origin;
 use granary_outgoing::{Failure, FailureCode, Grant, Place, Request};
 use granary_storage::{Damage, StorageError, type_config as file};
 
+pub use self::mounts::{Mount, Mounts, Pattern};
 use self::replicated::Replicated;
 use self::secrets::{Binding, SecretKey};
 use self::table::{ConfigTable, Edit};
@@ -70,6 +72,8 @@ pub struct TypeConfigs {
     /// Still decrypts during a rotation.
     previous_key: Option<SecretKey>,
     table: RwLock<Arc<ConfigTable>>,
+    /// Those of `table`, ready for matching.
+    mounts: RwLock<Arc<Mounts>>,
     /// Held during a change, so that none is lost when the host enters a cluster.
     changing: tokio::sync::Mutex<()>,
     /// Held while the file is written.
@@ -109,6 +113,18 @@ impl TypeConfigs {
     pub async fn change(self: &Arc<Self>, kind: GrainType, change: Change) -> Result<(), CallFailure> {
         let edit = self.edit_of(&kind, change)?;
         self.apply(kind, edit).await
+    }
+
+    /// Returns the current mounts.
+    pub fn mounts(&self) -> Arc<Mounts> {
+        self.mounts.read().expect("no panic under this lock").clone()
+    }
+
+    /// Adds a mount durably, in place of any that matches the same requests. `None` removes that one.
+    pub async fn set_mount(self: &Arc<Self>, pattern: &Pattern, mount: Option<&Mount>) -> Result<(), CallFailure> {
+        let any_type = GrainType::new("all").expect("the name is valid");
+        let edit = Edit::Mount(pattern.shape(), mount.map(Mount::encode));
+        self.apply(any_type, edit).await
     }
 
     async fn apply(self: &Arc<Self>, kind: GrainType, edit: Edit) -> Result<(), CallFailure> {
@@ -301,6 +317,8 @@ impl TypeConfigs {
             );
         }
         drop(secrets);
+        let mounts = Mounts::decode(table.mounts());
+        *self.mounts.write().expect("no panic under this lock") = Arc::new(mounts);
         *self.table.write().expect("no panic under this lock") = Arc::new(table);
     }
 }

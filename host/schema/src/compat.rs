@@ -113,8 +113,16 @@ fn of_method(old: &Method, new: &Method, found: &mut Vec<String>) {
         found.push(format!("`{name}` became internal: clients can no longer call it"));
     }
     // A stricter rule is no breaking change: it must be easy to close a hole.
-    if old.users.is_some() && new.users.is_none() {
-        found.push(format!("`{name}` is no longer open to users"));
+    match (old.http, new.http, old.users.is_some() && new.users.is_none()) {
+        (true, false, _) => found.push(format!("`{name}` is no longer an HTTP handler")),
+        (false, true, _) => found.push(format!("`{name}` became an HTTP handler")),
+        (true, true, true) => found.push(format!("the HTTP handler `{name}` no longer requires a user's token")),
+        (false, false, true) => found.push(format!("`{name}` is no longer open to users")),
+        _ => {}
+    }
+    // Its clients see neither its kind nor its schemas.
+    if old.http && new.http {
+        return;
     }
     match (old.task, new.task) {
         (false, true) => found.push(format!(

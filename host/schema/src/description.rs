@@ -4,6 +4,7 @@
 
 mod bounds;
 mod format;
+mod handlers;
 mod meaning;
 mod presence;
 pub mod spelling;
@@ -96,6 +97,9 @@ pub struct Method {
     /// Whether the method sends a signal to a task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub signal: bool,
+    /// Whether the method is an HTTP handler. See `docs/reference/handler-protocol.md`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub http: bool,
     /// Who may call the method.
     #[serde(default, skip_serializing_if = "Visibility::is_public")]
     pub visibility: Visibility,
@@ -232,6 +236,7 @@ impl Contract {
         bounds::check(&description)?;
         users::check(&description)?;
         presence::check(&description)?;
+        handlers::check(&description)?;
         Contract::of(description)
     }
 

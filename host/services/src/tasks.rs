@@ -5,6 +5,8 @@
 //!
 //! **Not here:** running tasks (`granary_runtime`), and their rules (`granary_core::system`).
 
+mod responses;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -15,21 +15,28 @@ use crate::config::HostConfig;
 pub(super) struct Addresses {
     /// The HTTP listener, which stays open during the restart.
     http: Option<SocketAddr>,
+    /// The application's listener, likewise.
+    app: Option<SocketAddr>,
     /// The cluster socket's configured and advertised ports. The socket is closed before the new binary starts.
     cluster_ports: Vec<u16>,
 }
 
 impl Addresses {
     /// The lines that describe a host's addresses. Older releases skip them, because they are not module hashes.
-    pub(super) fn lines(http: SocketAddr, cluster: impl IntoIterator<Item = SocketAddr>) -> Vec<String> {
+    pub(super) fn lines(
+        (http, app): (SocketAddr, Option<SocketAddr>),
+        cluster: impl IntoIterator<Item = SocketAddr>,
+    ) -> Vec<String> {
         let cluster = cluster.into_iter().map(|address| format!("cluster {}", address.port()));
-        cluster.chain([format!("http {http}")]).collect()
+        let app = app.map(|app| format!("app {app}"));
+        cluster.chain(app).chain([format!("http {http}")]).collect()
     }
 
     pub(super) fn from_lines(lines: &[String]) -> Addresses {
         let values = |prefix: &'static str| lines.iter().filter_map(move |line| line.strip_prefix(prefix));
         Addresses {
             http: values("http ").find_map(|address| address.parse().ok()),
+            app: values("app ").find_map(|address| address.parse().ok()),
             cluster_ports: values("cluster ").filter_map(|port| port.parse().ok()).collect(),
         }
     }
@@ -58,6 +65,12 @@ impl Addresses {
             };
             failures.push(format!("cannot listen for HTTP on {listen}: {error}; {remedy}"));
         }
+        if let Some(listen) = config.http.app.listen
+            && !self.app.is_some_and(|bound| Addresses::satisfies(bound, listen))
+            && let Err(error) = TcpListener::bind(listen)
+        {
+            failures.push(app_failure(listen, &error));
+        }
         if let Some(listen) = config.cluster.as_ref().map(|cluster| cluster.listen)
             && let Err(error) = UdpSocket::bind(listen)
             && !(is_in_use(&error) && (is_unknown || self.cluster_ports.contains(&listen.port())))
@@ -70,6 +83,10 @@ impl Addresses {
             Err(failures.join("\n"))
         }
     }
+}
+
+pub(super) fn app_failure(listen: SocketAddr, error: &io::Error) -> String {
+    format!("cannot listen for the application on {listen}: {error}; choose another address with --app-listen")
 }
 
 /// Fails if the HTTP address cannot be bound, and then names the cluster address too if the same is true of it.
@@ -112,7 +129,7 @@ mod tests {
             cluster: Some(ClusterConfig::new(cluster)),
             ..HostConfig::new("")
         };
-        let running = Addresses::from_lines(&Addresses::lines(own_http, [own_cluster]));
+        let running = Addresses::from_lines(&Addresses::lines((own_http, None), [own_cluster]));
         assert_eq!(running.check(&config(own_http, own_cluster)), Ok(()));
         assert_eq!(running.check(&config(free, free)), Ok(()));
         for (http, cluster, remedy) in [

@@ -13,7 +13,7 @@ use std::{fmt, io};
 
 use granary_core::id::{GrainId, HostId, ModuleHash};
 use granary_core::time::Time;
-use granary_http::{OwnerSocket, Sockets};
+use granary_http::{AppConfig, OwnerSocket, Sockets};
 use granary_protocol::stopping::RESTART_TURN_NANOS;
 use granary_runtime::activation::{Catalog, Driver, GrainRecord, HandedOver, Recorded};
 use granary_runtime::restart::{Handover, Manifest, ParkedRecords, Successor};
@@ -21,7 +21,7 @@ use granary_storage::read_module;
 use granary_wasm::{Engine, EngineError, KeptMemory, WasmConfig};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::addresses::Addresses;
+use super::addresses::{Addresses, app_failure};
 use super::{Ended, StartError, check, check_formats};
 use crate::config::HostConfig;
 
@@ -204,8 +204,9 @@ fn handover(catalog: &Catalog, sockets: Sockets, records: Vec<GrainRecord>) -> i
     let owner = sockets.owner.as_fd().try_clone_to_owned()?;
     // The socket's file in the data folder is the next program's.
     std::mem::forget(sockets.owner);
-    let port = sockets.port.into_std()?.into();
-    Handover::new(&manifest, catalog.parts.engine.slab().file(), port, owner, connections)
+    let app = sockets.app.map(TcpListener::into_std).transpose()?;
+    let ports = (sockets.port.into_std()?.into(), app.map(OwnedFd::from));
+    Handover::new(&manifest, catalog.parts.engine.slab().file(), ports, owner, connections)
 }
 
 /// What the program before says of grains' memories, if this one can read it.
@@ -278,23 +279,31 @@ fn take_over(
     Engine::take_over(config, file, &slots).map_err(|error| error.to_string())
 }
 
-/// Listens where the program before did, or on a new port.
-pub(super) async fn port(config: &HostConfig, before: Option<&Handover>) -> io::Result<TcpListener> {
-    let port = inherit_or_bind(config, before).await?;
+/// Listens at `address`, with the socket of the program before if that fits. Returns the address with its port.
+pub(super) async fn listen(
+    address: SocketAddr,
+    inherited: io::Result<Option<OwnedFd>>,
+) -> io::Result<(SocketAddr, TcpListener)> {
+    let port = match inherited?.map(std::net::TcpListener::from) {
+        Some(port) if Addresses::satisfies(port.local_addr()?, address) => TcpListener::from_std(port)?,
+        _ => TcpListener::bind(address).await?,
+    };
     // New connections wait in the backlog during a restart or a burst, and the default holds only 128. Listening again
     // also resizes that of an inherited socket. The kernel caps the value at `net.core.somaxconn`.
     rustix::net::listen(&port, i32::MAX)?;
-    Ok(port)
+    Ok((port.local_addr()?, port))
 }
 
-async fn inherit_or_bind(config: &HostConfig, before: Option<&Handover>) -> io::Result<TcpListener> {
-    if let Some(before) = before {
-        let port = std::net::TcpListener::from(before.port()?);
-        if Addresses::satisfies(port.local_addr()?, config.listen) {
-            return TcpListener::from_std(port);
-        }
-    }
-    TcpListener::bind(config.listen).await
+/// Opens the application's listener, if there is to be one, and puts its port into `config`.
+pub(super) async fn listen_for_app(
+    config: &mut AppConfig,
+    before: Option<&Handover>,
+) -> Result<Option<TcpListener>, StartError> {
+    let Some(wanted) = config.listen else { return Ok(None) };
+    let listening = listen(wanted, before.map_or(Ok(None), Handover::app)).await;
+    let (address, port) = listening.map_err(|error| StartError::Refused(app_failure(wanted, &error)))?;
+    config.listen = Some(address);
+    Ok(Some(port))
 }
 
 /// The connections of the program before. `unread` are the bytes that it has read from them and not used. Until this is

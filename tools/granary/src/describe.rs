@@ -39,13 +39,14 @@ fn table(described: &Described) -> String {
         None => "services".to_owned(),
     };
     let methods = described.module.methods.iter().map(|method| {
-        let kind = if method.kind == MethodKind::Read {
-            "read"
-        } else {
-            "write"
+        let kind = match method.kind {
+            _ if method.http => "http",
+            MethodKind::Read => "read",
+            MethodKind::Write => "write",
         };
         let params = Vec::from_iter(method.params.iter().map(|param| param.name.as_str())).join(", ");
         let callers = match method.visibility.is_public() {
+            true if method.http && method.users.is_none() => "services, and anybody where it is mounted".to_owned(),
             true => callers(&method.users),
             false => "internal".to_owned(),
         };

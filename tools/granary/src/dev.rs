@@ -6,6 +6,7 @@ mod browser;
 mod changes;
 mod key;
 
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -27,6 +28,9 @@ pub(crate) struct Dev {
     /// HTTP listen address
     #[arg(long, env = "GRANARY_LISTEN", value_name = "ADDR", default_value = "127.0.0.1:7777")]
     listen: String,
+    /// Address for mounted HTTP handlers and end users [default: port 8777 beside port 7777, otherwise a free one]
+    #[arg(long, env = "GRANARY_APP_LISTEN", value_name = "ADDR")]
+    app_listen: Option<String>,
     /// Data directory
     #[arg(long, value_name = "DIR", default_value = "target/granary")]
     data: PathBuf,
@@ -46,6 +50,7 @@ impl Dev {
         let Dev {
             choice,
             listen,
+            app_listen,
             data,
             allow_origin,
             static_dir,
@@ -54,8 +59,11 @@ impl Dev {
             let mut settings = Up::alone(&listen, &data)
                 .allowing_origins(allow_origin)
                 .serving_files(static_dir)
+                .serving_app(app_listen)
                 .settings_with(config_text)?;
             settings.log = Form::Short;
+            let api = settings.config.listen;
+            settings.config.http.app.listen.get_or_insert_with(|| app_address(api));
             // Never from a configured key, which a host in production may have too.
             let key = key::beside(&data)?;
             settings.config.http.dev_key = Some(DevKey(key.derive_key("granary dev user tokens 1")));
@@ -68,6 +76,15 @@ impl Dev {
             let target = Target::of_folder(&data);
             std::thread::spawn(move || follow(changes, &choice, &target));
         })
+    }
+}
+
+/// A fixed port keeps links and OAuth redirects valid between runs. Nobody has asked for it, so it is never an error.
+fn app_address(api: SocketAddr) -> SocketAddr {
+    let usual = SocketAddr::new(api.ip(), 8777);
+    match api.port() == 7777 && TcpListener::bind(usual).is_ok() {
+        true => usual,
+        false => SocketAddr::new(api.ip(), 0),
     }
 }
 

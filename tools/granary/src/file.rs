@@ -12,6 +12,7 @@ use toml::de::{DeTable, Deserializer};
 
 use self::document::Document;
 use self::keys::{Keys, TOP};
+use crate::app::App;
 use crate::archive_flags::ArchiveSection;
 use crate::http_limits::HttpLimits;
 use crate::membership::Membership;
@@ -58,6 +59,7 @@ pub(crate) struct File {
     pub(crate) http: HttpLimits,
     pub(crate) tls: Tls,
     pub(crate) users: Users,
+    pub(crate) app: App,
 }
 
 /// Reads the file that was named, or `granary.toml` in this folder if there is one, and also returns its text. A given

@@ -84,7 +84,11 @@ pub(crate) fn misspelled_variables(command: &Command, names: impl Iterator<Item 
     let known: Vec<&str> = variables.collect();
     let meant = |name: String| {
         let upper = name.to_ascii_uppercase();
-        let allowed = if upper.strip_prefix("GRANARY_")?.len() < 10 { 1 } else { 2 };
+        let allowed = if upper.strip_prefix("GRANARY_")?.len() < 10 {
+            1
+        } else {
+            2
+        };
         let distances = known.iter().map(|it| (strsim::damerau_levenshtein(it, &upper), *it));
         let (distance, nearest) = distances.min()?;
         (distance <= allowed && nearest != name).then(|| (name, nearest.to_owned()))

@@ -5,6 +5,7 @@
 #![warn(clippy::print_stderr)]
 
 mod address;
+mod app;
 mod archive;
 mod archive_flags;
 mod authority;
@@ -50,6 +51,7 @@ mod logs;
 mod ls;
 mod membership;
 mod migrate;
+mod mount;
 mod new;
 mod origin;
 mod otlp;
@@ -141,6 +143,10 @@ enum Verb {
     /// Manage the origins that a grain type may send HTTP requests to
     #[command(subcommand)]
     Origin(origin::Origin),
+    /// Make an HTTP handler public at a path, or list the mounts
+    Mount(mount::Mount),
+    /// Remove the mount at a path
+    Unmount(mount::Unmount),
     /// Call a grain method and print the result
     Call(call::Call),
     /// Send a durable message to a grain without waiting for it to run
@@ -327,6 +333,8 @@ fn main() -> ExitCode {
         Verb::Config(config) => config.run(),
         Verb::Secret(secret) => secret.run(),
         Verb::Origin(origin) => origin.run(),
+        Verb::Mount(mount) => mount.run(),
+        Verb::Unmount(unmount) => unmount.run(),
         Verb::Call(call) => call.run(),
         Verb::Send(send) => send.run(),
         Verb::Watch(watch) => watch.run(),

@@ -10,7 +10,7 @@ use granary_host::config::{ClusterConfig, Secret};
 use serde::Deserialize;
 
 use crate::units;
-use crate::up::resolve;
+use crate::units::resolve;
 
 /// Suspicion takes some seconds, and hosts that came back are taken in again by then.
 const REMOVE_AFTER_LEAST: Duration = Duration::from_secs(5);

@@ -124,6 +124,9 @@ async fn serve(
         output.print(format!("join with: granary up --join {token}"));
     }
     output.print(format!("granary ready {}", host.url()));
+    if let Some(url) = host.app_url() {
+        output.print(format!("application at {url}"));
+    }
     supervisor::tell(State::Ready);
     when_ready(&host.url());
     let (reloader, restarter) = (host.reloader(), host.restarter());

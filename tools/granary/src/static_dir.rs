@@ -24,13 +24,11 @@ pub(crate) fn check(config: &HostConfig, key_files: &[Option<PathBuf>]) -> Resul
         .as_ref()
         .filter(|archive| !archive.url.starts_with("s3://"));
     let archive = archive.map(|archive| PathBuf::from(&archive.url));
-    let private = [
-        Some(&config.data),
-        archive.as_ref(),
-        http.token_file.as_ref(),
-        tls_key,
-    ];
-    let private = private.into_iter().chain(user_secrets).chain(key_files.iter().map(Option::as_ref));
+    let private = [Some(&config.data), archive.as_ref(), http.token_file.as_ref(), tls_key];
+    let private = private
+        .into_iter()
+        .chain(user_secrets)
+        .chain(key_files.iter().map(Option::as_ref));
     let root = resolved(directory);
     let overlaps = |path: &&PathBuf| resolved(path).starts_with(&root) || root.starts_with(resolved(path));
     match private.flatten().find(overlaps) {

@@ -1,5 +1,6 @@
 //! Durations and sizes as people write them.
 
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
 use bytesize::ByteSize;
@@ -77,6 +78,18 @@ pub(crate) fn size(bytes: u64) -> String {
         || format!("{bytes} B"),
         |(unit, shift)| format!("{:.1} {unit}", bytes as f64 / (1u64 << shift) as f64),
     )
+}
+
+/// Resolves the address of a listener.
+pub(crate) fn resolve(flag: &str, listen: &str) -> Result<SocketAddr, String> {
+    let found = listen.to_socket_addrs().ok().and_then(|mut found| found.next());
+    found.ok_or_else(|| {
+        invalid(
+            flag,
+            listen,
+            "expected a resolvable HOST:PORT, for example 127.0.0.1:7777",
+        )
+    })
 }
 
 #[cfg(test)]

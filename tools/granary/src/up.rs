@@ -6,7 +6,6 @@
 mod file_tests;
 
 use std::ffi::OsString;
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, Parser};
@@ -14,6 +13,7 @@ use granary_host::config::{DatabaseConfig, HostConfig};
 use granary_host::snapshot::Choice;
 use granary_host::wasm::{CompilerPlace, ModuleLimits};
 
+use crate::app::App;
 use crate::archive_flags::ArchiveFlags;
 use crate::file::{self, File};
 use crate::http_limits::HttpLimits;
@@ -51,6 +51,8 @@ pub(crate) struct Up {
     tls: Tls,
     #[command(flatten)]
     users: Users,
+    #[command(flatten)]
+    app: App,
     /// PEM certificates to trust for the trace collector and the identity provider, in addition to the system's
     #[arg(long, env = "GRANARY_CA_FILE", value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -147,6 +149,12 @@ impl Up {
         Up { static_dir, ..self }
     }
 
+    /// The same flags with this `--app-listen`.
+    pub(crate) fn serving_app(mut self, listen: Option<String>) -> Up {
+        self.app.listen = listen;
+        self
+    }
+
     /// These flags, with what the environment says of the others.
     pub(crate) fn of(flags: impl IntoIterator<Item = OsString>) -> Up {
         #[derive(Parser)]
@@ -226,13 +234,14 @@ impl Up {
             config.wasm.module.body_bytes = function_length(&limit)?;
         }
         if let Some(listen) = self.listen.or(file.listen) {
-            config.listen = resolve("--listen", &listen)?;
+            config.listen = units::resolve("--listen", &listen)?;
         }
         config.http.token_file = self.token_file.or(file.token_file);
         config.http.insecure = self.insecure || file.insecure.unwrap_or(false);
         config.http.dashboard = !self.no_dashboard && file.dashboard.unwrap_or(true);
         self.http.apply(file.http, &mut config.http)?;
         self.users.apply(file.users, &mut config.http)?;
+        self.app.apply(file.app, &mut config.http.app)?;
         config.http.tls = self.tls.files(file.tls)?;
         config.http.ca_file = self.ca_file.or(file.ca_file);
         config.http.static_dir = self.static_dir.or(file.static_dir);
@@ -281,17 +290,6 @@ impl Up {
             .settings(file.cluster, config.listen, config.database.is_some())?;
         Ok(config)
     }
-}
-
-pub(crate) fn resolve(flag: &str, listen: &str) -> Result<SocketAddr, String> {
-    let found = listen.to_socket_addrs().ok().and_then(|mut found| found.next());
-    found.ok_or_else(|| {
-        units::invalid(
-            flag,
-            listen,
-            "expected a resolvable HOST:PORT, for example 127.0.0.1:7777",
-        )
-    })
 }
 
 /// The settings for `--storage`, completed from the `PG*` variables.
@@ -343,6 +341,7 @@ fn function_length(text: &str) -> Result<usize, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
     use std::time::Duration;
 
     use clap::{CommandFactory, Parser};

@@ -122,9 +122,11 @@ impl Provider {
 
     fn beside(self, others: &[UserConfig]) -> Result<UserConfig, String> {
         if self.subject_prefix.is_none() && !others.is_empty() {
-            return Err("two providers may give the same `sub` to different people: set `subject-prefix`, for example to \
+            return Err(
+                "two providers may give the same `sub` to different people: set `subject-prefix`, for example to \
                         \"staff:\", or to \"\" if they share their users"
-                .to_owned());
+                    .to_owned(),
+            );
         }
         let config = self.config()?.ok_or("it needs `issuer` and `audience`")?;
         match others.iter().any(|other| other.issuer == config.issuer) {
@@ -181,9 +183,15 @@ mod tests {
         assert_eq!(keys, [discovery, KeySource::Secret("key".into())]);
         for (text, says) in [
             ("issuer = 'https://b.example'\naudience = 'app'", "set `subject-prefix`"),
-            ("issuer = 'https://b.example'\nsubject-prefix = 'b:'", "also requires audience"),
+            (
+                "issuer = 'https://b.example'\nsubject-prefix = 'b:'",
+                "also requires audience",
+            ),
             ("issuer = 'b'\naudience = 'app'\nsubject-prefix = 'b:'", "one of jwks"),
-            ("issuer = 'https://a.example/'\naudience = 'b'\nsubject-prefix = ''", "another provider"),
+            (
+                "issuer = 'https://a.example/'\naudience = 'b'\nsubject-prefix = ''",
+                "another provider",
+            ),
         ] {
             let error = providers(text).unwrap_err();
             assert!(error.contains("number 1") && error.contains(says), "{error}");

@@ -19,6 +19,8 @@ export interface Method {
   parse(args: string): unknown;
   hasPlainResult: boolean;
   isRead: boolean;
+  /** For an HTTP handler: turns what it has returned into its result. */
+  respond?(returned: unknown): Promise<unknown>;
 }
 
 export function prepareMethods(type: Class, { methods }: Signatures): Map<string, Method> {
@@ -69,6 +71,7 @@ export function describe(type: Class, { doc, methods, topics }: Signatures): str
   });
   checkFormerNames(type, methods);
   checkTasks(type, methods);
+  checkHandlers(type, methods);
   const description = {
     name: typeName(type),
     doc,
@@ -109,6 +112,17 @@ function checkTasks(type: Class, methods: Signatures['methods']): void {
   const option = (['workflow', 'taskRetention', 'taskDrain'] as const).find((name) => options[name]);
   if (option && !decorated.some(({ task }) => task)) {
     throw new TypeError(`\`${option}\` of \`${typeName(type)}\` needs a public method with \`@task\``);
+  }
+}
+
+function checkHandlers(type: Class, methods: Signatures['methods']): void {
+  for (const { name } of methods) {
+    const { http, signal, visibility } = methodOptions.get(type.prototype[name]) ?? {};
+    const why =
+      project.edition < 2
+        ? 'that needs `edition = 2` in grain.toml'
+        : (signal || visibility) && 'it is a signal or internal';
+    if (http && why) throw new TypeError(`\`${className(type)}.${name}\` cannot be an HTTP handler: ${why}`);
   }
 }
 

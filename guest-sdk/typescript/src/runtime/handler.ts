@@ -1,7 +1,7 @@
 // The functions that engine/exports.c calls. Each returns JSON or a fault, and aborts the turn on anything unexpected.
 
 import { type Class, nameClasses } from '../classes.ts';
-import { type GrainOptions, grainOptions, running, typeName } from '../decorators.ts';
+import { type GrainOptions, grainOptions, methodOptions, running, typeName } from '../decorators.ts';
 import { project } from '../edition.ts';
 import { CallError, causeCode, EffectError, errorValue, GrainError } from '../errors.ts';
 import { stringify } from '../json.ts';
@@ -10,6 +10,7 @@ import { hideFields } from '../private.ts';
 import { declarePackageClasses } from '../private-packages.ts';
 import type { Schema, Signatures } from '../schema.ts';
 import type { StateTypes } from '../state-types.ts';
+import { prepareHandler } from '../web/handlers.ts';
 import { resetLocaleWarning } from '../web/locales.ts';
 import { abort, describeThrown } from './abort.ts';
 import { drain, parameterNames, resultDecoders } from './calls.ts';
@@ -81,6 +82,8 @@ export function start(exported: Record<string, Class>): void {
   options = grainOptions.get(type) ?? {};
   fields = grain.fields;
   methods = prepareMethods(type, grain);
+  for (const method of methods.values())
+    if (methodOptions.get(type.prototype[method.name])?.http) prepareHandler(method);
   const description = describe(type, grain);
   hasTasks = prepareTasks(type.prototype, grain, methods);
   drain();
@@ -98,7 +101,9 @@ function call(name: string, json: string): string | Fault {
     // Only now, because a host measures a new grain by calling a method that does not exist.
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
     if (hasTasks && !method.isRead) catchUp();
-    return writeOutput(settle(instance[name]?.(...args)), method.hasPlainResult, 'the result', name);
+    const returned = instance[name]?.(...args);
+    const result = settle(method.respond ? method.respond(returned) : returned);
+    return writeOutput(result, method.hasPlainResult, 'the result', name);
   } catch (error) {
     const ended = fault(error, name);
     if (!instance && project.edition > 1) ended[0] = ACTIVATION_FAILED;

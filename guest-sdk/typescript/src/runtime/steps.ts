@@ -148,7 +148,8 @@ function forget(task: Task): void {
 
 function start(task: Task, grain: Grain, args: unknown[]): void {
   try {
-    task.promise = Promise.resolve(grain[task.method.name]?.(...args));
+    const returned = grain[task.method.name]?.(...args);
+    task.promise = task.method.respond?.(returned) ?? Promise.resolve(returned);
   } catch (error) {
     task.promise = Promise.reject(error);
   }

@@ -6,12 +6,14 @@ import type { Class } from '../classes.ts';
 import { type Caller, type Client, forwarding, requireString, type User } from '../context.ts';
 import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
+import type { WireResponse } from '../handler-protocol.ts';
 import { stringify } from '../json.ts';
 import { writeArguments } from '../output.ts';
 import { decoder, type Schema } from '../schema.ts';
 import { CallRecord, nameOf } from './attempt.ts';
 import type { Delivery, FailedDelivery } from './deliveries.ts';
 import type { InjectedFault } from './faults.ts';
+import { encodeRequest, finalResponse } from './handlers.ts';
 import { parseExactly } from './json.ts';
 import { type BodyWriter, type PendingRequest, pendingRequest } from './requests.ts';
 import type { Task, TaskStatus } from './task.ts';
@@ -20,6 +22,9 @@ import { type Call, type Failure, type Grain, World } from './world.ts';
 export type { BodyWriter, FailedDelivery, InjectedFault, PendingRequest, TaskStatus };
 
 type GrainType<T = object> = Class<T> | string;
+
+// Tests have Node.js's types, with which `Caller` lacks this kind.
+const ANONYMOUS = { kind: 'anonymous' } as unknown as Caller;
 
 export interface ClientOptions {
   /** Calls as this end user. */
@@ -71,13 +76,17 @@ export class TestHost {
   /**
    * A client with service rights, or that of an end user. A call delivers the messages that it causes before it
    * resolves. A failed one rejects with a `CallError`, which also has the `status` of an application error. The call of
-   * a task method moves the clock until the task has ended.
+   * a task method moves the clock until the task has ended. An `@http` method takes a `Request`, which is anonymous
+   * without `user`, and is followed if it is forwarded.
    */
   grain<T>(type: GrainType<T>, key: string, options: ClientOptions = {}): Client<T> {
     requireString(key, "a grain's key");
     return forwarding(async (method, values) => {
-      const outcome = this.#request(type, key, method, values, options);
-      return 'task' in outcome ? outcome.task.result() : outcome.value;
+      if (!this.#isHandler(type, key, method)) return this.#result(type, key, method, values, options);
+      const request = await encodeRequest(values[0]);
+      const call = async (to: GrainType<unknown>, key: string, name: string) =>
+        (await this.#result(to, key, name, [request], options)) as WireResponse;
+      return finalResponse(await call(type, key, method), (to) => call(to.type, to.key, to.handler));
     });
   }
 
@@ -88,7 +97,12 @@ export class TestHost {
       if (!this.#world.method({ type: this.#find(type, key).type, key, method })?.task) {
         throw new TypeError(`\`${method}\` is not a task method: call it through \`host.grain\``);
       }
-      return (this.#request(type, key, method, values, options) as { task: TestTask }).task;
+      const isHandler = this.#isHandler(type, key, method);
+      const args = isHandler ? [await encodeRequest(values[0])] : values;
+      const { task } = this.#request(type, key, method, args, options) as { task: TestTask };
+      // A type with tasks is not stateless, so it cannot forward.
+      const respond = async () => finalResponse((await task.result()) as WireResponse, () => Promise.reject());
+      return isHandler ? { ...task, result: respond } : task;
     });
   }
 
@@ -228,6 +242,15 @@ export class TestHost {
     this.#world.tasks.killAll(grain, "the grain's state was replaced");
   }
 
+  #isHandler(type: GrainType<unknown>, key: string, method: string): boolean {
+    return this.#world.method({ type: this.#find(type, key).type, key, method })?.http === true;
+  }
+
+  #result(type: GrainType<unknown>, key: string, method: string, values: unknown[], options: ClientOptions): unknown {
+    const outcome = this.#request(type, key, method, values, options);
+    return 'task' in outcome ? outcome.task.result() : outcome.value;
+  }
+
   #request(
     type: GrainType<unknown>,
     key: string,
@@ -238,7 +261,9 @@ export class TestHost {
     const identity = typeof user === 'string' ? { subject: user, claims: {} } : user;
     const caller: Caller = identity
       ? { kind: 'user', subject: identity.subject, claims: { sub: identity.subject, ...identity.claims } }
-      : { kind: 'service', name: null };
+      : this.#isHandler(type, key, given)
+        ? ANONYMOUS
+        : { kind: 'service', name: null };
     const { revision, type: name } = this.#find(type, key);
     const { name: method = given, task: isTask } = this.#world.method({ type: name, key, method: given }) ?? {};
     const signature = revision.signatures.methods.find((other) => other.name === method);
@@ -326,18 +351,30 @@ export class TestHost {
   }
 
   #authorize(call: Call, caller: Caller): Failure | undefined {
-    const { users: rule, visibility } = this.#world.method(call) ?? {};
+    const { users: rule, visibility, http } = this.#world.method(call) ?? {};
+    if (http && !rule) return undefined;
+    if (caller === ANONYMOUS) return { code: 'unauthenticated', message: `\`${call.method}\` requires a user` };
     if (caller.kind !== 'user') {
       return visibility ? { code: 'internal_method', message: `\`${call.method}\` is internal` } : undefined;
     }
     const forbidden = { code: 'forbidden', message: `the user may not call \`${call.method}\`` };
-    if (!rule || (rule.key && ![caller.claims[rule.key]].flat().map(String).includes(call.key))) return forbidden;
+    if (!rule || (rule.key && ![findClaim(caller.claims, rule.key)].flat().map(String).includes(call.key)))
+      return forbidden;
     if (!rule.hook) return undefined;
     const hook = { ...call, method: rule.hook };
     const args = stringify(this.#world.method(hook)?.params.length ? [{ call: call.method }] : []);
     const verdict = this.#world.runTurn({ ...hook, args }, caller);
     return verdict === 'true' ? undefined : typeof verdict === 'string' ? forbidden : verdict;
   }
+}
+
+/** A claim by its name, or else by a path with dots. Names may have dots themselves, as URLs do. */
+function findClaim(claims: unknown, path: string): unknown {
+  if (typeof claims !== 'object' || claims === null || Array.isArray(claims)) return undefined;
+  const members = Object.entries(claims);
+  const below = members.filter(([name]) => path.startsWith(`${name}.`));
+  const nested = below.map(([name, value]) => findClaim(value, path.slice(name.length + 1)));
+  return members.find(([name]) => name === path)?.[1] ?? nested.find((value) => value !== undefined);
 }
 
 function decodeReply(schema: Schema | undefined, reply: string | Failure): unknown {

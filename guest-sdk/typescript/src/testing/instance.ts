@@ -34,6 +34,7 @@ export interface Description {
     result: { type?: string };
     task?: boolean;
     signal?: boolean;
+    http?: boolean;
   }[];
   topics?: { name: string }[];
 }

@@ -8,7 +8,11 @@ type Header = [name: string, value: string];
 
 /** Headers that cannot be changed, from names and values that are valid already. */
 export let frozenHeaders: (list: Header[]) => Headers;
+/** Likewise, but they can be changed. */
+export let headersOf: (list: Header[]) => Headers;
 export let cloneHeaders: (headers: Headers) => Headers;
+/** The headers in the order in which they were added. */
+export let listOf: (headers: Headers) => Header[];
 
 export class Headers {
   /** With names in lower case. */
@@ -18,9 +22,14 @@ export class Headers {
   #isFrozen = false;
 
   static {
-    frozenHeaders = (list) => {
+    listOf = (headers) => headers.#list;
+    headersOf = (list) => {
       const headers = new Headers();
       headers.#list = list.map(([name, value]) => [name.toLowerCase(), value]);
+      return headers;
+    };
+    frozenHeaders = (list) => {
+      const headers = headersOf(list);
       headers.#isFrozen = true;
       return headers;
     };

@@ -35,6 +35,11 @@ export type Init = Choices & {
 /** The signal that a request follows. Its own would stay registered with that one, so it is made only on demand. */
 export let sourceSignal: (request: Request) => AbortSignal | undefined;
 
+/** A URL from the host. Parsing it again in JavaScript would take longer than most handlers. */
+export class NormalizedUrl {
+  constructor(readonly href: string) {}
+}
+
 export class Request extends Body {
   readonly #url: string;
   readonly #method: string;
@@ -51,7 +56,7 @@ export class Request extends Body {
     requireArguments(args, 1, 'Request');
     const [input, init] = [args[0], dictionary(args[1])];
     const base = input instanceof Request ? input : undefined;
-    this.#url = base ? base.#url : parseUrl(`${input}`);
+    this.#url = base ? base.#url : input instanceof NormalizedUrl ? input.href : parseUrl(`${input}`);
     this.#method = init.method === undefined ? (base ? base.#method : 'GET') : parseMethod(init.method);
     this.#options = base ? { ...base.#options } : {};
     for (const name of Object.keys(CHOICES) as (keyof Choices)[]) {

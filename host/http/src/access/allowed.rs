@@ -2,9 +2,13 @@
 //!
 //! **Not here:** when a request must match one (`security`).
 
+use axum::http::HeaderValue;
 use url::Url;
 
-const EXPECTED_ORIGIN: &str = "expected a scheme and a host without a path, such as https://app.example or capacitor://localhost";
+use crate::config::HttpConfig;
+
+const EXPECTED_ORIGIN: &str =
+    "expected a scheme and a host without a path, such as https://app.example or capacitor://localhost";
 const MISPLACED_WILDCARD: &str = "`*` can only stand for the subdomains of a domain, as in https://*.example.org, or for \
                                   the port, as in http://localhost:*";
 
@@ -97,6 +101,35 @@ impl OriginPattern {
         let is_default = [("http://", ":80"), ("https://", ":443")].contains(&(self.prefix.as_str(), port));
         let port = if is_default { "" } else { port };
         self.host.matches(name) && self.port.as_ref().is_none_or(|allowed| allowed == port)
+    }
+}
+
+/// The origins at which a handler may have served a page.
+#[derive(Debug)]
+pub(super) enum AppPages {
+    None,
+    /// Under `granary dev`, which has no proxy in front: those with the port of the application's listener.
+    AtPort(u16),
+    /// A proxy can give that listener any origin.
+    Anywhere,
+}
+
+impl AppPages {
+    pub(super) fn of(config: &HttpConfig) -> AppPages {
+        match config.app.listen {
+            None => AppPages::None,
+            Some(address) if config.dev_key.is_some() => AppPages::AtPort(address.port()),
+            Some(_) => AppPages::Anywhere,
+        }
+    }
+
+    pub(super) fn may_include(&self, origin: &HeaderValue) -> bool {
+        let port = || Url::parse(origin.to_str().ok()?).ok()?.port_or_known_default();
+        match self {
+            AppPages::None => false,
+            AppPages::AtPort(own) => port() == Some(*own),
+            AppPages::Anywhere => true,
+        }
     }
 }
 

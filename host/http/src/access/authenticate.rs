@@ -2,19 +2,22 @@
 //!
 //! **Not here:** host names and origins (`security`), how tickets reach other hosts (`granary_services`).
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::http::Uri;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Uri};
 use granary_core::api::Code;
+use granary_core::identity::User;
 use granary_services::tickets::TICKET_PREFIX;
 use tokio::time::Instant;
 
 use super::rights::Rights;
-use super::security::{Pass, Principal, Purpose, bearer};
+use super::security::{Pass, Principal, Purpose, bearer, only_users};
 use crate::api::Api;
 use crate::arguments::path;
 use crate::connection::arrival::{Ends, Entrance};
+use crate::connection::per_ip;
 use crate::error::HttpError;
 
 /// The query parameter that carries a ticket, with its `=`.
@@ -25,7 +28,7 @@ impl Api {
     pub(crate) async fn admit(&self, parts: &Parts, ends: Ends, purpose: Purpose) -> Result<Pass, HttpError> {
         let check = |purpose| self.security.check(&parts.uri, &parts.headers, ends, purpose);
         let credential = match bearer(&parts.headers) {
-            _ if purpose != Purpose::Use || ends.entrance != Entrance::Port => None,
+            _ if purpose != Purpose::Use || ends.entrance == Entrance::OwnerSocket => None,
             Some(token) => Some(token).filter(|token| self.security.users.is_candidate(token)),
             None => ticket(&parts.uri),
         };
@@ -33,14 +36,18 @@ impl Api {
             return check(purpose);
         };
         let origin = check(Purpose::Page)?.origin;
-        let (by, rights) = Box::pin(self.authenticate(credential)).await?;
+        let (by, rights) = Box::pin(self.authenticate(credential, ends.entrance)).await?;
         self.limit_rate(&by)?;
         Ok(Pass { by, rights, origin })
     }
 
     /// Authenticates a service token, a user's token or a ticket, which is used up. The empty string stands for no
     /// token. [`Principal::expires_in`] says how long the result holds.
-    pub(crate) async fn authenticate(&self, credential: &str) -> Result<(Principal, Rights), HttpError> {
+    pub(crate) async fn authenticate(
+        &self,
+        credential: &str,
+        entrance: Entrance,
+    ) -> Result<(Principal, Rights), HttpError> {
         let redeemed;
         let mut token = credential;
         if credential.starts_with(TICKET_PREFIX) && self.security.service(credential).is_none() {
@@ -54,7 +61,39 @@ impl Api {
             let user = self.security.users.verify(token).await?;
             return Ok((Principal::User(Arc::new(user)), Rights::User));
         }
-        self.security.service_or_anybody(Some(token))
+        match entrance {
+            Entrance::App => Err(only_users()),
+            Entrance::Port | Entrance::OwnerSocket => self.security.service_or_anybody(Some(token)),
+        }
+    }
+
+    /// Identifies the caller of a handler, and counts the request against the rate limit of its user or address.
+    ///
+    /// A handler may have credentials of its own, so a token that is no user's leaves the caller anonymous. The second
+    /// value then says what is wrong with it.
+    pub(crate) async fn admit_to_handler(
+        &self,
+        headers: &HeaderMap,
+        address: IpAddr,
+    ) -> Result<(Arc<User>, Option<HttpError>), HttpError> {
+        let mut invalid = None;
+        if let Some(token) = bearer(headers).filter(|token| self.security.users.is_candidate(token)) {
+            match Box::pin(self.security.users.verify(token)).await.map(Arc::new) {
+                Ok(user) => return self.limit_rate(&Principal::User(user.clone())).map(|()| (user, None)),
+                Err(error) => invalid = Some(error),
+            }
+        }
+        let subject = format!("address {}", per_ip::owner(address));
+        if !self.security.address_rate.admit(&subject, Instant::now()) {
+            let rate = self.config.app.rate;
+            let detail = format!("this address has exceeded the limit of {rate} requests per second; retry later");
+            return Err(HttpError::new(Code::Quota, detail));
+        }
+        match invalid {
+            // The provider's keys are unavailable, and the token may well be valid.
+            Some(error) if error.code() != Code::Unauthenticated => Err(error),
+            invalid => Ok((Arc::new(User::anonymous(&subject)), invalid)),
+        }
     }
 
     /// Counts one request of a user, or refuses it with `quota`. Other principals have no limit. HTTP requests are

@@ -44,7 +44,7 @@ impl Api {
                 let authorized = self.services.calls.authorize(asked).await;
                 authorized.map_err(|failure| HttpError::from(failure).for_user(caller.id))?;
             }
-            (_, Action::Call(method)) => _ = method_of(&deployment, grain, method, caller)?,
+            (_, Action::Call(method) | Action::Handle(method)) => _ = method_of(&deployment, grain, method, caller)?,
             (_, Action::Subscribe(topic)) if deployment.contract.topic(topic).is_some() => {}
             (_, Action::Subscribe(topic)) => return Err(unknown_topic(&deployment, topic)),
         }

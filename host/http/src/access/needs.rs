@@ -48,7 +48,7 @@ impl Need {
             _ if path.starts_with("/v1/query/") || path.starts_with("/v1/send/") => return Need::Nothing,
             _ => {}
         }
-        if path.starts_with("/v1/cluster/") && !sees {
+        if (path.starts_with("/v1/cluster/") || path.starts_with("/v1/mounts/")) && !sees {
             return Need::Administer;
         }
         if path.starts_with("/v1/config/") {

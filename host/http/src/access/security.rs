@@ -7,6 +7,9 @@
 //!
 //! **Not here:** who may do what (`rights`).
 
+#[cfg(test)]
+mod tests;
+
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -18,7 +21,7 @@ use granary_base::clock::wall_millis;
 use granary_core::api::Code;
 use granary_core::identity::User;
 
-use super::allowed::{HostPattern, OriginPattern};
+use super::allowed::{AppPages, HostPattern, OriginPattern};
 use super::rate_limit::RateLimit;
 use super::rights::Rights;
 use super::tokens::{Bearer, Changes, TokenFile, TokenFileError};
@@ -58,6 +61,8 @@ pub(crate) struct Security {
     requires_token: bool,
     pub(crate) users: Users,
     pub(super) user_rate: RateLimit,
+    pub(super) address_rate: RateLimit,
+    app_pages: AppPages,
     pub(crate) tls: Option<Tls>,
 }
 
@@ -142,6 +147,8 @@ impl Security {
             requires_token,
             users: users.map_err(SecurityError::File)?,
             user_rate: RateLimit::new(config.user_rate),
+            address_rate: RateLimit::new(config.app.rate),
+            app_pages: AppPages::of(config),
             tls: tls.map_err(SecurityError::File)?,
         })
     }
@@ -176,10 +183,22 @@ impl Security {
         ends: Ends,
         purpose: Purpose,
     ) -> Result<Pass, HttpError> {
-        let host = self.host(uri, headers, ends.local.ip(), purpose)?;
+        let host = host(headers, purpose)?;
+        // `app` has checked the name, because it also knows those of the mounts.
+        if ends.entrance != Entrance::App && !matches!(purpose, Purpose::Probe(_)) {
+            let mut names = host.iter().chain(uri.authority());
+            names.try_for_each(|name| self.check_name(name.host(), ends.local.ip()))?;
+        }
         let origin = self.origin(headers, host.as_ref())?;
         let (by, rights) = match ends.entrance {
             Entrance::OwnerSocket => (Principal::Owner, Rights::All),
+            Entrance::App if purpose == Purpose::Use => return Err(only_users()),
+            Entrance::App => (Principal::Anybody, Rights::User),
+            Entrance::Port if !self.requires_token && origin.iter().any(|it| self.app_pages.may_include(it)) => {
+                let detail = "this address grants service rights without a token, so the application's pages may not \
+                              use it: send the request to the address of --app-listen";
+                return Err(HttpError::new(Code::Forbidden, detail));
+            }
             Entrance::Port if purpose == Purpose::Use && self.requires_token => {
                 self.service_or_anybody(bearer(headers))?
             }
@@ -189,7 +208,7 @@ impl Security {
     }
 
     /// The bearer of a token in the token file.
-    pub(super) fn service(&self, token: &str) -> Option<Bearer> {
+    pub(crate) fn service(&self, token: &str) -> Option<Bearer> {
         self.tokens.as_ref()?.bearer(token)
     }
 
@@ -210,45 +229,15 @@ impl Security {
         self.origin(headers, None).ok().flatten()
     }
 
-    /// The name that the request calls this host by; none where it has none and needs none.
-    fn host(
-        &self,
-        uri: &Uri,
-        headers: &HeaderMap,
-        local: IpAddr,
-        purpose: Purpose,
-    ) -> Result<Option<Authority>, HttpError> {
-        let wrong = |detail: &str| HttpError::new(Code::BadArguments, detail);
-        let mut values = headers.get_all(header::HOST).iter();
-        let value = match (values.next(), values.next()) {
-            (Some(value), None) => value,
-            // HTTP/1.0 has no such header.
-            (None, _) if purpose == Purpose::Probe(Version::HTTP_10) => return Ok(None),
-            _ => return Err(wrong("a request must have exactly one `host` header")),
-        };
-        let host: Authority = value
-            .as_bytes()
-            .try_into()
-            .ok()
-            .filter(is_name_and_port)
-            .ok_or_else(|| wrong("invalid `host` header: expected a host name with an optional port"))?;
-        if matches!(purpose, Purpose::Probe(_)) {
-            return Ok(Some(host));
+    /// Refuses a name that is not one of this host's.
+    pub(crate) fn check_name(&self, name: &str, local: IpAddr) -> Result<(), HttpError> {
+        if self.is_known(name, local) {
+            return Ok(());
         }
-        for name in std::iter::once(&host).chain(uri.authority()) {
-            let name = name.host();
-            if !self.is_known(name, local) {
-                let shown: String = name.chars().take(80).collect();
-                return Err(HttpError::new(
-                    Code::Forbidden,
-                    format!(
-                        "the host name `{shown}` is not allowed; to allow it, start the host with \
-                         --allow-host {shown}"
-                    ),
-                ));
-            }
-        }
-        Ok(Some(host))
+        let detail = format!(
+            "the host name `{name:.80}` is not allowed; to allow it, start the host with --allow-host {name:.80}"
+        );
+        Err(HttpError::new(Code::Forbidden, detail))
     }
 
     fn is_known(&self, name: &str, local: IpAddr) -> bool {
@@ -304,6 +293,27 @@ impl Security {
     }
 }
 
+/// The name that the request calls this host by; none where it has none and needs none.
+pub(crate) fn host(headers: &HeaderMap, purpose: Purpose) -> Result<Option<Authority>, HttpError> {
+    let wrong = |detail: &str| HttpError::new(Code::BadArguments, detail);
+    let mut values = headers.get_all(header::HOST).iter();
+    let value = match (values.next(), values.next()) {
+        (Some(value), None) => value,
+        // HTTP/1.0 has no such header.
+        (None, _) if purpose == Purpose::Probe(Version::HTTP_10) => return Ok(None),
+        _ => return Err(wrong("a request must have exactly one `host` header")),
+    };
+    let host = value.as_bytes().try_into().ok().filter(is_name_and_port);
+    let invalid = || wrong("invalid `host` header: expected a host name with an optional port");
+    host.ok_or_else(invalid).map(Some)
+}
+
+/// The same for a service token as for none, so that the public cannot try tokens out.
+pub(super) fn only_users() -> HttpError {
+    let detail = "the application's address takes only users' tokens: send one as `authorization: Bearer TOKEN`";
+    HttpError::new(Code::Unauthenticated, detail)
+}
+
 /// An authority may hold more: a user before the name, and anything for a port.
 fn is_name_and_port(host: &Authority) -> bool {
     let port = host.as_str().strip_prefix(host.host());
@@ -312,7 +322,12 @@ fn is_name_and_port(host: &Authority) -> bool {
 
 /// The token in a request's `authorization` header.
 pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    bearer_in(headers.get(header::AUTHORIZATION)?)
+}
+
+/// The token in one value of that header.
+pub(crate) fn bearer_in(value: &HeaderValue) -> Option<&str> {
+    let (scheme, token) = value.to_str().ok()?.split_once(' ')?;
     scheme
         .eq_ignore_ascii_case("bearer")
         .then(|| token.trim_start_matches(' '))
@@ -322,255 +337,5 @@ impl HttpConfig {
     /// Whether a listener at `address` may start with these settings: asked before anything else is started.
     pub fn check(&self, address: SocketAddr) -> Result<(), SecurityError> {
         Security::open(self, address).map(|_| ())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Write;
-
-    use super::*;
-
-    const LOCAL: &str = "127.0.0.1:7777";
-
-    fn security(config: &HttpConfig) -> Security {
-        Security::open(config, LOCAL.parse().unwrap()).unwrap()
-    }
-
-    /// A connection that came in there.
-    fn at(local: &str) -> Ends {
-        Ends {
-            local: SocketAddr::new(local.parse().unwrap(), 7777),
-            peer: "127.0.0.1:50000".parse().unwrap(),
-            entrance: Entrance::Port,
-        }
-    }
-
-    fn ask(security: &Security, headers: &[(&'static str, &str)]) -> Result<Pass, Code> {
-        let mut map = HeaderMap::new();
-        for (name, value) in headers {
-            map.append(*name, value.parse().unwrap());
-        }
-        security
-            .check(&Uri::from_static("/"), &map, at("127.0.0.1"), Purpose::Use)
-            .map_err(|refusal| refusal.code())
-    }
-
-    #[test]
-    fn only_our_own_names_are_answered() {
-        let plain = security(&HttpConfig::default());
-        let named = security(&HttpConfig {
-            allow_hosts: vec!["granary.example".into()],
-            ..HttpConfig::default()
-        });
-        for host in [
-            "localhost",
-            "localhost:7777",
-            "localhost:",
-            "LOCALHOST",
-            "localhost.",
-            "127.0.0.1:7777",
-            "[::1]:7777",
-            "[::1]",
-            "127.0.0.2",
-            "0.0.0.0:7777",
-            "[::]",
-        ] {
-            assert!(ask(&plain, &[("host", host)]).is_ok(), "{host}");
-        }
-        for host in [
-            "evil.example",
-            "localhost.evil.example",
-            "evil-localhost",
-            "10.0.0.1",
-            "[2001:db8::1]",
-            "granary.example",
-            "1.localhost",
-        ] {
-            assert_eq!(ask(&plain, &[("host", host)]).unwrap_err(), Code::Forbidden, "{host}");
-        }
-        assert!(ask(&named, &[("host", "granary.example:80")]).is_ok());
-        assert!(ask(&named, &[("host", "Granary.Example")]).is_ok());
-        for wrong in [
-            &[][..],
-            &[("host", "")],
-            &[("host", "a b")],
-            &[("host", "localhost:port")],
-            &[("host", "localhost:99999")],
-            &[("host", "localhost@localhost")],
-            &[("host", "user@localhost")],
-            &[("host", "localhost"), ("host", "localhost")],
-        ] {
-            assert_eq!(ask(&plain, wrong).unwrap_err(), Code::BadArguments, "{wrong:?}");
-        }
-    }
-
-    #[test]
-    fn a_probe_may_call_the_host_whatever_it_likes() {
-        let security = security(&HttpConfig::default());
-        let probe = |version, headers: &[(&'static str, &str)]| {
-            let mut map = HeaderMap::new();
-            for (name, value) in headers {
-                map.append(*name, value.parse().unwrap());
-            }
-            let uri = Uri::from_static("/healthz");
-            let checked = security.check(&uri, &map, at("127.0.0.1"), Purpose::Probe(version));
-            checked.map(|pass| pass.rights).map_err(|refusal| refusal.code())
-        };
-        let passed = Ok(Rights::Callers);
-        assert_eq!(probe(Version::HTTP_10, &[]), passed);
-        assert_eq!(probe(Version::HTTP_11, &[("host", "balancer.example:80")]), passed);
-        assert_eq!(probe(Version::HTTP_10, &[("host", "10.9.9.9")]), passed);
-        // A request that isn't valid HTTP is no probe, and neither is a page's request.
-        assert_eq!(probe(Version::HTTP_11, &[]), Err(Code::BadArguments));
-        let page = [("host", "localhost"), ("origin", "https://evil.example")];
-        assert_eq!(probe(Version::HTTP_11, &page), Err(Code::Forbidden));
-        assert_eq!(probe(Version::HTTP_10, &page[1..]), Err(Code::Forbidden));
-    }
-
-    #[test]
-    fn the_name_in_an_absolute_target_counts_too() {
-        let mut headers = HeaderMap::new();
-        headers.insert("host", "localhost".parse().unwrap());
-        let ask = |uri: &'static str| {
-            let security = security(&HttpConfig::default());
-            security.check(&Uri::from_static(uri), &headers, at("127.0.0.1"), Purpose::Use)
-        };
-        assert!(ask("http://localhost/x").is_ok());
-        assert_eq!(ask("http://evil.example/x").unwrap_err().code(), Code::Forbidden);
-    }
-
-    #[test]
-    fn the_address_that_a_connection_came_in_at_is_a_known_name() {
-        let mut headers = HeaderMap::new();
-        headers.insert("host", "10.0.0.5:7777".parse().unwrap());
-        let ask = |local: &str| {
-            security(&HttpConfig::default()).check(&Uri::from_static("/"), &headers, at(local), Purpose::Use)
-        };
-        assert!(ask("10.0.0.5").is_ok());
-        assert!(ask("::ffff:10.0.0.5").is_ok());
-        assert!(ask("10.0.0.6").is_err());
-    }
-
-    #[test]
-    fn foreign_pages_may_not_call() {
-        let security = security(&HttpConfig {
-            allow_origins: vec!["https://app.example".into(), "http://localhost:3000".into()],
-            ..HttpConfig::default()
-        });
-        let from = |origin: &str| ask(&security, &[("host", "localhost:7777"), ("origin", origin)]);
-        assert!(from("http://localhost:7777").unwrap().origin.is_none());
-        assert!(from("https://localhost:7777").unwrap().origin.is_none());
-        assert_eq!(
-            from("https://app.example").unwrap().origin.unwrap(),
-            "https://app.example"
-        );
-        assert!(from("http://localhost:3000").unwrap().origin.is_some());
-        for foreign in [
-            "null",
-            "",
-            "http://localhost",
-            "http://localhost:8080",
-            "http://app.example",
-            "https://app.example:8443",
-            "https://app.example.evil.example",
-            "https://evil.example/https://app.example",
-            "localhost:7777",
-            "http://127.0.0.1:7777",
-        ] {
-            assert_eq!(from(foreign).unwrap_err(), Code::Forbidden, "{foreign}");
-        }
-        let two = [
-            ("host", "localhost:7777"),
-            ("origin", "http://localhost:7777"),
-            ("origin", "https://evil.example"),
-        ];
-        assert_eq!(ask(&security, &two).unwrap_err(), Code::Forbidden);
-    }
-
-    #[test]
-    fn what_a_foreign_page_embeds_is_refused_and_a_link_is_not() {
-        let security = security(&HttpConfig::default());
-        let fetch = |site: &str, mode: &str| {
-            ask(
-                &security,
-                &[
-                    ("host", "localhost"),
-                    ("sec-fetch-site", site),
-                    ("sec-fetch-mode", mode),
-                ],
-            )
-            .map(|_| ())
-        };
-        assert_eq!(fetch("cross-site", "no-cors"), Err(Code::Forbidden));
-        assert_eq!(fetch("same-site", "no-cors"), Err(Code::Forbidden));
-        assert_eq!(fetch("cross-site", "navigate"), Ok(()));
-        assert_eq!(fetch("same-origin", "cors"), Ok(()));
-        assert_eq!(fetch("none", "navigate"), Ok(()));
-    }
-
-    #[test]
-    fn tokens_are_asked_for_when_there_is_a_file() {
-        let mut file = tempfile::NamedTempFile::new().unwrap();
-        writeln!(file, "ci 0123456789abcdef").unwrap();
-        let security = security(&HttpConfig {
-            token_file: Some(file.path().into()),
-            ..HttpConfig::default()
-        });
-        let with = |value: &str| ask(&security, &[("host", "localhost"), ("authorization", value)]);
-        let ci = Principal::Token("ci".into());
-        assert_eq!(with("Bearer 0123456789abcdef").unwrap().by, ci);
-        assert_eq!(with("bearer  0123456789abcdef").unwrap().by, ci);
-        for wrong in [
-            "Bearer 0123456789abcdeg",
-            "Bearer",
-            "Bearer ",
-            "Basic 0123456789abcdef",
-            "0123456789abcdef",
-        ] {
-            assert_eq!(with(wrong).unwrap_err(), Code::Unauthenticated, "{wrong}");
-        }
-        assert_eq!(
-            ask(&security, &[("host", "localhost")]).unwrap_err(),
-            Code::Unauthenticated
-        );
-        let mut headers = HeaderMap::new();
-        headers.insert("host", "localhost".parse().unwrap());
-        let probe = Uri::from_static("/healthz");
-        for purpose in [Purpose::Probe(Version::HTTP_11), Purpose::Preflight, Purpose::Page] {
-            assert!(security.check(&probe, &headers, at("127.0.0.1"), purpose).is_ok());
-        }
-        let owner = Ends {
-            entrance: Entrance::OwnerSocket,
-            ..at("127.0.0.1")
-        };
-        let pass = security
-            .check(&Uri::from_static("/"), &headers, owner, Purpose::Use)
-            .unwrap();
-        assert_eq!((pass.by, pass.rights), (Principal::Owner, Rights::All));
-    }
-
-    #[test]
-    fn a_listener_for_other_machines_wants_tokens_or_an_explicit_word() {
-        let open = |address: &str, insecure| {
-            let config = HttpConfig {
-                insecure,
-                ..HttpConfig::default()
-            };
-            Security::open(&config, address.parse().unwrap()).map(|_| ())
-        };
-        for address in ["127.0.0.1:1", "[::1]:1", "127.1.2.3:1", "[::ffff:127.0.0.1]:1"] {
-            assert!(open(address, false).is_ok(), "{address}");
-        }
-        for address in ["0.0.0.0:1", "[::]:1", "10.0.0.1:1"] {
-            let error = open(address, false).unwrap_err().to_string();
-            assert!(error.contains("--token-file"), "{error}");
-            assert!(open(address, true).is_ok(), "{address}");
-        }
-        let config = HttpConfig {
-            allow_origins: vec!["app.example".into()],
-            ..HttpConfig::default()
-        };
-        assert!(Security::open(&config, LOCAL.parse().unwrap()).is_err());
     }
 }

@@ -95,16 +95,23 @@ impl Users {
 
     /// Goes by the unverified `iss`, which only selects the keys that must then verify the token.
     fn provider_of(&self, token: &str) -> Result<&(UserConfig, Arc<KeySet>), HttpError> {
-        match &self.providers[..] {
-            [] => Err(invalid("it was not minted by this `granary dev`")),
-            [only] => Ok(only),
-            all => {
-                let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).unwrap_or_default());
-                let claims: Value = serde_json::from_slice(&payload.unwrap_or_default()).unwrap_or_default();
-                let found = all.iter().find(|(config, _)| claims["iss"] == config.issuer);
-                found.ok_or_else(|| invalid("its `iss` is that of none of the host's identity providers"))
-            }
+        if self.providers.is_empty() {
+            return Err(invalid("it was not minted by this `granary dev`"));
         }
+        let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).unwrap_or_default());
+        let claims: Value = serde_json::from_slice(&payload.unwrap_or_default()).unwrap_or_default();
+        // The library also accepts an array of issuers.
+        let named = claims["iss"]
+            .as_array()
+            .map_or(std::slice::from_ref(&claims["iss"]), Vec::as_slice);
+        let found = self
+            .providers
+            .iter()
+            .find(|(config, _)| named.iter().any(|it| *it == config.issuer));
+        found.ok_or_else(|| match claims["iss"] {
+            Value::Null => refusal(ErrorKind::MissingRequiredClaim("iss".to_owned())),
+            _ => refusal(ErrorKind::InvalidIssuer),
+        })
     }
 
     /// A token with these claims; `None` unless the host runs under `granary dev`.
@@ -142,7 +149,9 @@ fn check_purpose(header: &Header, claims: &Value, audiences: &[String]) -> Resul
     }
     // Accepting it as a bearer token would undo the protection against theft that the provider has promised.
     if !claims["cnf"].is_null() {
-        return Err(invalid("it is bound to a key (`cnf`), and this host cannot check a proof of that key"));
+        return Err(invalid(
+            "it is bound to a key (`cnf`), and this host cannot check a proof of that key",
+        ));
     }
     let is_ours = |claim: &Value| audiences.iter().any(|audience| claim == audience);
     let is_for_us = match &claims["aud"] {

@@ -133,6 +133,7 @@ mod tests {
             stale_ms: None,
             task: false,
             signal: false,
+            http: false,
             params,
             result: Value::Null,
             error: None,

@@ -15,6 +15,8 @@ pub(crate) struct Ends {
 pub(crate) enum Entrance {
     /// The port that anybody on the network may reach.
     Port,
+    /// The application's public port.
+    App,
     /// The socket that only the data folder's owner can open.
     OwnerSocket,
 }

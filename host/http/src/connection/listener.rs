@@ -37,9 +37,10 @@ pub(crate) trait Listener: Send {
     fn accept(&mut self) -> impl Future<Output = io::Result<Accepted<Self::Stream>>> + Send;
 }
 
-/// Both ways into a host, and those who are inside already.
+/// All ways into a host, and those who are inside already.
 pub(crate) struct Entrances {
     pub(crate) port: TcpListener,
+    pub(crate) app: Option<TcpListener>,
     pub(crate) owner: OwnerSocket,
     /// Connections that the process before has left, with bytes that it has read and not used.
     pub(crate) left: Vec<(TcpStream, Vec<u8>)>,
@@ -57,13 +58,17 @@ impl Listener for Entrances {
     async fn accept(&mut self) -> io::Result<Accepted<Connection>> {
         if let Some((stream, unread)) = self.left.pop() {
             let peer = stream.peer_addr()?;
-            return from_port(stream, peer, unread);
+            return from_port((stream, peer), Entrance::Port, unread);
         }
-        tokio::select! {
-            accepted = self.port.accept() => {
-                let (stream, peer) = accepted?;
-                from_port(stream, peer, Vec::new())
+        let from_app = async {
+            match &self.app {
+                Some(app) => app.accept().await,
+                None => std::future::pending().await,
             }
+        };
+        tokio::select! {
+            accepted = self.port.accept() => from_port(accepted?, Entrance::Port, Vec::new()),
+            accepted = from_app => from_port(accepted?, Entrance::App, Vec::new()),
             accepted = self.owner.accept() => {
                 // A Unix socket has no address. The one given here is nobody else's, so that the owner's connections
                 // are counted apart.
@@ -79,9 +84,13 @@ impl Listener for Entrances {
     }
 }
 
-fn from_port(stream: TcpStream, peer: SocketAddr, unread: Vec<u8>) -> io::Result<Accepted<Connection>> {
+fn from_port(
+    (stream, peer): (TcpStream, SocketAddr),
+    entrance: Entrance,
+    unread: Vec<u8>,
+) -> io::Result<Accepted<Connection>> {
     stream.set_nodelay(true)?;
-    let (local, entrance) = (stream.local_addr()?, Entrance::Port);
+    let local = stream.local_addr()?;
     Ok(Accepted {
         stream: Connection::Port(stream),
         ends: Ends { local, peer, entrance },

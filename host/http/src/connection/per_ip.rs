@@ -79,7 +79,7 @@ impl Drop for Seat {
 }
 
 /// The address under which a connection counts. One subscriber has a whole /64 of IPv6 addresses.
-fn owner(address: IpAddr) -> IpAddr {
+pub(crate) fn owner(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() & (u128::MAX << 64)).into(),
         v4 => v4,

@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::access::{Rights, bearer};
 use crate::api::{Caller, Shared};
 use crate::arguments::body::{self, Limits};
+use crate::connection::arrival::Entrance;
 use crate::error::HttpError;
 use crate::headers;
 
@@ -39,7 +40,7 @@ pub(super) async fn dev_token(
 ) -> Result<Response, HttpError> {
     let absent = || HttpError::new(Code::NotFound, "only `granary dev` mints tokens for users");
     api.config.dev_key.as_ref().ok_or_else(absent)?;
-    if !matches!(caller.rights, Rights::All | Rights::Callers) {
+    if !matches!(caller.rights, Rights::All | Rights::Callers) && caller.ends.entrance != Entrance::App {
         let detail = "a token that is limited to scopes may not mint tokens for users";
         return Err(HttpError::new(Code::Forbidden, detail));
     }

@@ -60,7 +60,6 @@ where
     let idempotency = headers::idempotency(&parts.headers, &caller.client)?;
     let freshness = headers::freshness(&parts.headers)?;
     check_freshness(freshness, method, described.kind)?;
-    let depth_limit = api.config.depth_limit;
     let _place = api.place()?;
     let user = caller.client.identity.user();
     let memory = api.body_memory.for_user(user.map(|user| &user.subject));
@@ -71,7 +70,7 @@ where
             return Err(HttpError::new(Code::BadArguments, detail));
         }
         let query = parts.uri.query().unwrap_or_default();
-        (query::from_query(described, query, depth_limit)?, None)
+        (query::from_query(described, query, api.config.depth_limit)?, None)
     } else {
         if parts.uri.query().is_some_and(|query| !query.is_empty()) {
             let detail = "a POST takes its arguments from the body and must not have a query string";
@@ -81,7 +80,7 @@ where
             Some(body) => body::read(body, api.body_limits(), &memory).await?,
             None => body::Read::default(),
         };
-        let args = arguments::from_body(described, &read.bytes, depth_limit);
+        let args = arguments::from_body(described, &read.bytes, api.config.depth_limit);
         (args.map_err(|failure| invalid(failure.into()))?, read.share)
     };
     let invocation = Invocation {
@@ -89,6 +88,7 @@ where
         grain,
         identity: caller.identity(),
         method: method.to_owned(),
+        is_mounted: false,
         args,
         timeout,
         idempotency,
@@ -195,7 +195,7 @@ async fn respond(memory: &Memory, kind: MethodKind, mut reply: Reply) -> Result<
 
 /// A type's current module, and how much of `timeout` is left. A host that has not heard of the type needs a quorum
 /// to look it up. A request that is safe to repeat waits for one.
-pub(super) async fn deployed_within(
+pub(crate) async fn deployed_within(
     api: &Api,
     kind: &GrainType,
     request: &Parts,
@@ -279,7 +279,7 @@ fn by_query(verb: &Method, method: &description::Method) -> Result<bool, HttpErr
 }
 
 /// The failure when a reply can't be held while it's sent. The call's effect stands.
-fn no_room(kind: MethodKind) -> CallFailure {
+pub(crate) fn no_room(kind: MethodKind) -> CallFailure {
     let detail = "the call ran, but the host has no memory available for a reply of this size";
     CallFailure {
         committed: match kind {

@@ -54,6 +54,7 @@ async fn accept(api: &Api, caller: &Caller, parts: &Parts, body: &mut Body) -> R
         grain,
         identity: caller.identity(),
         method: method.into_owned(),
+        is_mounted: false,
         args: arguments::from_body(described, &read.bytes, api.config.depth_limit)?,
         timeout,
         idempotency,

@@ -62,7 +62,7 @@ async fn one(
     (grain, id): (&GrainName, TaskId),
     last: Option<&str>,
 ) -> Result<Response, HttpError> {
-    let control = match (parts.method == Method::POST, last, last.and_then(Control::from_word)) {
+    let control = match (parts.method == Method::POST, last, last.and_then(control_of)) {
         (true, _, control @ Some(_)) | (false, None | Some("result"), control) => control,
         (true, None | Some("result"), _) => return Err(HttpError::verb("GET, HEAD", "use GET to read a task")),
         (false, _, Some(_)) => return Err(HttpError::verb("POST", "use POST to change a task")),
@@ -130,6 +130,10 @@ async fn one(
     Ok(Json(task).into_response())
 }
 
+fn control_of(word: &str) -> Option<Control> {
+    Control::from_word(word).filter(|control| *control != Control::Release)
+}
+
 /// Removes what names other grains, and the errors that the task has handled.
 fn hide_from_user(task: &mut Task) {
     (task.timeline, task.error) = Default::default();
@@ -157,7 +161,7 @@ async fn page(
     )?;
     let state =
         |word: &str| TaskState::from_word(word).ok_or("expected queued, running, waiting, paused, completed or failed");
-    let action = |word: &str| Control::from_word(word).ok_or("expected cancel, retry or kill");
+    let action = |word: &str| control_of(word).ok_or("expected cancel, retry or kill");
     let request = TaskRequest {
         filter: TaskFilter {
             method: options.text("method").map(Arc::from),

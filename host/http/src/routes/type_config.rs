@@ -90,7 +90,7 @@ fn change_of(section: Section, name: String, body: &[u8]) -> Result<(Change, Val
 }
 
 /// serde's own message is left out, because it quotes the input.
-fn parse<T: DeserializeOwned>(body: &[u8], expected: &str) -> Result<T, HttpError> {
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8], expected: &str) -> Result<T, HttpError> {
     serde_json::from_slice(body).map_err(|error| {
         let (line, column) = (error.line(), error.column());
         let detail = format!("invalid body at line {line}, column {column}: expected {expected}");

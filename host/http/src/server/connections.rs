@@ -120,7 +120,13 @@ impl<S: Stream> Connections<S> {
             self.tasks.len().saturating_sub(extra),
             api.streams.http1.taken(ends.peer.ip()),
         );
-        let room = open.saturating_sub(streams) < api.config.connection_limit
+        // The public must leave room for backends and probes.
+        let reserved = if ends.entrance == Entrance::App {
+            api.config.connection_limit / 10
+        } else {
+            0
+        };
+        let room = open.saturating_sub(streams) + reserved < api.config.connection_limit
             && open + api.streams.sockets() < api.config.descriptor_limit;
         let seat = room
             .then(|| self.per_ip.seat_apart_from(ends.peer.ip(), own_streams))

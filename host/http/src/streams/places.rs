@@ -94,7 +94,8 @@ impl Places {
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.sockets.closed()).await;
     }
 
-    pub(super) fn take(&self, address: IpAddr, carrier: Carrier) -> Result<Place, HttpError> {
+    /// `peer` is the other end of the connection, which differs from the client's `address` behind a trusted proxy.
+    pub(super) fn take(&self, (address, peer): (IpAddr, IpAddr), carrier: Carrier) -> Result<Place, HttpError> {
         let refusal = |detail: String| HttpError::new(Code::Overloaded, detail);
         let permit = self.all.clone().try_acquire_owned();
         let full = |_| {
@@ -105,7 +106,7 @@ impl Places {
         };
         let (permit, seat) = (permit.map_err(full)?, self.per_ip.seat(address));
         let seat = seat.ok_or_else(|| refusal("your address has reached its limit of streams; retry later".into()))?;
-        let http1 = (carrier == Carrier::Http1).then(|| self.http1.seat(address)).flatten();
+        let http1 = (carrier == Carrier::Http1).then(|| self.http1.seat(peer)).flatten();
         let socket = (carrier == Carrier::Socket).then(|| self.sockets.subscribe());
         self.open.inc();
         Ok(Place {

@@ -62,7 +62,8 @@ pub(crate) async fn get(
         return Err(restarting());
     }
     let (place, caller) = (
-        api.streams.take(caller.client.address, Carrier::Socket)?,
+        api.streams
+            .take((caller.client.address, caller.ends.peer.ip()), Carrier::Socket)?,
         caller.clone(),
     );
     tokio::spawn(async move {

@@ -41,7 +41,9 @@ pub(crate) async fn get(
         _ => Carrier::Http1,
     };
     let mut events = Events {
-        _place: api.streams.take(caller.client.address, carrier)?,
+        _place: api
+            .streams
+            .take((caller.client.address, caller.ends.peer.ip()), carrier)?,
         subscriptions: Subscriptions::new(&api),
         interruption: api.streams.interruption(&api.draining, &caller.by),
         heartbeat: Box::pin(tokio::time::sleep(HEARTBEAT)),

@@ -275,6 +275,7 @@ impl Subscriptions {
                     grain: wish.grain.clone(),
                     identity,
                     method: wish.name.clone(),
+                    is_mounted: false,
                     args: checked.args,
                     timeout: self.api.config.default_deadline,
                     idempotency: None,

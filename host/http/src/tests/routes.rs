@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::script::Served;
 use super::users::{Provider, token_with};
+use crate::connection::arrival::Entrance;
 use crate::routes;
 
 // Who gets past access control, besides `admin` and the owner. `other` has every scope, but on another type, and
@@ -89,6 +90,9 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /v1/config/counter", DEPLOY),
     ("PUT /v1/config/counter/values/a", ADMIN),
     ("DELETE /v1/config/counter/values/a", ADMIN),
+    ("GET /v1/mounts", WATCH),
+    ("PUT /v1/mounts/%2Fa", ADMIN),
+    ("DELETE /v1/mounts/%2Fa", ADMIN),
     ("GET /v1/cluster", WATCH),
     ("GET /v1/cluster/balance", WATCH),
     ("GET /v1/cluster/hosts/cd", WATCH),
@@ -182,6 +186,31 @@ async fn every_route_admits_exactly_its_callers() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[tokio::test]
+async fn the_application_s_listener_admits_users_and_nobody_else() {
+    let (provider, admin) = (Provider::new(), "admin-0123456789abcdef");
+    let mut with_tokens = provider.config();
+    with_tokens.token_file = Some(provider.write("tokens", &format!("admin {admin} admin")));
+    with_tokens.user_rate = u32::MAX;
+    let ann = provider.token(json!({}));
+    for (config, has_users) in [(with_tokens, true), (Default::default(), false)] {
+        let served = Served::behind(config, Entrance::App).await;
+        for (route, admitted) in ROWS {
+            let (verb, path) = route.split_once(' ').unwrap();
+            let is_probe = ["/healthz", "/readyz"].contains(&path);
+            for token in [None, Some(admin), Some(ann.as_str())] {
+                let is_user = has_users && token == Some(ann.as_str());
+                let is_admitted = is_probe || (is_user && admitted.split(' ').any(|name| name == "ann"));
+                let got = status(&served, verb, path, token).await;
+                // The script has no streams, so an admitted one is not found.
+                let is_stream = is_admitted && path.starts_with("/v1/events/");
+                let is_refused = [401, 403].contains(&got) || (got == 404 && !is_stream);
+                assert_eq!(is_refused, !is_admitted, "{route} with {token:?}: {got}");
+            }
+        }
+    }
 }
 
 #[tokio::test]

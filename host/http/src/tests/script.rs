@@ -27,6 +27,7 @@ use super::super::connection::Ending;
 use super::super::server::{memory, serve_api};
 use super::super::{HostFacts, HttpConfig};
 use super::wire::{Dialer, Wire, port};
+use crate::connection::arrival::Entrance;
 use crate::metrics::Metrics;
 use crate::routes::logs::followers;
 use crate::routes::queries;
@@ -47,18 +48,18 @@ impl Served {
     }
 
     pub(super) async fn with(config: HttpConfig) -> Served {
-        Served::behind(config, false).await
+        Served::behind(config, Entrance::Port).await
     }
 
     /// Starts a host for which every connection is the owner's.
     pub(super) async fn for_owner(config: HttpConfig) -> Served {
-        Served::behind(config, true).await
+        Served::behind(config, Entrance::OwnerSocket).await
     }
 
-    async fn behind(config: HttpConfig, is_owners: bool) -> Served {
+    pub(super) async fn behind(config: HttpConfig, entrance: Entrance) -> Served {
         let folder = tempfile::tempdir().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], 7777));
-        let (listener, dialer) = port(address, is_owners);
+        let (listener, dialer) = port(address, entrance);
         let facts = HostFacts {
             host: HostId([0xcd; 16]),
             address,

@@ -20,6 +20,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::script::Served;
 use super::wire::{Dialer, port};
+use crate::connection::arrival::Entrance;
 use crate::server::serve_api;
 use crate::{Ending, HttpConfig, TlsFiles};
 
@@ -176,7 +177,7 @@ async fn connections_are_limited_before_and_during_the_handshake() {
 async fn a_restart_lets_every_tls_client_finish() {
     let site = Site::new();
     let served = Served::with(site.config()).await;
-    let ((listener, dialer), (order, ordered)) = (port(served.address, false), oneshot::channel());
+    let ((listener, dialer), (order, ordered)) = (port(served.address, Entrance::Port), oneshot::channel());
     let end = async { ordered.await.unwrap() };
     let paused = tokio::spawn(serve_api(listener, served.api.clone(), end, || async {}));
     let (mut multiplexed, closed) = site.http2(&dialer).await;

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 
 use super::script::Served;
 use super::wire::Got;
+use crate::connection::arrival::Entrance;
 use crate::{DevKey, HttpConfig, KeySource, UserConfig};
 
 /// Open to the user whose subject is the key.
@@ -116,11 +117,17 @@ async fn a_refused_token_is_told_why() {
         (provider.token(json!({"aud": null})), "`aud` is missing"),
         (provider.token(json!({"aud": []})), "--users-audience"),
         (provider.token(json!({"aud": null, "azp": "other"})), "`aud` is missing"),
-        (provider.token(json!({"aud": "other", "azp": "app"})), "--users-audience"),
+        (
+            provider.token(json!({"aud": "other", "azp": "app"})),
+            "--users-audience",
+        ),
         (provider.token(json!({"aud": 7, "client_id": "app"})), "`aud`"),
         (provider.token(json!({"cnf": {"jkt": "x"}})), "bound to a key"),
         (provider.token(json!({"events": {LOGOUT: {}}})), "reports a logout"),
-        (provider.typed_token("application/Logout+JWT", json!({})), "reports a logout"),
+        (
+            provider.typed_token("application/Logout+JWT", json!({})),
+            "reports a logout",
+        ),
         (provider.token(json!({"sub": null})), "`sub` is missing"),
         (provider.token(json!({"sub": ""})), "1 to 1024 bytes"),
         (provider.token(json!({"pad": "x".repeat(16 << 10)})), "longer than"),
@@ -140,7 +147,13 @@ async fn a_refused_token_is_told_why() {
     let call = served.calls().remove(0);
     assert!(call.identity.user().unwrap().claims.contains(r#""name":"Ann""#));
     assert_eq!(call.idempotency.unwrap().scope, "user:ann");
-    let left = served.api.authenticate(&token).await.unwrap().0.expires_in();
+    let left = served
+        .api
+        .authenticate(&token, Entrance::Port)
+        .await
+        .unwrap()
+        .0
+        .expires_in();
     assert!((3000..=3600).contains(&left.unwrap().as_secs()));
 }
 
@@ -148,7 +161,10 @@ async fn a_refused_token_is_told_why() {
 async fn a_token_without_an_audience_names_the_application_otherwise() {
     let provider = Provider::new();
     let served = Served::with(provider.config()).await;
-    for claims in [json!({"aud": null, "azp": "web"}), json!({"aud": null, "client_id": "app"})] {
+    for claims in [
+        json!({"aud": null, "azp": "web"}),
+        json!({"aud": null, "client_id": "app"}),
+    ] {
         assert_eq!(post(&served, OWN, &provider.token(claims)).await.status, 200);
     }
 }

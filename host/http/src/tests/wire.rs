@@ -24,7 +24,7 @@ pub(super) struct Port {
     address: SocketAddr,
     coming: mpsc::Receiver<Pipe>,
     /// Whether every connection is the owner's.
-    is_owners: bool,
+    entrance: Entrance,
 }
 
 /// Makes connections in memory.
@@ -35,12 +35,12 @@ pub(super) struct Dialer {
 }
 
 /// A port in memory, and the dialer that connects to it.
-pub(super) fn port(address: SocketAddr, is_owners: bool) -> (Port, Dialer) {
+pub(super) fn port(address: SocketAddr, entrance: Entrance) -> (Port, Dialer) {
     let (port, coming) = mpsc::channel(1024);
     let listener = Port {
         address,
         coming,
-        is_owners,
+        entrance,
     };
     (listener, Dialer { address, port })
 }
@@ -100,10 +100,7 @@ impl Listener for Port {
         };
         let peer = SocketAddr::from(([127, 0, 0, 1], 50_000));
         let local = self.address;
-        let entrance = match self.is_owners {
-            true => Entrance::OwnerSocket,
-            false => Entrance::Port,
-        };
+        let entrance = self.entrance;
         Ok(Accepted {
             stream,
             ends: Ends { local, peer, entrance },

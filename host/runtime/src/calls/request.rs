@@ -25,6 +25,8 @@ pub struct Invocation {
     pub identity: Identity,
     /// The method's name.
     pub method: String,
+    /// Whether the call is an HTTP request for a handler, which has come through a mount.
+    pub is_mounted: bool,
     /// A JSON array of arguments by position.
     pub args: Vec<u8>,
     /// How long the caller waits.
@@ -164,7 +166,10 @@ impl Calls {
             id: call.id,
             user: &user,
             grain: &call.grain,
-            action: Action::Call(&call.method),
+            action: match call.is_mounted {
+                true => Action::Handle(&call.method),
+                false => Action::Call(&call.method),
+            },
             timeout: call.timeout,
             span: call.span,
         };

@@ -17,6 +17,8 @@ const NAME_LIMIT: usize = 128;
 pub(super) const VALUE_LIMIT: usize = 32 << 10;
 /// The largest encoded table. Every change rewrites it on every host.
 const TABLE_LIMIT: usize = 4 << 20;
+/// The entry whose values are the mounts. No type has this name, and releases without mounts keep the entry intact.
+const MOUNTS: &str = "#mounts";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ConfigTable {
@@ -56,6 +58,8 @@ pub(super) enum Edit {
     },
     Origin(String, bool),
     Remove(Section, String),
+    /// Sets or removes the mount of this shape.
+    Mount(String, Option<String>),
     /// Ends the pause after a restore, for all types.
     Resume,
     /// Replaces secrets of any type: its name, the secret's, and its old and new form. One that has changed stays.
@@ -65,6 +69,12 @@ pub(super) enum Edit {
 impl ConfigTable {
     pub(super) fn of(&self, kind: &GrainType) -> Arc<TypeConfig> {
         self.types.get(kind.as_str()).cloned().unwrap_or_default()
+    }
+
+    /// The encoded mounts.
+    pub(super) fn mounts(&self) -> impl Iterator<Item = &str> {
+        let all = self.types.get(MOUNTS).into_iter();
+        all.flat_map(|entry| entry.values.values().map(String::as_str))
     }
 
     /// Every secret with its type and name.
@@ -77,10 +87,15 @@ impl ConfigTable {
 
     /// Returns the next version, or `None` if the edit changes nothing.
     pub(super) fn edited(&self, kind: &GrainType, edit: &Edit) -> Result<Option<ConfigTable>, CallFailure> {
-        let before = self.of(kind);
+        let kind = if matches!(edit, Edit::Mount(..)) {
+            MOUNTS
+        } else {
+            kind.as_str()
+        };
+        let before = self.types.get(kind).cloned().unwrap_or_default();
         let mut config = TypeConfig::clone(&before);
         match edit.clone() {
-            Edit::Value(name, value) => _ = config.values.insert(name, value),
+            Edit::Value(name, value) | Edit::Mount(name, Some(value)) => _ = config.values.insert(name, value),
             Edit::Secret { name, sealed, new_key } => {
                 if !new_key {
                     self.check_key(&sealed)?;
@@ -88,7 +103,7 @@ impl ConfigTable {
                 config.secrets.insert(name, sealed);
             }
             Edit::Origin(origin, private) => _ = config.origins.insert(origin, private),
-            Edit::Remove(Section::Values, name) => _ = config.values.remove(&name),
+            Edit::Remove(Section::Values, name) | Edit::Mount(name, None) => _ = config.values.remove(&name),
             Edit::Remove(Section::Secrets, name) => _ = config.secrets.remove(&name),
             Edit::Remove(Section::Origins, origin) => _ = config.origins.remove(&origin),
             Edit::Reencrypt(secrets) => return Ok(self.reencrypted(secrets)),
@@ -106,11 +121,11 @@ impl ConfigTable {
         let mut next = self.clone();
         next.version += 1;
         if config == TypeConfig::default() {
-            next.types.remove(kind.as_str());
+            next.types.remove(kind);
         } else {
-            next.types.insert(kind.as_str().to_owned(), Arc::new(config));
+            next.types.insert(kind.to_owned(), Arc::new(config));
         }
-        if !matches!(edit, Edit::Remove(..)) && encode(&next).len() > TABLE_LIMIT {
+        if !matches!(edit, Edit::Remove(..) | Edit::Mount(_, None)) && encode(&next).len() > TABLE_LIMIT {
             let detail = format!("the configuration of all types together would exceed {TABLE_LIMIT} bytes");
             return Err(CallFailure::before(Code::TooLarge, detail));
         }
@@ -149,6 +164,10 @@ impl ConfigTable {
 impl Edit {
     /// The outcome of an edit that changed nothing. A mistyped removal must not look like a revocation.
     pub(super) fn unchanged(&self, kind: &GrainType) -> Result<(), CallFailure> {
+        if let Edit::Mount(shape, None) = self {
+            let detail = format!("nothing is mounted at `{shape}`; `granary mount` lists the mounts");
+            return Err(CallFailure::before(Code::NotFound, detail));
+        }
         let Edit::Remove(section, name) = self else {
             return Ok(());
         };

@@ -44,7 +44,7 @@ const TYPE: [Field; 15] = [
     ("task_retention", Format::Text, false),
     ("task_drain", Format::Text, false),
 ];
-const METHOD: [Field; 13] = [
+const METHOD: [Field; 14] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("kind", Format::Text, true),
@@ -58,6 +58,7 @@ const METHOD: [Field; 13] = [
     ("formerly", Format::List, false),
     ("task", Format::Flag, false),
     ("signal", Format::Flag, false),
+    ("http", Format::Flag, false),
 ];
 const TOPIC: [Field; 3] = [
     ("name", Format::Text, true),

@@ -49,6 +49,9 @@ fn any_value() -> Value {
 pub enum Action<'a> {
     /// Call or watch this method.
     Call(&'a str),
+    /// Send an HTTP request to this handler, through a mount.
+    #[serde(rename = "call")]
+    Handle(&'a str),
     /// Subscribe to this topic.
     Subscribe(&'a str),
 }
@@ -57,7 +60,9 @@ impl Action<'_> {
     /// The refusal of a user. It is the same whatever the reason, so that users cannot tell which names exist.
     pub fn forbidden(self, grain: &GrainName) -> CallFailure {
         let detail = match self {
-            Action::Call(method) => format!("this user may not call `{method:.128}` of `{grain}`"),
+            Action::Call(method) | Action::Handle(method) => {
+                format!("this user may not call `{method:.128}` of `{grain}`")
+            }
             Action::Subscribe(topic) => format!("this user may not subscribe to `{topic:.128}` of `{grain}`"),
         };
         CallFailure::before(Code::Forbidden, detail)
@@ -120,10 +125,22 @@ impl super::Contract {
     /// Checks all of the action's rule but its hook, which it returns.
     pub fn admit(&self, user: &User, grain: &GrainName, action: Action<'_>) -> Result<Option<&str>, CallFailure> {
         let rule = match action {
-            Action::Call(method) => self.method(method).and_then(|(_, method)| method.users.as_ref()),
+            Action::Call(method) => {
+                // By calling a handler directly, a user could make up its URL and the client's address.
+                let method = self.method(method).filter(|(_, method)| !method.http);
+                method.and_then(|(_, method)| method.users.as_ref())
+            }
+            Action::Handle(name) => match self.handler(name).map(|handler| handler.users.as_ref()) {
+                Some(None) => return Ok(None),
+                Some(Some(_)) if user.is_anonymous() => {
+                    let detail = "this path requires a user's token: send `authorization: Bearer TOKEN`";
+                    return Err(CallFailure::before(Code::Unauthenticated, detail));
+                }
+                rule => rule.flatten(),
+            },
             Action::Subscribe(topic) => self.topic(topic).and_then(|topic| topic.users.as_ref()),
         };
-        let rule = rule.filter(|rule| rule.admits_key(user, grain.key.as_str()));
+        let rule = rule.filter(|rule| !user.is_anonymous() && rule.admits_key(user, grain.key.as_str()));
         Ok(rule.ok_or_else(|| action.forbidden(grain))?.hook.as_deref())
     }
 }

@@ -154,6 +154,7 @@ impl World {
             id: RequestId([7; 16]),
             grain: grain(key),
             method: method.to_owned(),
+            is_mounted: false,
             args: args.as_bytes().to_vec(),
             timeout: Duration::from_secs(30),
             idempotency: None,

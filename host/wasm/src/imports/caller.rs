@@ -21,6 +21,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
 
 fn document(caller: &Identity) -> String {
     match caller {
+        Identity::User(user) if user.is_anonymous() => json!({"kind": "anonymous"}),
         Identity::User(user) => {
             // The claims are JSON already, and keep their numbers' digits this way.
             let (subject, claims) = (json!(&*user.subject), &user.claims);

@@ -33,6 +33,7 @@ pub(super) fn examine(mut config: HostConfig, folder: &Path) -> Vec<Finding> {
     config.http.token_file = None;
     (config.http.tls, config.http.users) = (None, Vec::new());
     config.cluster = None;
+    config.http.app.listen = None;
     match ask(config) {
         Ok((view, took)) => findings.extend([
             Finding::good(ABOUT, format!("starts in {} ms", took.as_millis())),

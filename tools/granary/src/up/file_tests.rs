@@ -90,7 +90,7 @@ fn an_error_names_the_key_its_line_and_the_cause() {
         ),
         (
             "[http]\nlisten = ''",
-            "it belongs before the first section, or in section [cluster]",
+            "it belongs before the first section, or in section [app], or in section [cluster]",
         ),
         ("idle_timeout = '10s'", "did you mean `idle-timeout`?"),
         ("[cluster]\nseeds = []", "did you mean `seed`?"),

@@ -294,12 +294,18 @@ fn check_room(tasks: &Tasks, new: &Task) -> Result<(), CallFailure> {
     let own = tasks
         .unfinished()
         .filter(|(_, it, _)| subject(it).as_ref() == Some(&user));
-    match own.count() < USER_TASK_LIMIT {
-        true => Ok(()),
-        false => Err(full(format!(
+    let (count, bytes) = own.fold((0, 0), |(count, bytes), (_, it, _)| (count + 1, bytes + it.call.cost()));
+    if count >= USER_TASK_LIMIT {
+        return Err(full(format!(
             "this user already has {USER_TASK_LIMIT} unfinished tasks in the grain"
-        ))),
+        )));
     }
+    if bytes + new.call.cost() > TASK_BYTE_LIMIT / 4 {
+        return Err(full(format!(
+            "this user's unfinished tasks in the grain already hold {bytes} bytes"
+        )));
+    }
+    Ok(())
 }
 
 fn full(cause: String) -> CallFailure {

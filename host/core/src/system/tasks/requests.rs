@@ -43,7 +43,7 @@ impl TaskRequest {
     pub const PAGE: usize = 1000;
 }
 
-/// What an operator can do to a task.
+/// What can be done to a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Control {
     /// Make its pending wait fail, so that it can compensate. Doing so again changes nothing.
@@ -52,8 +52,10 @@ pub enum Control {
     Retry,
     /// End it without running any of its code.
     Kill,
+    /// Drop an ended task, whose result nobody will ask for again. Only hosts do this.
+    Release,
 }
-variants!(Control: Cancel = "cancel", Retry = "retry", Kill = "kill");
+variants!(Control: Cancel = "cancel", Retry = "retry", Kill = "kill", Release = "release");
 
 /// One task, without its arguments and the values of its waits.
 #[derive(Clone, Debug, PartialEq, Eq)]

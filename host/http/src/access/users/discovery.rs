@@ -74,7 +74,9 @@ impl Remote {
         };
         let (slot, mut attempts) = (self.client.slot(&owner, Some(0)).await, Attempts::default());
         let ignored = &mut ();
-        let step = self.client.send(slot, request, (&grant, &labels), &mut attempts, ignored);
+        let step = self
+            .client
+            .send(slot, request, (&grant, &labels), &mut attempts, ignored);
         match step.await {
             Step::Done(outcome) => match outcome.result {
                 Ok(response) if response.status == 200 => Ok(response.body.to_vec()),
@@ -91,7 +93,9 @@ fn key_set_request(document: &[u8], issuer: &str) -> Result<Request, String> {
     // Required by OpenID Connect Discovery, section 4.3. It also catches a missing final slash, with which no token would fit.
     if document["issuer"] != issuer {
         let named = document["issuer"].to_string();
-        return Err(format!("its `issuer` is {named:.200}, and --users-issuer must be exactly that"));
+        return Err(format!(
+            "its `issuer` is {named:.200}, and --users-issuer must be exactly that"
+        ));
     }
     let url = document["jwks_uri"].as_str().ok_or("it has no `jwks_uri`")?;
     get(url).map_err(|why| format!("its `jwks_uri` is unusable: {why}"))
@@ -102,7 +106,9 @@ fn get(url: &str) -> Result<Request, String> {
     let head = json!({"method": "GET", "url": url, "timeout_ms": FETCH_TIMEOUT_MS, "at_most_once": true});
     let request = Request::parse(head.to_string().as_bytes(), Bytes::new()).map_err(|failure| failure.message)?;
     if request.origin().as_str().starts_with("http:") && !request.origin().is_evidently_private() {
-        return Err("anybody on the way could replace the keys; use https://, or download the keys to a file".to_owned());
+        return Err(
+            "anybody on the way could replace the keys; use https://, or download the keys to a file".to_owned(),
+        );
     }
     Ok(request)
 }

@@ -25,6 +25,7 @@ use super::calls::Calls;
 use super::output::{Frames, Output};
 use crate::access::{Principal, Rights};
 use crate::api::{Api, Caller};
+use crate::connection::arrival::Entrance;
 use crate::error::HttpError;
 use crate::streams::encoding::{error_fields, fields};
 use crate::streams::places::HEARTBEAT;
@@ -84,7 +85,8 @@ pub(super) async fn run(api: Arc<Api>, caller: Caller, upgraded: Upgraded) {
         Some(config),
     ))
     .await;
-    let needs_token = caller.by == Principal::Anybody && api.security.has_tokens();
+    let needs_token =
+        caller.by == Principal::Anybody && (api.security.has_tokens() || caller.ends.entrance == Entrance::App);
     let first_beat = if needs_token {
         api.config.header_timeout
     } else {
@@ -194,8 +196,8 @@ impl Session {
                 return Ok(());
             }
             Request::Auth(token) => {
-                let api = self.api.clone();
-                self.authentication = Some(Box::pin(async move { (id, api.authenticate(&token).await) }));
+                let (api, entrance) = (self.api.clone(), self.caller.ends.entrance);
+                self.authentication = Some(Box::pin(async move { (id, api.authenticate(&token, entrance).await) }));
                 return Ok(());
             }
             Request::Ping => {
@@ -238,7 +240,8 @@ impl Session {
         let reply = format!(r#""op":"ok",{FEATURES}{}"#, expiry.unwrap_or_default());
         self.unsent.push_back(Output::new(Some(id), reply));
         self.interruption = self.api.streams.interruption(&self.api.draining, &by);
-        self.caller = Caller::new((self.caller.id, None), self.caller.client.address, by, rights);
+        let from = (self.caller.client.address, self.caller.ends);
+        self.caller = Caller::new((self.caller.id, None), from, by, rights);
         self.needs_token = false;
         self.subscriptions.renew(&self.caller);
         Ok(())

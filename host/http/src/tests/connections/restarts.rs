@@ -9,6 +9,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::connection::arrival::Entrance;
 use crate::connection::listener::Listener;
 use crate::connection::{self, AtRest, Ending};
 use crate::server::serve_api;
@@ -43,7 +44,7 @@ impl Host {
     /// Starts a host with a running turn whose caller has left.
     async fn with_turn_of(length: Duration) -> Host {
         let script = Served::start().await;
-        let (listener, dialer) = port(script.address, false);
+        let (listener, dialer) = port(script.address, Entrance::Port);
         let (order, ordered) = oneshot::channel();
         let end = async {
             ordered.await.unwrap();
@@ -200,7 +201,7 @@ async fn a_connection_is_handed_over_after_a_streamed_response_but_not_in_the_mi
     };
     let script = Served::start().await;
     for (restart_after, is_handed_over) in [(1_500, false), (5_000, true)] {
-        let (mut listener, dialer) = port(script.address, false);
+        let (mut listener, dialer) = port(script.address, Entrance::Port);
         let mut wire = dialer.connect().await.unwrap();
         let routes = axum::Router::new().route("/healthz", get(lines));
         let (order, ending) = watch::channel(None);

@@ -105,7 +105,12 @@ pub(super) fn is_still_authorized(meant: &Contract, running: &Contract, method: 
     let asked = meant.method(method);
     let found = asked.and_then(|(_, asked)| running.counterpart(method, asked));
     let rules = [asked, found].map(|method| method.and_then(|(_, method)| method.users.as_ref()));
+    let [is_handler, is_found_handler] = [asked, found].map(|method| method.is_some_and(|(_, method)| method.http));
     match rules {
+        _ if is_handler != is_found_handler => false,
+        // A handler without a rule admits everybody.
+        [_, None] if is_handler => true,
+        [None, Some(_)] if is_handler => false,
         [Some(checked), rule] => rule.is_some_and(|rule| rule.follows_from(checked)),
         // A hook, which the host calls for the user.
         [None, _] => true,

@@ -65,10 +65,14 @@ impl Ledger {
 
     /// Returns whether the control applies to the task.
     pub(in crate::system::ledger) fn control(&mut self, id: TaskId, control: Control) -> bool {
-        let Some(progress) = self.progress_of(id).filter(|progress| progress.end.is_none()) else {
+        let applies = |progress: &Arc<Progress>| progress.end.is_some() == (control == Control::Release);
+        let Some(progress) = self.progress_of(id).filter(applies) else {
             return false;
         };
         match control {
+            // A workflow's grain is deleted when this result expires.
+            Control::Release if self.task_of(id).is_some_and(|task| task.is_workflow) => return false,
+            Control::Release => self.remove_task(id),
             Control::Kill => {
                 let killed = TaskError::new(Code::Killed.as_str(), "an operator has killed the task");
                 self.end_task(id, Err(killed), true);

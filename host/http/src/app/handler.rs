@@ -1,0 +1,279 @@
+//! Passes a request to a handler, and on to those that it forwards the request to.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, header};
+use granary_api::tasks::Pending;
+use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::id::GrainName;
+use granary_core::identity::{Identity, User};
+use granary_core::system::TaskId;
+use granary_runtime::calls::{Freshness, Invocation};
+use granary_schema::description::{Action, MethodKind};
+use granary_services::deploy::Deployed;
+use hyper::body::Body;
+use tokio::time::Instant;
+use url::Url;
+
+use super::Arrival;
+use super::messages::{self, Returned};
+use crate::api::{Api, is_load};
+use crate::arguments::body::{self, Limits};
+use crate::error::HttpError;
+use crate::memory::{Memory, Share};
+use crate::routes::invoke::{deployed_within, no_room};
+use crate::{Response, cors, full};
+
+/// How often one request may be forwarded.
+const FORWARD_LIMIT: usize = 4;
+
+/// One request for a handler.
+pub(super) struct Exchange<'a> {
+    pub(super) api: &'a Api,
+    pub(super) arrival: Arrival,
+    pub(super) parts: &'a Parts,
+    pub(super) url: &'a Url,
+}
+
+/// A grain and the name of its handler.
+type Target = (GrainName, String);
+
+impl Exchange<'_> {
+    pub(super) async fn run<B: Body<Data = Bytes> + Unpin>(
+        &self,
+        target: Target,
+        body: &mut Option<B>,
+        allowed_origin: &mut Option<HeaderValue>,
+    ) -> Result<Response, HttpError> {
+        let mut of_front_doors = HeaderMap::new();
+        match self.follow(target, body, (allowed_origin, &mut of_front_doors)).await {
+            Ok(mut response) => {
+                merge(response.headers_mut(), &of_front_doors);
+                // Without it, a browser may run users' text as a page.
+                let options = response.headers_mut().entry(header::X_CONTENT_TYPE_OPTIONS);
+                options.or_insert(HeaderValue::from_static("nosniff"));
+                Ok(response)
+            }
+            Err(error) if of_front_doors.is_empty() => Err(error.for_user(self.arrival.id)),
+            // Without the front door's CORS headers, a page would see only a network error. The body has been read.
+            Err(error) => {
+                let (code, id) = (error.code(), self.arrival.id);
+                let mut response = HttpError::into_response(error.for_user(id), id);
+                response.extensions_mut().insert(code);
+                merge(response.headers_mut(), &of_front_doors);
+                Ok(response)
+            }
+        }
+    }
+
+    async fn follow<B: Body<Data = Bytes> + Unpin>(
+        &self,
+        mut target: Target,
+        body: &mut Option<B>,
+        (allowed_origin, of_front_doors): (&mut Option<HeaderValue>, &mut HeaderMap),
+    ) -> Result<Response, HttpError> {
+        let (api, headers) = (self.api, &self.parts.headers);
+        let (user, mut invalid_token) = api.admit_to_handler(headers, self.arrival.address).await?;
+        let memory = api.body_memory.for_user(Some(&user.subject));
+        let mut request = None;
+        for _ in 0..=FORWARD_LIMIT {
+            let deployment = self.find(&target).await?;
+            let handler = deployment.contract.handler(&target.1).expect("`find` has checked it");
+            if handler.users.is_some() {
+                // A preflight has no token and a refusal comes from the host, so such a handler cannot do its own CORS.
+                *allowed_origin = api.security.listed_origin(headers);
+                if self.is_preflight() && allowed_origin.is_some() {
+                    return Ok(cors::preflight_reply(headers));
+                }
+                invalid_token.take().map_or(Ok(()), Err)?;
+            }
+            deployment.contract.admit(&user, &target.0, Action::Handle(&target.1))?;
+            let (mut args, share) = match request.take() {
+                Some(request) => request,
+                None => self.read(body, &memory).await?,
+            };
+            // Only a stateless type may forward, so that no request commits in one grain and is then refused by another.
+            let may_forward = deployment.contract.description.stateless;
+            let passed = if may_forward {
+                args.clone()
+            } else {
+                std::mem::take(&mut args)
+            };
+            let result = self.call(&target, &user, passed).await?;
+            let invalid = |why: &str| self.invalid_response(&target, handler.kind, why);
+            let returned = messages::decode(&result, self.parts.method == Method::HEAD);
+            let mut returned = returned.map_err(|why| invalid(&why))?;
+            match returned.forward.take() {
+                None => return respond(returned, &memory, handler.kind).await,
+                Some(_) if !may_forward => return Err(invalid("only a stateless type can forward a request")),
+                Some(next) => (target, request) = (next, Some((args, share))),
+            }
+            merge(&mut returned.headers, of_front_doors);
+            *of_front_doors = returned.headers;
+        }
+        let detail = format!("the request was forwarded more than {FORWARD_LIMIT} times");
+        Err(HttpError::new(Code::ChainTooDeep, detail))
+    }
+
+    fn is_preflight(&self) -> bool {
+        self.parts.method == Method::OPTIONS && self.parts.headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
+    }
+
+    /// The type's current revision, if that has the handler. Otherwise the fault is the operator's: the status is not 404,
+    /// so that the sender of a webhook tries again.
+    async fn find(&self, (grain, name): &Target) -> Result<Deployed, HttpError> {
+        match deployed_within(self.api, &grain.kind, self.parts, self.api.config.default_deadline).await {
+            Ok((deployment, _)) if deployment.contract.handler(name).is_some() => Ok(deployment),
+            Err(error) if error.code() != Code::UnknownType => Err(error),
+            _ => {
+                let (request, kind) = (self.arrival.id, grain.kind.as_str());
+                tracing::warn!(%request, kind, handler = name, "a request is for an HTTP handler that is not deployed");
+                let detail = "the handler for this path is not deployed; see the host's log";
+                Err(HttpError::new(Code::Internal, detail))
+            }
+        }
+    }
+
+    /// Reads the body before the call is queued, so that a slow client holds up nobody. Returns the handler's arguments.
+    async fn read<B: Body<Data = Bytes> + Unpin>(
+        &self,
+        body: &mut Option<B>,
+        memory: &Memory,
+    ) -> Result<(Vec<u8>, Option<Share>), HttpError> {
+        let (api, method) = (self.api, self.parts.method.as_str());
+        // The standard `Request` cannot represent these.
+        if ["connect", "trace", "track"]
+            .iter()
+            .any(|it| method.eq_ignore_ascii_case(it))
+        {
+            let allowed = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
+            return Err(HttpError::verb(
+                allowed,
+                format!("handlers do not get {method} requests"),
+            ));
+        }
+        let limits = Limits {
+            // Base64 makes it a third longer.
+            bytes: api.config.body_limit / 4 * 3,
+            ..api.body_limits()
+        };
+        let read = match body {
+            Some(body) => body::read(body, limits, memory).await?,
+            None => body::Read::default(),
+        };
+        if !read.bytes.is_empty() && ["get", "head"].iter().any(|it| method.eq_ignore_ascii_case(it)) {
+            return Err(HttpError::new(
+                Code::BadArguments,
+                format!("a {method} must not have a body"),
+            ));
+        }
+        let client = (self.url.as_str(), self.arrival.address);
+        Ok((
+            messages::encode(&api.security, self.parts, client, &read.bytes),
+            read.share,
+        ))
+    }
+
+    /// Runs the handler, and waits for its task if it is one.
+    async fn call(&self, target: &Target, user: &Arc<User>, args: Vec<u8>) -> Result<Vec<u8>, HttpError> {
+        let (arrived, timeout) = (Instant::now(), self.api.config.default_deadline);
+        let called = self.turn(target, user, args, timeout).await;
+        let failure = called.as_ref().err().map(HttpError::code);
+        self.api.end_call(arrived.elapsed(), timeout, failure).await;
+        let result = called?;
+        // By the result rather than the description, because the grain may run another revision.
+        let may_be_task = result.starts_with(br#"{"task":"#);
+        let pending = may_be_task
+            .then(|| serde_json::from_slice::<Pending>(&result).ok())
+            .flatten();
+        match pending.and_then(|pending| pending.task.parse().ok()) {
+            Some(id) => self.wait(&target.0, id).await.map_err(|error| error.after_start(id)),
+            None => Ok(result),
+        }
+    }
+
+    async fn turn(
+        &self,
+        target: &Target,
+        user: &Arc<User>,
+        args: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Vec<u8>, HttpError> {
+        let mut admitted = self.api.admit_call(&target.0, timeout).await?;
+        let _place = self.api.place()?;
+        let invocation = Invocation {
+            id: self.arrival.id,
+            grain: target.0.clone(),
+            identity: Identity::User(user.clone()),
+            method: target.1.clone(),
+            is_mounted: true,
+            args,
+            timeout: timeout.saturating_sub(admitted.waited()),
+            // A repeated request has other headers, so it would not match its first attempt.
+            idempotency: None,
+            freshness: Freshness::ByMethod,
+            span: self.arrival.span,
+        };
+        let reply = self.api.services.calls.invoke_in_order(invocation, None).await;
+        if reply.by.is_some() {
+            admitted.ran_elsewhere();
+        }
+        if !reply.result.as_ref().is_err_and(|failure| is_load(failure.code)) {
+            admitted.answered();
+        }
+        Ok(reply.result?)
+    }
+
+    async fn wait(&self, grain: &GrainName, id: TaskId) -> Result<Vec<u8>, HttpError> {
+        let mut draining = self.api.draining.subscribe();
+        let result = tokio::select! {
+            result = self.api.services.tasks.take_response(grain, id, self.api.config.deadline_limit) => result?,
+            // Unlike a client of the API, this one cannot ask for the result later, so it gets as long as other requests.
+            () = async {
+                drop(draining.wait_for(|is_draining| *is_draining).await);
+                tokio::time::sleep(self.api.config.drain_timeout / 2).await;
+            } => None,
+        };
+        result.ok_or_else(|| {
+            HttpError::new(
+                Code::Deadline,
+                "the handler has not responded in time; its task goes on",
+            )
+        })
+    }
+
+    fn invalid_response(&self, (grain, name): &Target, kind: MethodKind, why: &str) -> HttpError {
+        let request = self.arrival.id;
+        tracing::warn!(%request, %grain, handler = name, why, "an HTTP handler has returned an invalid response");
+        let detail = "the handler has returned an invalid response; see the host's log";
+        HttpError::from(CallFailure {
+            committed: match kind {
+                MethodKind::Read => Committed::No,
+                MethodKind::Write => Committed::Yes,
+            },
+            ..CallFailure::before(Code::Internal, detail)
+        })
+    }
+}
+
+async fn respond(returned: Returned, memory: &Memory, kind: MethodKind) -> Result<Response, HttpError> {
+    let body = memory.keep(returned.body).await.ok_or_else(|| no_room(kind))?;
+    let mut response = Response::new(full(body));
+    (*response.status_mut(), *response.headers_mut()) = (returned.status, returned.headers);
+    Ok(response)
+}
+
+/// Adds what a front door has set, such as a session's cookie or CORS headers. The later handler's own values win, and so
+/// its cookies come last.
+fn merge(own: &mut HeaderMap, earlier: &HeaderMap) {
+    for name in earlier.keys() {
+        if name == header::SET_COOKIE || name == header::VARY || !own.contains_key(name) {
+            let values = Vec::from_iter(earlier.get_all(name).iter().chain(own.get_all(name)).cloned());
+            own.remove(name);
+            values.into_iter().for_each(|value| _ = own.append(name, value));
+        }
+    }
+}

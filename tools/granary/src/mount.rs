@@ -1,0 +1,87 @@
+//! `granary mount` and `granary unmount`: the paths at which HTTP handlers are public.
+
+use clap::Args;
+use granary_api::mounts::{self, MountList, MountRequest};
+use ureq::http::Method;
+
+use crate::address::segment;
+use crate::client::Client;
+use crate::document::Document;
+use crate::output::{Format, note, out};
+use crate::{Failure, Target, escape};
+
+/// Make an HTTP handler public at a path, or list the mounts
+#[derive(Args, Debug)]
+pub(crate) struct Mount {
+    /// The path and everything below it, such as `/hooks`, `/rooms/{room}` or `example.com/`
+    #[arg(requires = "grain")]
+    path: Option<String>,
+    /// The grain, whose key may use the path's placeholders: `room/{room}`. A stateless type needs no key
+    #[arg(value_name = "TYPE/KEY")]
+    grain: Option<String>,
+    /// The handler, if the type has several
+    handler: Option<String>,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Remove the mount at a path
+#[derive(Args, Debug)]
+pub(crate) struct Unmount {
+    /// The path, as `granary mount` lists it
+    path: String,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Mount {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let client = Client::new(&self.target);
+        let list: Document<MountList> = match self.path.zip(self.grain) {
+            None => client.get("/v1/mounts")?,
+            Some((path, grain)) => {
+                let (kind, key) = grain
+                    .split_once('/')
+                    .map_or((&*grain, None), |(kind, key)| (kind, Some(key)));
+                let request = MountRequest {
+                    r#type: kind.to_owned(),
+                    key: key.map(str::to_owned),
+                    handler: self.handler,
+                };
+                client.submit(Method::PUT, &route(&path), &request)?
+            }
+        };
+        self.format.print(&list, || match list.mounts.is_empty() {
+            true => "nothing is mounted".to_owned(),
+            false => Vec::from_iter(list.mounts.iter().map(line)).join("\n"),
+        });
+        match &list.url {
+            Some(url) => note!("the application is at {}", escape::line(url)),
+            None => note!("note: this host serves no mounts until it is started with --app-listen"),
+        }
+        Ok(())
+    }
+}
+
+impl Unmount {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        Client::new(&self.target).send(Method::DELETE, &route(&self.path), Vec::new())?;
+        out!("unmounted {}", escape::line(&self.path));
+        Ok(())
+    }
+}
+
+fn route(path: &str) -> String {
+    format!("/v1/mounts/{}", segment(path))
+}
+
+fn line(mount: &mounts::Mount) -> String {
+    let problem = mount.problem.as_ref().map(|why| format!("  ({why})"));
+    let (path, kind, key, handler) = (&mount.path, &mount.r#type, &mount.key, &mount.handler);
+    escape::line(&format!(
+        "{path}  {kind}/{key} {handler}{}",
+        problem.unwrap_or_default()
+    ))
+}
