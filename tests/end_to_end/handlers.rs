@@ -244,6 +244,10 @@ fn a_page_from_a_handler_cannot_use_an_api_that_needs_no_token() {
     host.client().send(&call).expect(200);
     let call = call.header("origin", &origin);
     host.client().send(&call).problem(403, "forbidden");
+    // Listing an origin would not help, so the refusal must not advise it.
+    let unlisted = Request::new("POST", "/v1/grains/site/a/writes").header("origin", "https://app.example");
+    let problem = host.client().send(&unlisted).problem(403, "forbidden").to_string();
+    assert!(problem.contains("--app-listen"), "{problem}");
     app.send(&call).problem(401, "unauthenticated");
     assert_eq!(
         Socket::try_open(host.address(), &[("origin", &origin)]).unwrap_err(),

@@ -189,16 +189,20 @@ impl Security {
             let mut names = host.iter().chain(uri.authority());
             names.try_for_each(|name| self.check_name(name.host(), ends.local.ip()))?;
         }
-        let origin = self.origin(headers, host.as_ref())?;
+        let origin = self.origin(headers, host.as_ref());
+        // This comes before the refusal of an unlisted origin, which advises to list it.
+        let foreign = headers.get(header::ORIGIN).filter(|_| !matches!(origin, Ok(None)));
+        let is_open = ends.entrance == Entrance::Port && !self.requires_token;
+        if is_open && foreign.is_some_and(|it| self.app_pages.may_include(it)) {
+            let detail = "this address grants service rights without a token, so the application's pages may not use \
+                          it: send the request to the address of --app-listen";
+            return Err(HttpError::new(Code::Forbidden, detail));
+        }
+        let origin = origin?;
         let (by, rights) = match ends.entrance {
             Entrance::OwnerSocket => (Principal::Owner, Rights::All),
             Entrance::App if purpose == Purpose::Use => return Err(only_users()),
             Entrance::App => (Principal::Anybody, Rights::User),
-            Entrance::Port if !self.requires_token && origin.iter().any(|it| self.app_pages.may_include(it)) => {
-                let detail = "this address grants service rights without a token, so the application's pages may not \
-                              use it: send the request to the address of --app-listen";
-                return Err(HttpError::new(Code::Forbidden, detail));
-            }
             Entrance::Port if purpose == Purpose::Use && self.requires_token => {
                 self.service_or_anybody(bearer(headers))?
             }

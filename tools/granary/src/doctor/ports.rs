@@ -14,7 +14,11 @@ pub(super) fn examine(config: &HostConfig) -> Vec<Finding> {
         let bound = UdpSocket::bind(cluster.listen).map(drop);
         port("cluster port", "--cluster-listen", cluster.listen, bound)
     });
-    std::iter::once(http).chain(cluster).collect()
+    let app = config.http.app.listen.map(|address| {
+        let bound = TcpListener::bind(address).map(drop);
+        port("app port", "--app-listen", address, bound)
+    });
+    std::iter::once(http).chain(cluster).chain(app).collect()
 }
 
 fn port(about: &'static str, flag: &str, address: SocketAddr, bound: io::Result<()>) -> Finding {
@@ -48,5 +52,9 @@ mod tests {
         assert!(found.lines().contains("--listen"), "{}", found.lines());
         config.listen.set_port(0);
         assert_eq!(examine(&config)[0].state, State::Good);
+        config.http.app.listen = taken.local_addr().ok();
+        let found = examine(&config).pop().unwrap();
+        assert_eq!(found.state, State::Bad);
+        assert!(found.lines().contains("--app-listen"), "{}", found.lines());
     }
 }
