@@ -10,6 +10,9 @@
 //! It counts as lagging once the repair finds a missed commit. After a start, a handover or a period of isolation, a
 //! slot counts as lagging until a digest or a repair shows otherwise.
 //!
+//! A host that is cut off from only some peers cannot tell that from their skipped summaries for a long time. So a peer
+//! whose commits it does not respond to reports their shared slots as lagging in its place.
+//!
 //! Digests only decide when to repair: safety never depends on them. Hosts of older releases send no summaries, and are
 //! never counted as lagging. They do respond to the requests of a repair.
 //!
@@ -41,6 +44,7 @@ const DIFFERS_NANOS: u64 = 5_000 * MILLI;
 const LAGGING_NANOS: u64 = 1_500 * MILLI;
 /// A peer whose summary is overdue by this long is silent: this host may be missing its commits.
 const SILENCE_NANOS: u64 = 3_000 * MILLI;
+const SILENCE_ROUNDS: u64 = SILENCE_NANOS / ROUND_NANOS;
 /// How long the response to a summary counts. Below [`SILENCE_NANOS`], so that none from before a silence does.
 const RESPONSE_NANOS: u64 = 2_000 * MILLI;
 /// How long a peer's report holds. A peer that was downgraded sends no more, and must not lag for ever.
@@ -59,7 +63,7 @@ pub enum Message {
         n: ConfigNumber,
         /// The sum of the sender's digests of the slots that both hosts hold.
         digest: u64,
-        /// All slots on which the sender lags.
+        /// All slots on which the sender lags, or suspects an unresponsive peer of lagging.
         lagging: SlotSet,
         /// The sender's monotonic time, which a response repeats.
         sent_at: u64,
@@ -131,6 +135,8 @@ pub struct AntiEntropy {
     lagging: SlotSet,
     /// Slots with a damaged state on this host. Their digests do not show that.
     damaged: SlotSet,
+    /// Slots on which an unresponsive peer may lag without knowing it.
+    suspected: SlotSet,
     /// For each slot, the earliest time of its next repair.
     repair_after: Vec<Time>,
     blocked: BTreeSet<GrainId>,
@@ -169,11 +175,16 @@ struct Peer {
     /// When it was last sent a summary.
     sent_at: Time,
     is_neighbour: bool,
+    /// The summaries with another digest that it has been sent since its last one. Rounds, because this host may pause.
+    unanswered_rounds: u64,
+    /// Until when this host reports the shared slots in its place.
+    suspected_until: Time,
 }
 
 impl Peer {
     /// Returns whether the peer needs this round's summary, which has `digest`.
     fn needs_summary(&mut self, now: Time, digest: u64) -> bool {
+        self.unanswered_rounds += u64::from(self.digest != Some(digest));
         if self.digest != Some(digest) || self.is_silent {
             self.note_difference(now);
             return true;
@@ -202,6 +213,7 @@ impl AntiEntropy {
             peers: BTreeMap::new(),
             lagging: SlotSet::new(),
             damaged: SlotSet::new(),
+            suspected: SlotSet::new(),
             repair_after: vec![Time(0); usize::from(SLOTS)],
             blocked: BTreeSet::new(),
             published: SlotSet::new(),
@@ -228,6 +240,7 @@ impl AntiEntropy {
         }
         let mut all = self.lagging.clone();
         all.extend(&self.damaged);
+        all.extend(&self.suspected);
         let reports = self.peers.values().map(|peer| &peer.report);
         reports
             .filter(|(_, until)| now < *until)
@@ -335,6 +348,23 @@ impl AntiEntropy {
         }
     }
 
+    /// Covers the time until an unresponsive peer has noticed the silence itself, or has returned and been repaired.
+    fn suspect_unresponsive(&mut self, now: Time) {
+        self.suspected = SlotSet::new();
+        let unnoticed = SILENCE_ROUNDS..SILENCE_ROUNDS + self.ring.slack_nanos() / ROUND_NANOS;
+        for peer in self.peers.values_mut() {
+            let is_skipped = self.fanout.may_skip() && !peer.is_neighbour && peer.heard_at.is_some();
+            if peer.is_gone {
+                peer.suspected_until = now;
+            } else if is_skipped && unnoticed.contains(&peer.unanswered_rounds) {
+                peer.suspected_until = now.plus_nanos(REPORT_NANOS);
+            }
+            if now < peer.suspected_until {
+                self.suspected.extend(&peer.shared.iter().copied().collect());
+            }
+        }
+    }
+
     fn receive(&mut self, now: Time, from: HostId, message: Message, replicas: &Replicas, out: &mut Vec<Output>) {
         self.notice_silence(now);
         let (Some(peer), Some(config)) = (self.peers.get_mut(&from), &self.config) else {
@@ -355,6 +385,7 @@ impl AntiEntropy {
                 (self.heard_at, peer.heard_at, peer.is_silent) = (now, Some(now), false);
                 peer.report = (lagging, now.plus_nanos(REPORT_NANOS));
                 peer.digest = (n == config.n).then_some(digest);
+                peer.unanswered_rounds = 0;
                 if n != config.n {
                     return;
                 }
@@ -366,7 +397,7 @@ impl AntiEntropy {
                     out.push(Output::Send { to: from, message });
                 }
                 if is_equal {
-                    peer.matched_until = now.plus_nanos(DIFFERS_NANOS);
+                    (peer.matched_until, peer.suspected_until) = (now.plus_nanos(DIFFERS_NANOS), now);
                 } else {
                     peer.note_difference(now);
                 }
@@ -434,6 +465,8 @@ impl AntiEntropy {
         self.asked_at.retain(|at| now.nanos_since(*at) <= RESPONSE_NANOS);
         self.asked_at.push_back(now);
         lagging.extend(&self.damaged);
+        self.suspect_unresponsive(now);
+        lagging.extend(&self.suspected);
         let Some(config) = &self.config else { return };
         if !lagging.is_empty() {
             self.fanout.announce();

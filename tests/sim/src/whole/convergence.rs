@@ -83,7 +83,7 @@ impl Whole {
         world.run_until(world.now.plus_nanos(4 * SECOND));
         world.cuts.clear();
         let missed = world.missing();
-        world.await_repair(if is_isolated { &missed } else { &[] });
+        world.await_repair(&missed);
         world.broken.map_or(Ok(missed.len()), Err)
     }
 
