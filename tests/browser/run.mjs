@@ -63,6 +63,7 @@ if (suite === 'client') {
   process.env.CHROMIUM ??= candidates.find((path) => existsSync(path));
   if (process.env.GRANARY_SCREENSHOTS) mkdirSync(process.env.GRANARY_SCREENSHOTS, { recursive: true });
   if (suite !== 'agent') test(`tests/browser/${suite}.test.mjs`);
+  if (suite === 'short') test('tests/browser/direct.test.mjs');
   if (suite === 'long' || suite === 'agent') {
     stage('guest-sdk/typescript/templates/agent');
     test('tests/browser/agent.test.mjs');

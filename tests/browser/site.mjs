@@ -19,7 +19,7 @@ import { Host, until } from '../dashboard/hosts.mjs';
 
 const root = join(import.meta.dirname, '../..');
 const esbuild = createRequire(join(root, 'examples/'))('esbuild');
-const WebSocket = createRequire(join(root, 'tools/client/'))('ws');
+export const WebSocket = createRequire(join(root, 'tools/client/'))('ws');
 const CONTENT_TYPES = { '.html': 'text/html', '.js': 'text/javascript', '.css': 'text/css' };
 
 export const MARKUP = '<img src=x onerror=alert(1)><b>bold</b> &amp;';
@@ -97,9 +97,10 @@ export class Site {
     return promisify(execFile)(process.env.GRANARY, ['deploy', module, '--host', host.url]);
   }
 
-  /** A client in this process. @param {string} user @param {Host[]} hosts */
-  client(user, hosts = this.hosts) {
-    const client = new Client({ url: hosts.map(({ url }) => url), token: () => this.#mint(user), WebSocket });
+  /** A client in this process. @param {string} user @param {Host[]} hosts @param {object} options */
+  client(user, hosts = this.hosts, options = {}) {
+    const url = hosts.map(({ url }) => url);
+    const client = new Client({ url, token: () => this.#mint(user), WebSocket, ...options });
     this.#clients.push(client);
     return client;
   }

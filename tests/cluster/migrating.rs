@@ -52,6 +52,23 @@ fn the_reply_to_a_forwarded_call_names_the_grains_host() {
 }
 
 #[test]
+fn the_reply_at_a_tasks_deadline_names_the_grains_host() {
+    let cluster = Cluster::start(3);
+    cluster.deploy("worker");
+    let start = |at: usize, (name, value)| {
+        let request = Request::new("POST", "/v1/grains/worker/a/approval").header(name, value);
+        cluster.hosts[at].client().send(&request.body("[3600000]"))
+    };
+    start(0, ("prefer", "respond-async")).expect(202);
+    let holder = cluster.holder("worker/a");
+    let reply = start((holder + 1) % 3, ("granary-timeout", "2s"));
+    assert_eq!(
+        reply.expect(202).header("granary-grain-host"),
+        Some(&*cluster.id(holder))
+    );
+}
+
+#[test]
 fn a_refused_migration_names_its_cause_and_leaves_the_grain() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use axum::body::Bytes;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, Request, header};
+use axum::http::{HeaderValue, Method, Request, StatusCode, header};
 use granary_base::spans::{OpenSpan, TraceParent};
 use granary_core::api::Code;
 use granary_core::id::{GrainName, RequestId, SpanId};
@@ -215,20 +215,26 @@ where
     let (took, failure) = (arrived.elapsed(), called.as_ref().err().map(HttpError::code));
     api.end_call(took, timeout, failure).await;
     // The wait for a task is no load, and no call's latency.
-    let started = called
-        .as_ref()
-        .ok()
-        .and_then(|it| it.extensions().get::<invoke::Started>());
-    let called = match started.filter(|_| !headers::prefers_async(&parts.headers)).cloned() {
-        Some(invoke::Started(grain, id)) => {
+    let started = called.as_ref().ok().and_then(|it| {
+        let started = it.extensions().get::<invoke::Started>()?;
+        (!headers::prefers_async(&parts.headers))
+            .then(|| (started.clone(), it.headers().get(headers::GRAIN_HOST).cloned()))
+    });
+    let called = match started {
+        Some((invoke::Started(grain, id), grain_host)) => {
             parts.extensions.get().into_iter().for_each(Queued::signal);
-            let waited = Box::pin(invoke::task_result(
+            let mut waited = Box::pin(invoke::task_result(
                 api,
                 caller,
                 (&grain, id),
                 timeout.saturating_sub(took),
             ))
             .await;
+            if let (Ok(response), Some(host)) = (&mut waited, grain_host)
+                && response.status() == StatusCode::ACCEPTED
+            {
+                response.headers_mut().insert(headers::GRAIN_HOST, host);
+            }
             waited.map_err(|error| error.after_start(id))
         }
         None => called,

@@ -40,7 +40,7 @@ pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
 /// The host that answered, in every reply.
 pub(super) const HOST: HeaderName = HeaderName::from_static("granary-host");
 /// The host that a call was forwarded to. A client that sends the grain's next calls there saves that hop.
-const GRAIN_HOST: HeaderName = HeaderName::from_static("granary-grain-host");
+pub(super) const GRAIN_HOST: HeaderName = HeaderName::from_static("granary-grain-host");
 
 /// Where the data folder's owner gets in without a token: in the refusal of a request from the same machine.
 /// Percent-encoded.

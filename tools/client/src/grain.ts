@@ -1,9 +1,9 @@
 // The typed handle of one grain.
 
 import { Call, type CallOptions, type Target } from './calls.js';
-import type { Connection } from './connection.js';
 import { GranaryError } from './error.js';
 import { CallQueue } from './queue.js';
+import type { Router } from './router.js';
 import {
   report,
   type Stream,
@@ -67,11 +67,11 @@ export interface FollowHandlers<State, Event> extends StreamHandlers {
 }
 
 export class Grain<T extends GrainType> {
-  readonly #connection: Connection;
+  readonly #router: Router;
   readonly #target: Target;
 
-  constructor(connection: Connection, target: Target) {
-    this.#connection = connection;
+  constructor(router: Router, target: Target) {
+    this.#router = router;
     this.#target = target;
   }
 
@@ -83,9 +83,7 @@ export class Grain<T extends GrainType> {
     method: M,
     ...[args, options]: CallParameters<Part<T, M, 'args'>>
   ): Promise<Part<T, M, 'result'>> {
-    return new Call(this.#connection, this.#target, method, args, options ?? {}).result as Promise<
-      Part<T, M, 'result'>
-    >;
+    return new Call(this.#router, this.#target, method, args, options ?? {}).result as Promise<Part<T, M, 'result'>>;
   }
 
   /** Like `call`, but returns the method's own error, with its type, instead of rejecting with it. */
@@ -106,13 +104,13 @@ export class Grain<T extends GrainType> {
     method: M,
     ...[args, options]: CallParameters<Part<T, M, 'args'>>
   ): Promise<Task<Part<T, M, 'result'>>> {
-    const call = new Call(this.#connection, this.#target, method, args, { ...options, isStart: true });
+    const call = new Call(this.#router, this.#target, method, args, { ...options, isStart: true });
     return call.result as Promise<Task<Part<T, M, 'result'>>>;
   }
 
   /** The handle of one of this grain's tasks. Creating it sends nothing. `M` gives the result its type. */
   task<M extends TaskMethods<T> = TaskMethods<T>>(id: string): Task<Part<T, M, 'result'>> {
-    return new Task(this.#connection, this.#target, id);
+    return new Task(this.#router.main, this.#target, id);
   }
 
   /** Watches a read method. While any stream to a grain is open, its user is present there. */
@@ -121,12 +119,12 @@ export class Grain<T extends GrainType> {
     args: Part<T, M, 'args'>,
     handlers: WatchHandlers<Part<T, M, 'result'>>,
   ): Stream {
-    return new Watch(this.#connection, this.#target, method, args, handlers);
+    return new Watch(this.#router.main, this.#target, method, args, handlers);
   }
 
   /** Subscribes to a topic. After a reconnection it resumes behind the last event. */
   subscribe<N extends Topics<T>>(topic: N, handlers: SubscribeHandlers<T['topics'][N]>): Stream {
-    return new Subscription(this.#connection, this.#target, topic, handlers);
+    return new Subscription(this.#router.main, this.#target, topic, handlers);
   }
 
   /** Reads a state that has the topic's `cursor`, subscribes from there, and starts over after a gap. */
@@ -156,9 +154,9 @@ export class Grain<T extends GrainType> {
     const read = (): void => {
       let wanted = true;
       // It may be retried forever, so the grain's other calls must not wait behind it.
-      const queue = new CallQueue(this.#connection);
+      const queue = new CallQueue(this.#router.main);
       const options = { timeoutMs: Infinity, read: 'fresh' } as const;
-      const call = new Call(this.#connection, this.#target, method, undefined, options, queue);
+      const call = new Call(this.#router, this.#target, method, undefined, options, queue);
       current = {
         close: () => {
           wanted = false;

@@ -310,3 +310,83 @@ test('bad options name their cause', () => {
   assert.throws(() => connect({ url: [] }), /at least one host/);
   assert.throws(() => connect({ url: 'localhost:7777' }), /expected http/);
 });
+
+const socketsTo = (host) => sockets.filter(({ url, closed }) => !closed && url === `ws://${host}.test/v1/socket`);
+const sentTo = (socket) => socket.sent.slice(1).map(({ args }) => args.n);
+
+function greet(socket) {
+  socket.emit('open');
+  socket.reply('ok', { host: new URL(socket.url).hostname[0] });
+  return socket;
+}
+
+/** A client with `direct`, its main socket, and its sockets to the hosts `a`, `b` and `c`. */
+async function connectDirectly() {
+  const connected = connect({ url: ['http://a.test', 'http://b.test', 'http://c.test'], direct: true });
+  await settle();
+  const [main, a, b, c] = sockets.map(greet);
+  const say = (n, options) => connected.room.call('say', { n }, options);
+  const answer = (socket, n, grain_host) => {
+    socket.emit('message', { id: socket.sent.find(({ args }) => args?.n === n).id, op: 'result', grain_host });
+  };
+  return { ...connected, main, a, b, c, say, answer };
+}
+
+test("direct calls follow the grain's host, and do not overtake earlier ones", async () => {
+  const { main, b, c, say, answer } = await connectDirectly();
+  const calls = [say(1), say(2), say(3)];
+  answer(main, 1, 'b');
+  const abandoned = new AbortController();
+  const rejected = assert.rejects(say(4, { signal: abandoned.signal }), { code: 'aborted', committed: 'no' });
+  answer(main, 2, 'c');
+  calls.push(say(5));
+  abandoned.abort();
+  assert.deepEqual([main, b, c].map(sentTo), [[1, 2, 3], [], []]);
+  answer(main, 3, 'c');
+  answer(c, 5);
+  calls.push(say(6));
+  answer(c, 6, 'unknown');
+  calls.push(say(7));
+  answer(main, 7);
+  assert.deepEqual([main, b, c].map(sentTo), [[1, 2, 3, 7], [], [5, 6]]);
+  await Promise.all([...calls, rejected]);
+});
+
+test('direct calls fail over in order, and return to a host that is back', async (t) => {
+  const warn = t.mock.method(console, 'warn', () => {});
+  const { client, main, b, c, say, answer } = await connectDirectly();
+  const calls = [say(1)];
+  answer(main, 1, 'b');
+  calls.push(say(2));
+  b.emit('close');
+  calls.push(say(3));
+  await pass(100);
+  const substitute = greet(socketsTo('c').find((socket) => socket !== c));
+  assert.deepEqual([main, b, substitute].map(sentTo), [[1], [2], [2]]);
+  assert.equal(substitute.sent[1].idempotency_key, b.sent[1].idempotency_key);
+  answer(substitute, 2);
+  answer(main, 3);
+  await pass(5000);
+  calls.push(say(4));
+  answer(main, 4, 'b');
+  await settle();
+  const back = greet(socketsTo('b')[0]);
+  const last = say(5);
+  assert.deepEqual([sentTo(back), substitute.closed, warn.mock.callCount()], [[5], true, 1]);
+  await Promise.all(calls);
+  client.close();
+  await assert.rejects(last, { code: 'closed' });
+  assert.ok(sockets.every(({ closed }) => closed));
+});
+
+test('without `direct` a named host changes nothing, and one URL is not enough for it', async () => {
+  assert.throws(() => connect({ direct: true }), /lists every host/);
+  const { room } = connect({ url: ['http://a.test', 'http://b.test'] });
+  const socket = await accept({ host: 'a' });
+  for (const n of [1, 2]) {
+    const call = room.call('say', { n });
+    socket.reply('result', { grain_host: 'b' });
+    await call;
+  }
+  assert.deepEqual(sockets.map(sentTo), [[1, 2]]);
+});

@@ -222,6 +222,9 @@ async fn answer(
     if let Some(task) = head.headers.get(headers::TASK) {
         fields.extend([br#","task":""#, task.as_bytes(), b"\""].concat());
     }
+    if let Some(host) = head.headers.get(headers::GRAIN_HOST) {
+        fields.extend([br#","grain_host":""#, host.as_bytes(), b"\""].concat());
+    }
     if head.status == http::StatusCode::ACCEPTED {
         fields.extend(br#","pending":true"#);
         return Ok(Output::new(None, fields));

@@ -201,8 +201,7 @@ impl Session {
                 return Ok(());
             }
             Request::Ping => {
-                self.unsent
-                    .push_back(Output::new(Some(id), format!(r#""op":"ok",{FEATURES}"#)));
+                self.unsent.push_back(Output::new(Some(id), self.greeting()));
                 return Ok(());
             }
             Request::Cancel => {
@@ -221,6 +220,11 @@ impl Session {
             .add(&self.caller, id, Wish { grain, name, source }, None)
     }
 
+    /// The fields of the reply to `auth` and `ping`.
+    fn greeting(&self) -> String {
+        format!(r#""op":"ok",{FEATURES},"host":"{}""#, self.api.facts.host)
+    }
+
     fn authenticated(&mut self, id: u64, (by, rights): (Principal, Rights)) -> Result<(), HttpError> {
         let is_same = match (&self.caller.by, &by) {
             (Principal::User(before), Principal::User(after)) => before.subject == after.subject,
@@ -237,7 +241,7 @@ impl Session {
         let expiry = by
             .expires_in()
             .map(|left| format!(r#","expires_in_ms":{}"#, left.as_millis()));
-        let reply = format!(r#""op":"ok",{FEATURES}{}"#, expiry.unwrap_or_default());
+        let reply = self.greeting() + &expiry.unwrap_or_default();
         self.unsent.push_back(Output::new(Some(id), reply));
         self.interruption = self.api.streams.interruption(&self.api.draining, &by);
         let from = (self.caller.client.address, self.caller.ends);

@@ -1,0 +1,54 @@
+// The client's option `direct` on three hosts.
+
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+
+import { until } from '../dashboard/hosts.mjs';
+import { modulePath, Site, WebSocket } from './site.mjs';
+
+const site = new Site();
+
+before(async () => {
+  await site.start([], 3);
+  await site.deploy(site.hosts[0], modulePath('chat'));
+});
+after(() => site.stop());
+
+test("calls go straight to their grains' hosts, and keep their order when one is killed", async () => {
+  let forwarded = 0;
+  const used = new Set();
+  class Counting extends WebSocket {
+    constructor(url) {
+      super(url);
+      this.on('message', (text) => {
+        const { op, grain_host } = JSON.parse(text);
+        if (op === 'result') used.add(url);
+        if (grain_host) forwarded++;
+      });
+    }
+  }
+  const client = site.client('carol', site.hosts, { direct: true, WebSocket: Counting });
+  const rooms = Array.from({ length: 40 }, (_, at) => client.grain('chat', `room-${at}`));
+  const said = [];
+  const sayEverywhere = () => {
+    const text = `${said.length}`;
+    said.push(text);
+    return Promise.all(rooms.map((room) => room.call('say', { text })));
+  };
+  await sayEverywhere();
+  assert.ok(forwarded > 0);
+  await until(async () => {
+    forwarded = 0;
+    await Promise.all(rooms.map((room) => room.call('history', {}, { read: 'fresh' })));
+    return forwarded === 0;
+  });
+  assert.equal(used.size, 3);
+
+  const pending = [sayEverywhere(), sayEverywhere()];
+  await site.hosts[1].kill();
+  await Promise.all([...pending, sayEverywhere(), sayEverywhere()]);
+  for (const room of rooms) {
+    const texts = (await room.call('history')).messages.map(({ text }) => text);
+    assert.deepEqual(texts, said);
+  }
+});
