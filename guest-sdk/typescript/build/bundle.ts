@@ -30,7 +30,7 @@ const ALTERNATIVES: Record<string, string> = {
   util: 'use the globals `TextEncoder`, `TextDecoder` and `structuredClone`',
 };
 
-/** They read a string's characters themselves, so nothing at run time can tell that it is a secret's placeholder. */
+/** They read a string's characters themselves, which a grain can only report once it has signed with a placeholder. */
 const HASH_PACKAGES = [
   ...['@aws-crypto/sha256-js', 'blueimp-md5', 'create-hmac', 'hash.js', 'js-md5', 'js-sha1', 'js-sha256', 'js-sha3'],
   ...['js-sha512', 'jsrsasign', 'jssha', 'node-forge', 'sha.js', 'sjcl'],

@@ -136,6 +136,18 @@ int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy) {
     return JS_IsException(result) ? -1 : 0;
 }
 
+int granary_read_dot(JSContext *ctx, JSValueConst string, uint32_t index) {
+    JSString *text = JS_VALUE_GET_STRING(string);
+    for (const char *rest = ".placeholder"; *rest; rest++, index++) {
+        if (index == text->len || string_get(text, index) != *rest) return 0;
+    }
+    JSValue end = js_int32(index), method = JS_GetPropertyStr(ctx, string, "granary.onRead");
+    JSValue result = JS_IsFunction(ctx, method) ? JS_Call(ctx, method, string, 1, &end) : js_dup(method);
+    JS_FreeValue(ctx, method);
+    JS_FreeValue(ctx, result);
+    return JS_IsException(result) ? -1 : 0;
+}
+
 size_t granary_allocated(JSRuntime *rt) { return rt->malloc_state.malloc_size; }
 
 bool granary_is_freeing(JSRuntime *rt) { return rt->gc_phase != JS_GC_PHASE_NONE; }

@@ -147,6 +147,17 @@ export const PATCHES = [
     `abuf = js_get_array_buffer(ctx, buffer);
     if (!abuf || granary_copied(ctx, buffer, JS_UNDEFINED)) return JS_EXCEPTION; offset = 0;`,
   ],
+  // `charCodeAt`, and `codePointAt`, which has moved past the character.
+  [
+    'c = string_get(p, idx);\n        ret = js_int32(c);',
+    `c = string_get(p, idx);
+        ret = c == '.' && granary_read_dot(ctx, val, idx) ? JS_EXCEPTION : js_int32(c);`,
+  ],
+  [
+    'c = string_getc(p, &idx);\n        ret = js_int32(c);',
+    `c = string_getc(p, &idx);
+        ret = c == '.' && granary_read_dot(ctx, val, idx - 1) ? JS_EXCEPTION : js_int32(c);`,
+  ],
   [
     'for (pos = 0; pos < len; pos++) {\n            count += src[pos] >> 7;',
     `if (len >= 64) count = granary_utf8_length(granary_units(val)) - len;

@@ -1,12 +1,17 @@
 // Placeholders for secrets, which libraries can take as their API keys, and the guards against computing with one.
 
+import { noteSecretRead } from './runtime/secret-reads.ts';
 import { encoded } from './web/encoding.ts';
-import { MARK, SALT, textBeforePlaceholder } from './web/placeholders.ts';
+import { MARK, placeholderAtEnd, SALT } from './web/placeholders.ts';
 
 /** See `granary_copied` in engine/hooks.h. */
 const ON_COPY = 'granary.onCopy';
+/** See `granary_read_dot` there. */
+const ON_READ = 'granary.onRead';
+/** No placeholder is longer. */
+const PLACEHOLDER_LENGTH = 512;
 
-let hasGuardedUnescape = false;
+let hasGuardedStrings = false;
 
 /**
  * A placeholder for the secret that `granary secret set` has stored under this name. It works in top-level code too.
@@ -22,7 +27,7 @@ export function secret(name: string, { pem = false }: { pem?: boolean } = {}): s
     throw new TypeError('`secret` needs `salt = "..."` in grain.toml, such as the output of `openssl rand -hex 12`');
   }
   encoded.guard = guardBytes;
-  guardUnescape();
+  guardStrings();
   const placeholder = `${MARK}${SALT}.${name}.placeholder`;
   return pem ? `-----BEGIN PRIVATE KEY-----\n${btoa(placeholder)}\n-----END PRIVATE KEY-----\n` : placeholder;
 }
@@ -33,29 +38,46 @@ function refuseReading(): never {
 
 /** A word before the placeholder makes a derived key, as in AWS's signatures. Other text is on its way into a request. */
 function guardBytes(text: string, bytes: Uint8Array): void {
-  if (/^\w*$/.test(textBeforePlaceholder(text) ?? ' ')) guard(bytes);
+  const found = placeholderAtEnd(text);
+  if (found && /^\w*$/.test(found.before)) guard(bytes, found.secret);
 }
 
 /** Code that computes with a key asks for its length or iterates over it. Code that passes it to `importKey` does not. */
-function guard(bytes: Uint8Array): Uint8Array {
+function guard(bytes: Uint8Array, name: string): Uint8Array {
   if (Object.hasOwn(bytes, ON_COPY)) return bytes;
-  const refused = { get: refuseReading };
+  const [refused, size] = [{ get: refuseReading }, bytes.byteLength];
+  // A loop over the elements needs this instead, but so does a check of a key's size.
+  const byteLength = () => {
+    noteSecretRead(name);
+    return size;
+  };
   // A hash function reads its input as words, or copies it into a block first.
-  const onCopy = (copy: Uint8Array) => (copy.byteLength === bytes.byteLength ? guard(copy) : refuseReading());
+  const onCopy = (copy: Uint8Array) => (sizeOf(copy) === size ? guard(copy, name) : refuseReading());
   Object.defineProperty(bytes.buffer, ON_COPY, { value: refuseReading });
   return Object.defineProperties(bytes, {
     length: refused,
+    byteLength: { get: byteLength },
     [Symbol.iterator]: refused,
     [ON_COPY]: { value: onCopy },
-    slice: { value: (...range: number[]) => guard(Uint8Array.prototype.slice.call(bytes, ...range)) },
-    subarray: { value: (...range: number[]) => guard(Uint8Array.prototype.subarray.call(bytes, ...range)) },
+    slice: { value: (...range: number[]) => guard(Uint8Array.prototype.slice.call(bytes, ...range), name) },
+    subarray: { value: (...range: number[]) => guard(Uint8Array.prototype.subarray.call(bytes, ...range), name) },
   });
 }
 
-/** Older packages get a key's UTF-8 from `unescape(encodeURIComponent(key))`. */
-function guardUnescape(): void {
-  if (hasGuardedUnescape) return;
-  hasGuardedUnescape = true;
+function sizeOf(bytes: Uint8Array): number {
+  return Reflect.get(Uint8Array.prototype, 'byteLength', bytes);
+}
+
+function onRead(this: string, end: number): void {
+  const found = placeholderAtEnd(this.slice(Math.max(0, end - PLACEHOLDER_LENGTH), end));
+  if (found) noteSecretRead(found.secret);
+}
+
+function guardStrings(): void {
+  if (hasGuardedStrings) return;
+  hasGuardedStrings = true;
+  Reflect.defineProperty(String.prototype, ON_READ, { value: onRead });
+  // Older packages get a key's UTF-8 from `unescape(encodeURIComponent(key))`.
   const original = globalThis.unescape;
-  globalThis.unescape = (text) => (textBeforePlaceholder(`${text}`) === '' ? refuseReading() : original(text));
+  globalThis.unescape = (text) => (placeholderAtEnd(`${text}`)?.before === '' ? refuseReading() : original(text));
 }

@@ -94,6 +94,27 @@ test("code that computes with a placeholder's bytes fails", async () => {
   assert.deepEqual(messages, Array(12).fill("a secret's bytes cannot be read: pass them to `crypto.subtle.importKey`"));
 });
 
+test('code that reads a placeholder element by element is logged, unless it passes the secret on', async () => {
+  const overText = 'for (let at = 0; at < text.length; at++) sum += text.charCodeAt(at)';
+  const overBytes = 'for (let at = 0, key = bytes(text); at < key.byteLength; at++) sum += key[at]';
+  const imported = "await subtle.importKey('raw', bytes(text), 'HKDF', false, ['deriveBits'])";
+  const cases = [
+    [`${overText}; ${overText}`, 1],
+    [`text = 'ü€' + text + 'body'; ${overText.replace('charCodeAt', 'codePointAt')}`, 1],
+    [overBytes, 1],
+    [`${overText}; text = secret('other'); ${imported}`, 1],
+    [`${overText}; ${overBytes}; ${imported}`, 0],
+    [`text = 'granary-secret.typed.shared.placeholder .placeholde'; ${overText}`, 0],
+  ] as const;
+  for (const [at, [code, count]] of cases.entries()) {
+    const grain = host.grain<Scripted>('scripted', `read-${at}`);
+    const before = host.logs.length;
+    for (const _ of [1, 2]) await grain.run(program(`let [text, sum] = [secret('shared'), 0]; ${code}; return [sum]`));
+    const warnings = JSON.stringify(host.logs.slice(before)).split('placeholder of the secret `shared`').length - 1;
+    assert.equal(warnings, count, code);
+  }
+});
+
 test('a copy of those bytes is still a key, and credentials can still be encoded', async () => {
   const code = `const key = await subtle.importKey('raw', new Uint8Array(bytes(secret('shared'))), 'HKDF', false, ['deriveBits']);
     const pair = 'user:' + secret('shared');

@@ -305,6 +305,20 @@ test('a retry with another URL does not get past a cancellation', async () => {
   }
 });
 
+test('a retry that looks like a compensation is logged, and a shielded compensation is not', async () => {
+  const [pay, rethrow] = ['api("pay")', 'throw await failed.catch((error) => error)'];
+  for (const [code, count] of [
+    [`let tries = failed; for (const n of [1, 2]) tries = tries.catch(() => ${pay}); await tries`, 1],
+    ['try { await failed } catch { await api("pay"); await api("pay") }', 1],
+    [`try { await failed } catch { await ctx.shield(() => ${pay}) }`, 0],
+  ] as const) {
+    for (const isReading of [false, true]) {
+      const [paths, logs] = await afterCancellation(`const failed = ${pay}; ${code}; ${rethrow}`, isReading);
+      assert.deepEqual([paths, logs.split('sends a request after a cancelled one').length - 1], [['pay'], count], code);
+    }
+  }
+});
+
 test('a compensation gets past a cancellation through the same client, also after a delay', async () => {
   const sagas = [
     'try { await DO } catch (error) { await UNDO; throw error }',

@@ -24,6 +24,7 @@ import { loadState } from './load.ts';
 import { Refusal } from './reader.ts';
 import { abortIfRejected, trackRejection } from './rejections.ts';
 import { saveState } from './save.ts';
+import { warnOfSecretReads } from './secret-reads.ts';
 import { translateStacks } from './stack.ts';
 import { type Grain, prepareTasks, stepOrPoll } from './steps.ts';
 import { defineTypes } from './types.ts';
@@ -153,6 +154,7 @@ function settlePromise(promise: Promise<unknown>): unknown {
 function finish(): void {
   drain();
   abortIfRejected();
+  warnOfSecretReads();
 }
 
 function isExpected(error: unknown): error is GrainError | CallError | EffectError {

@@ -26,6 +26,7 @@ import { warnIfAbandoned, yieldSignals } from './losers.ts';
 import { replaceRaces } from './races.ts';
 import { drainWatching, passMark } from './receipt.ts';
 import { abortIfRejected, logLeftoverRejections, logRejections, warnOfRejections } from './rejections.ts';
+import { warnOfSecretReads } from './secret-reads.ts';
 import { noteLeftover, warnIfStuck } from './stuck.ts';
 import { endedError, runAs, step, Task, tasks, type Wait, warnOfRefusal } from './tasks.ts';
 import { current } from './waiters.ts';
@@ -113,6 +114,7 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   if (task.isReady || task.hasHeardServer) task.isReady = task.hasHeardServer = false;
   if (task.refusals) task.refusals = undefined;
   warnIfStuck();
+  warnOfSecretReads();
   const rest = outcome ? `,"outcome":${JSON.stringify(outcome)}` : '';
   return `{"ready":${ready.length > 0 ? JSON.stringify(ready) : '[]'},"waits":[${waits}],"withdrawn":[${withdrawn}]${rest}}`;
 }

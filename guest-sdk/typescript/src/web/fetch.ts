@@ -5,6 +5,7 @@
 import { EffectError } from '../errors.ts';
 import { fromBase64, toBase64 } from '../json.ts';
 import { host } from '../runtime/host.ts';
+import { noteSecretUse } from '../runtime/secret-reads.ts';
 import { isShielded, requireTask } from '../runtime/tasks.ts';
 import { Content, contentIn, isForm } from './body.ts';
 import { bodyStream } from './body-stream.ts';
@@ -98,6 +99,7 @@ function encodeHead({ url, method, headers: given, body }: Outgoing, isForm: boo
   if (body && isForm) found.push(...placeholdersInFields(host.decodeUtf8(body, false) ?? '', 'form'));
   else if (body && body.length <= SEARCHED_BYTES)
     refusePlaceholder(host.decodeUtf8(body, false) ?? '', 'this kind of body');
+  for (const { secret } of [...found, ...headers]) if (secret) noteSecretUse(secret);
   const placeholders = found.length > 0 ? found : undefined;
   return JSON.stringify({ method, url: url.href, headers, placeholders, timeout_ms: IDLE_TIMEOUT_MS, stream: true });
 }

@@ -15,9 +15,10 @@ const HEADERS = ['api-key', 'authorization', 'x-api-key', 'x-goog-api-key'];
 
 let encodedSalt: string | undefined;
 
-/** What precedes the placeholder at the end of a text that is short enough for a key. */
-export function textBeforePlaceholder(text: string): string | undefined {
-  return text.length <= KEY_BYTES && text.includes(MARK) ? PLACEHOLDER.exec(text)?.[1] : undefined;
+/** The placeholder at the end of a text that is short enough for a key, and what precedes it. */
+export function placeholderAtEnd(text: string): { before: string; secret: string } | undefined {
+  const [, before = '', secret] = (text.length <= KEY_BYTES && text.includes(MARK) && PLACEHOLDER.exec(text)) || [];
+  return secret ? { before, secret } : undefined;
 }
 
 export function hasPlaceholder(text: string): boolean {
@@ -97,8 +98,8 @@ export function restorePlaceholders(from: URL, to: URL): void {
 
 /** The name of the secret whose placeholder these bytes are. */
 export function secretIn(bytes: Uint8Array): string | undefined {
-  const [, before, name] = (bytes.length <= KEY_BYTES && PLACEHOLDER.exec(textOf(bytes))) || [];
-  return before === '' ? name : undefined;
+  const found = bytes.length <= KEY_BYTES ? placeholderAtEnd(textOf(bytes)) : undefined;
+  return found?.before === '' ? found.secret : undefined;
 }
 
 /** A key made from a part of a placeholder would work, but everybody could know it. */

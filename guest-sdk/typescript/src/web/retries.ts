@@ -2,7 +2,8 @@
 //
 // Packages take any error of `fetch` for a network error, and their retry would get past the cancellation. A retry is the same
 // request again, or one that the same code makes. A compensation may well use the same client and URL, but some function on
-// its asynchronous call stack has moved on to a `catch` or a `finally`. In doubt a request is sent.
+// its asynchronous call stack has moved on to a `catch` or a `finally`. In doubt a request is sent, and
+// that is logged, because a fallback or a chain of `catch(retry)` looks just like a compensation.
 
 import { CancelledError } from '../errors.ts';
 import { host, LOG_WARN } from '../runtime/host.ts';
@@ -32,6 +33,7 @@ interface Cancelled {
   fingerprints: Set<string>;
   stacks: Stack[];
   hasWarned?: boolean;
+  hasLetThrough?: boolean;
 }
 
 const cancelled = new WeakMap<Task, Cancelled>();
@@ -65,7 +67,13 @@ export function refusalOfRetry(task: Task, promise: Pending): CancelledError | u
   const known = cancelled.get(task);
   if (!known) return undefined;
   const stack = stackOf(promise, task);
-  if (!known.stacks.some((earlier) => repeats(stack, earlier))) return undefined;
+  if (!known.stacks.some((earlier) => repeats(stack, earlier))) {
+    const advice =
+      'A retry or a fallback must give up on a `CancelledError`. A compensation in `ctx.shield` is not logged.';
+    if (!known.hasLetThrough) host.log(LOG_WARN, `Task ${task.id} sends a request after a cancelled one. ${advice}`);
+    known.hasLetThrough = true;
+    return undefined;
+  }
   const what = 'repeats the code of a cancelled request, so this one fails too. Use `ctx.shield` if it compensates.';
   if (!known.hasWarned) host.log(LOG_WARN, `Task ${task.id} ${what} A loop must give up on a \`CancelledError\`.`);
   known.hasWarned = true;

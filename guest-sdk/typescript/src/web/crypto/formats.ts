@@ -2,6 +2,7 @@
 
 import { fromBase64, toBase64 } from '../../json.ts';
 import { host } from '../../runtime/host.ts';
+import { noteSecretUse } from '../../runtime/secret-reads.ts';
 import { isObject } from '../idl.ts';
 import { refuseInKey, secretIn } from '../placeholders.ts';
 import {
@@ -71,8 +72,11 @@ export function importKey(
   if (jwk) checkLimits(jwk, key, isSymmetric ? 8 * material.length : undefined);
   const source = isSymmetric ? 'raw' : format;
   const secret = secretIn(material);
-  // Libraries ask for extractable keys that they never export.
-  if (secret) return { ...key, extractable: false, material: { format: source, secret } };
+  if (secret) {
+    noteSecretUse(secret);
+    // Libraries ask for extractable keys that they never export.
+    return { ...key, extractable: false, material: { format: source, secret } };
+  }
   refuseInKey(material);
   const state = { ...key, material: { format: source, data: toBase64(material) } };
   if (isSymmetric) return { ...state, sizes: { length: checkLength(given, 8 * material.length) } };
