@@ -2,8 +2,7 @@
 
 import type { Connection, Message, Operation } from './connection.js';
 import { ABORTED, disconnected, GranaryError, type Problem } from './error.js';
-import type { CallQueue, QueuedCall } from './queue.js';
-import type { Router } from './router.js';
+import { CallQueue, type QueuedCall } from './queue.js';
 import { Task } from './tasks.js';
 import { after, type Timer } from './timers.js';
 
@@ -36,7 +35,6 @@ const NOT_A_TASK: Problem = { code: 'bad_arguments', detail: 'the method is not 
 export class Call implements Operation, QueuedCall {
   readonly result: Promise<unknown>;
   readonly retries: boolean;
-  readonly #router: Router;
   readonly #connection: Connection;
   readonly #target: Target;
   readonly #options: CallOptions & { isStart?: boolean };
@@ -55,7 +53,7 @@ export class Call implements Operation, QueuedCall {
 
   /** A call joins its grain's queue, unless it is given another. With `isStart` its result is a `Task`. */
   constructor(
-    router: Router,
+    connection: Connection,
     target: Target,
     method: string,
     args: unknown,
@@ -63,7 +61,7 @@ export class Call implements Operation, QueuedCall {
     queue?: CallQueue,
   ) {
     if (options.signal?.aborted) throw new GranaryError(ABORTED);
-    this.#router = router;
+    this.#connection = connection;
     this.#target = target;
     this.#options = { ...options };
     this.retries = options.retry ?? true;
@@ -76,7 +74,7 @@ export class Call implements Operation, QueuedCall {
     });
     const timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#deadline = after(timeoutMs, () => {
-      const last = this.#connection.problem ?? this.#queue.problem;
+      const last = connection.problem ?? this.#queue.problem;
       const cause = last ? `; last error: ${last.detail ?? last.code}` : '';
       this.fail({
         code: 'deadline',
@@ -84,11 +82,10 @@ export class Call implements Operation, QueuedCall {
         retryable: true,
       });
     });
-    this.#queue = queue ?? router.queueOf(target);
-    this.#connection = this.#queue.connection;
+    this.#queue = queue ?? CallQueue.of(connection, target.type, target.key);
     this.#queue.add(this);
     options.signal?.addEventListener('abort', this.#onAbort);
-    this.#connection.add(this);
+    connection.add(this);
   }
 
   start(): void {
@@ -106,7 +103,6 @@ export class Call implements Operation, QueuedCall {
   }
 
   receive(message: Message): void {
-    if (typeof message.grain_host === 'string') this.#router.learn(this.#target, message.grain_host);
     if (typeof message.task === 'string' && (message.op === 'result' || message.op === 'error')) {
       this.#attach(message.task, message);
     } else if (message.op === 'result') {
@@ -143,7 +139,7 @@ export class Call implements Operation, QueuedCall {
     // A retryable error may be the task's own or the host's, and the request for the result tells them apart.
     const isOpen = op === 'error' ? this.#connection.canRetry(error) : pending;
     const outcome = op === 'error' ? { problem: error } : { value };
-    const task = new Task(this.#router.main, this.#target, id, isOpen ? undefined : outcome);
+    const task = new Task(this.#connection, this.#target, id, isOpen ? undefined : outcome);
     const { isStart, timeoutMs = Infinity, signal } = this.#options;
     this.#resolve(isStart ? task : task.result({ timeoutMs: timeoutMs - (Date.now() - this.#began), signal }));
   }

@@ -37,8 +37,6 @@ export interface Message {
   missed?: number;
   expires_in_ms?: number;
   features?: string[];
-  host?: string;
-  grain_host?: string;
   task?: string;
   pending?: boolean;
   error: Problem;
@@ -71,7 +69,6 @@ export class Connection {
   problem: Problem | undefined;
   /** The additions to the protocol that the current host knows. */
   hostFeatures: readonly string[] = [];
-  closedBy = CLOSED;
   readonly #options: ConnectionOptions;
   readonly #urls: string[];
   readonly #WebSocket: SocketConstructor;
@@ -84,7 +81,7 @@ export class Connection {
   #nextId = AUTH_ID + 1;
   #failures = 0;
   #openedAt = 0;
-  #hostId: string | undefined;
+  #closedBy = CLOSED;
   /** The connect timeout, the silence timeout or the backoff, depending on the state. */
   #timer: Timer | undefined;
   #renewal: Timer | undefined;
@@ -100,7 +97,7 @@ export class Connection {
 
   add(operation: Operation): void {
     if (this.status === 'closed') {
-      queueMicrotask(() => operation.fail(this.closedBy));
+      queueMicrotask(() => operation.fail(this.#closedBy));
       return;
     }
     this.#operations.add(operation);
@@ -123,22 +120,6 @@ export class Connection {
   /** The position of the host that the socket uses or tries, for `httpUrl`. */
   get hostIndex(): number {
     return this.#generation;
-  }
-
-  /** The ID of the host at the first URL, while the socket is open to that. Hosts of release b32cbec name none. */
-  get firstHostId(): string | undefined {
-    return this.status === 'open' && this.#generation % this.#urls.length === 0 ? this.#hostId : undefined;
-  }
-
-  /** Tries the first URL again, if the socket has failed over a while ago and nothing is using it. */
-  returnToFirstHost(): void {
-    const position = this.#generation % this.#urls.length;
-    const isIdle = this.status === 'open' && this.#operations.size === 0;
-    if (position === 0 || !isIdle || Date.now() - this.#openedAt < STABLE_MS) return;
-    this.#dropSocket();
-    this.#generation += this.#urls.length - position - 1;
-    this.status = 'connecting';
-    void this.#connect();
   }
 
   /** The base URL of a host. Each next index gives the next host. */
@@ -167,7 +148,7 @@ export class Connection {
     if (this.status === 'closed') return;
     this.#dropSocket();
     this.status = 'closed';
-    this.closedBy = problem;
+    this.#closedBy = problem;
     for (const operation of [...this.#operations]) operation.fail(problem);
     this.#options.onStatus?.('closed', problem === CLOSED ? undefined : new GranaryError(problem));
   }
@@ -227,7 +208,6 @@ export class Connection {
       else this.#reconnect(message.error);
     } else if (id === AUTH_ID && op === 'ok') {
       this.hostFeatures = message.features ?? [];
-      this.#hostId = message.host;
       this.#authenticated(message.expires_in_ms);
     } else if (id !== undefined) {
       const operation = this.#sent.get(id);

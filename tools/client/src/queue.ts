@@ -14,10 +14,12 @@ export interface QueuedCall {
   send(previousId: number | undefined): number;
 }
 
+const queues = new WeakMap<Connection, Map<string, CallQueue>>();
+
 export class CallQueue {
   /** The error that has made the calls wait. */
   problem: Problem | undefined;
-  readonly connection: Connection;
+  readonly #connection: Connection;
   readonly #onEmpty: (() => void) | undefined;
   /** In the order of their creation. */
   readonly #calls = new Set<QueuedCall>();
@@ -30,16 +32,20 @@ export class CallQueue {
   #window = Infinity;
   #backoff: Timer | undefined;
   #failures = 0;
-  /** The same grain's queue on another connection, whose calls come later. */
-  #successor: CallQueue | undefined;
-  #isHeld: boolean;
 
-  /** Sends nothing until the calls of `predecessor` have ended. */
-  constructor(connection: Connection, predecessor?: CallQueue, onEmpty?: () => void) {
-    this.connection = connection;
+  constructor(connection: Connection, onEmpty?: () => void) {
+    this.#connection = connection;
     this.#onEmpty = onEmpty;
-    this.#isHeld = predecessor !== undefined;
-    if (predecessor) predecessor.#successor = this;
+  }
+
+  /** A grain's queue, which exists for as long as it has calls. */
+  static of(connection: Connection, type: string, key: string): CallQueue {
+    const byGrain = queues.get(connection) ?? new Map<string, CallQueue>();
+    queues.set(connection, byGrain);
+    const name = `${type}/${key}`;
+    const queue = byGrain.get(name) ?? new CallQueue(connection, () => byGrain.delete(name));
+    byGrain.set(name, queue);
+    return queue;
   }
 
   add(call: QueuedCall): void {
@@ -49,7 +55,7 @@ export class CallQueue {
 
   /** Sends the calls whose turn it is. */
   advance(): void {
-    if (this.connection.status !== 'open' || this.#backoff !== undefined || this.#isHeld) return;
+    if (this.#connection.status !== 'open' || this.#backoff !== undefined) return;
     if (this.#inFlight.size === 0) {
       this.#previousId = undefined;
       if (this.#isRewinding) this.#unsent = new Set(this.#calls);
@@ -98,18 +104,11 @@ export class CallQueue {
       this.#failures = 0;
       this.#window++;
     }
-    this.#proceed();
-  }
-
-  #proceed(): void {
     if (this.#calls.size > 0) {
       this.advance();
-    } else if (!this.#isHeld) {
+    } else {
       clearTimeout(this.#backoff);
       this.#onEmpty?.();
-      if (!this.#successor) return;
-      this.#successor.#isHeld = false;
-      this.#successor.#proceed();
     }
   }
 }

@@ -175,7 +175,7 @@ struct Peer {
     /// When it was last sent a summary.
     sent_at: Time,
     is_neighbour: bool,
-    /// The summaries with another digest that it has been sent since its last one. Rounds, because this host may pause.
+    /// The summaries with another digest that it has been sent since it last reacted. Rounds, because this host may pause.
     unanswered_rounds: u64,
     /// Until when this host reports the shared slots in its place.
     suspected_until: Time,
@@ -296,6 +296,7 @@ impl AntiEntropy {
                 self.peers.entry(*host).and_modify(|peer| peer.shared.push(slot));
             }
         }
+        self.suspect_unresponsive(now);
         self.tick_at = (!self.peers.is_empty()).then_some(now);
     }
 
@@ -384,8 +385,11 @@ impl AntiEntropy {
                 peer.is_insisting = peer.heard_at.is_some_and(|at| now.nanos_since(at) <= NEXT_ROUND_NANOS);
                 (self.heard_at, peer.heard_at, peer.is_silent) = (now, Some(now), false);
                 peer.report = (lagging, now.plus_nanos(REPORT_NANOS));
-                peer.digest = (n == config.n).then_some(digest);
-                peer.unanswered_rounds = 0;
+                let before = std::mem::replace(&mut peer.digest, (n == config.n).then_some(digest));
+                // A peer that can send but not receive repeats its old digest.
+                if before != Some(digest) {
+                    peer.unanswered_rounds = 0;
+                }
                 if n != config.n {
                     return;
                 }
@@ -398,12 +402,14 @@ impl AntiEntropy {
                 }
                 if is_equal {
                     (peer.matched_until, peer.suspected_until) = (now.plus_nanos(DIFFERS_NANOS), now);
+                    peer.unanswered_rounds = 0;
                 } else {
                     peer.note_difference(now);
                 }
                 return;
             }
             Message::Digests { n, digests, asked_at } => {
+                peer.unanswered_rounds = 0;
                 let asked_at = Time(asked_at);
                 let is_recent = self.asked_at.contains(&asked_at) && now.nanos_since(asked_at) <= RESPONSE_NANOS;
                 if !is_recent || n != config.n || digests.len() != peer.shared.len() {
