@@ -2,7 +2,8 @@
 
 import type { Connection, Message, Operation } from './connection.js';
 import { ABORTED, disconnected, GranaryError, type Problem } from './error.js';
-import { CallQueue, type QueuedCall } from './queue.js';
+import type { CallQueue, QueuedCall } from './queue.js';
+import type { Router } from './router.js';
 import { Task } from './tasks.js';
 import { after, type Timer } from './timers.js';
 
@@ -35,7 +36,7 @@ const NOT_A_TASK: Problem = { code: 'bad_arguments', detail: 'the method is not 
 export class Call implements Operation, QueuedCall {
   readonly result: Promise<unknown>;
   readonly retries: boolean;
-  readonly #connection: Connection;
+  readonly #router: Router;
   readonly #target: Target;
   readonly #options: CallOptions & { isStart?: boolean };
   readonly #began = Date.now();
@@ -53,7 +54,7 @@ export class Call implements Operation, QueuedCall {
 
   /** A call joins its grain's queue, unless it is given another. With `isStart` its result is a `Task`. */
   constructor(
-    connection: Connection,
+    router: Router,
     target: Target,
     method: string,
     args: unknown,
@@ -61,7 +62,7 @@ export class Call implements Operation, QueuedCall {
     queue?: CallQueue,
   ) {
     if (options.signal?.aborted) throw new GranaryError(ABORTED);
-    this.#connection = connection;
+    this.#router = router;
     this.#target = target;
     this.#options = { ...options };
     this.retries = options.retry ?? true;
@@ -74,7 +75,8 @@ export class Call implements Operation, QueuedCall {
     });
     const timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#deadline = after(timeoutMs, () => {
-      const last = connection.problem ?? this.#queue.problem;
+      router.forget(target);
+      const last = router.main.problem ?? this.#queue.problem;
       const cause = last ? `; last error: ${last.detail ?? last.code}` : '';
       this.fail({
         code: 'deadline',
@@ -82,10 +84,10 @@ export class Call implements Operation, QueuedCall {
         retryable: true,
       });
     });
-    this.#queue = queue ?? CallQueue.of(connection, target.type, target.key);
+    this.#queue = queue ?? router.queueOf(target);
     this.#queue.add(this);
     options.signal?.addEventListener('abort', this.#onAbort);
-    connection.add(this);
+    router.main.add(this);
   }
 
   start(): void {
@@ -93,16 +95,18 @@ export class Call implements Operation, QueuedCall {
   }
 
   send(previousId: number | undefined): number {
-    const isChained = previousId !== undefined && this.#connection.hostFeatures.includes('after');
+    const { connection } = this.#queue;
+    const isChained = previousId !== undefined && connection.hostFeatures.includes('after');
     // Any method may be a task. A reply that waited for its end would hold up the grain's later calls, such as the
     // task's own signals, and a caller who gave up before then would never learn its ID.
-    const isAsync = this.#options.isStart || this.#connection.hostFeatures.includes('async');
+    const isAsync = this.#options.isStart || connection.hostFeatures.includes('async');
     const fields = (isChained ? `"after":${previousId},` : '') + (isAsync ? '"async":true,' : '');
-    this.#id = this.#connection.send(this, `{${fields}${this.#request.slice(1)}`);
+    this.#id = connection.send(this, `{${fields}${this.#request.slice(1)}`);
     return this.#id;
   }
 
   receive(message: Message): void {
+    if (typeof message.grain_host === 'string') this.#router.learn(this.#target, message.grain_host);
     if (typeof message.task === 'string' && (message.op === 'result' || message.op === 'error')) {
       this.#attach(message.task, message);
     } else if (message.op === 'result') {
@@ -113,17 +117,21 @@ export class Call implements Operation, QueuedCall {
       const problem = message.error;
       this.#id = undefined;
       this.#inDoubt ||= problem.committed === 'unknown';
-      if (this.retries && this.#connection.canRetry(problem)) this.#queue.retry(this, problem);
+      if (problem.retryable) this.#router.forget(this.#target);
+      if (this.retries && this.#router.main.canRetry(problem)) this.#queue.retry(this, problem);
       else this.fail(problem, true);
     }
   }
 
-  interrupt(): void {
-    this.#queue.interrupt();
-    if (this.#id === undefined) return;
+  interrupt(lost: Connection): void {
+    if (lost !== this.#queue.connection) return;
+    this.#queue.interrupt(this);
+    const wasSent = this.#id !== undefined;
     this.#id = undefined;
-    this.#inDoubt = true;
-    if (!this.retries) this.fail(disconnected('the connection ended before the reply'));
+    this.#inDoubt ||= wasSent;
+    if (wasSent && !this.retries) this.fail(disconnected('the connection ended before the reply'));
+    // Another connection may be open.
+    else this.#queue.advance();
   }
 
   fail(problem: Problem, wasAnswered = false): void {
@@ -137,9 +145,9 @@ export class Call implements Operation, QueuedCall {
   #attach(id: string, { op, pending, value, error }: Message): void {
     this.#finish(true);
     // A retryable error may be the task's own or the host's, and the request for the result tells them apart.
-    const isOpen = op === 'error' ? this.#connection.canRetry(error) : pending;
+    const isOpen = op === 'error' ? this.#router.main.canRetry(error) : pending;
     const outcome = op === 'error' ? { problem: error } : { value };
-    const task = new Task(this.#connection, this.#target, id, isOpen ? undefined : outcome);
+    const task = new Task(this.#router.main, this.#target, id, isOpen ? undefined : outcome);
     const { isStart, timeoutMs = Infinity, signal } = this.#options;
     this.#resolve(isStart ? task : task.result({ timeoutMs: timeoutMs - (Date.now() - this.#began), signal }));
   }
@@ -147,7 +155,8 @@ export class Call implements Operation, QueuedCall {
   #finish(wasAnswered: boolean): void {
     this.#options.signal?.removeEventListener('abort', this.#onAbort);
     clearTimeout(this.#deadline);
-    this.#connection.remove(this, this.#id);
+    this.#router.main.remove(this, undefined);
+    this.#queue.connection.remove(this, this.#id);
     this.#queue.remove(this, wasAnswered);
   }
 }

@@ -27,6 +27,9 @@ export interface ConnectionOptions {
   onStatus?: (status: Status, cause?: GranaryError) => void;
 }
 
+/** Replaces these options for a further connection to one host, which only the client closes. */
+export type DirectOptions = Required<Pick<ConnectionOptions, 'url' | 'onStatus'>>;
+
 /** A message from the host. Which fields it has depends on `op`. */
 export interface Message {
   op: string;
@@ -37,6 +40,8 @@ export interface Message {
   missed?: number;
   expires_in_ms?: number;
   features?: string[];
+  host?: string;
+  grain_host?: string;
   task?: string;
   pending?: boolean;
   error: Problem;
@@ -47,8 +52,8 @@ export interface Operation {
   /** Sends the request. Runs once the connection is open, and after each reconnection. */
   start(): void;
   receive(message: Message): void;
-  /** The socket is gone. */
-  interrupt(): void;
+  /** This connection's socket is gone. */
+  interrupt(lost: Connection): void;
   /** The client is closed for good. */
   fail(problem: Problem): void;
 }
@@ -69,7 +74,10 @@ export class Connection {
   problem: Problem | undefined;
   /** The additions to the protocol that the current host knows. */
   hostFeatures: readonly string[] = [];
+  /** Hosts of release b32cbec name none. */
+  hostId: string | undefined;
   readonly #options: ConnectionOptions;
+  readonly #direct: DirectOptions | undefined;
   readonly #urls: string[];
   readonly #WebSocket: SocketConstructor;
   /** In the order of their creation, which is the order in which they are sent again. */
@@ -86,9 +94,10 @@ export class Connection {
   #timer: Timer | undefined;
   #renewal: Timer | undefined;
 
-  constructor(options: ConnectionOptions) {
+  constructor(options: ConnectionOptions, direct?: DirectOptions) {
     this.#options = options;
-    this.#urls = [options.url].flat().map(socketUrl);
+    this.#direct = direct;
+    this.#urls = [(direct ?? options).url].flat().map(socketUrl);
     this.#WebSocket = options.WebSocket ?? globalThis.WebSocket;
     if (this.#urls.length === 0) throw new TypeError('`url` is empty: give the URL of at least one host');
     if (!this.#WebSocket) throw new TypeError('there is no global WebSocket: pass that of the package `ws`');
@@ -150,7 +159,7 @@ export class Connection {
     this.status = 'closed';
     this.#closedBy = problem;
     for (const operation of [...this.#operations]) operation.fail(problem);
-    this.#options.onStatus?.('closed', problem === CLOSED ? undefined : new GranaryError(problem));
+    (this.#direct ?? this.#options).onStatus?.('closed', problem === CLOSED ? undefined : new GranaryError(problem));
   }
 
   #renews(): boolean {
@@ -204,10 +213,11 @@ export class Connection {
     if (this.status === 'open') this.#expectMessage(SILENCE_TIMEOUT_MS);
     const { op, id } = message;
     if (op === 'close' || (id === AUTH_ID && op === 'error')) {
-      if (this.#isRefusal(message.error) && !this.#renews()) this.close(message.error);
+      if (this.#isRefusal(message.error) && !this.#renews() && !this.#direct) this.close(message.error);
       else this.#reconnect(message.error);
     } else if (id === AUTH_ID && op === 'ok') {
       this.hostFeatures = message.features ?? [];
+      this.hostId = message.host;
       this.#authenticated(message.expires_in_ms);
     } else if (id !== undefined) {
       const operation = this.#sent.get(id);
@@ -226,7 +236,7 @@ export class Connection {
     this.#openedAt = Date.now();
     this.#expectMessage(SILENCE_TIMEOUT_MS);
     for (const operation of [...this.#operations]) operation.start();
-    this.#options.onStatus?.('open');
+    (this.#direct ?? this.#options).onStatus?.('open');
   }
 
   async #renew(failures: number): Promise<void> {
@@ -245,12 +255,14 @@ export class Connection {
 
   #reconnect(cause: Problem): void {
     if (this.status === 'open' && Date.now() - this.#openedAt >= STABLE_MS) this.#failures = 0;
+    // A direct connection has no operations of its own.
+    const operations = new Set([...this.#operations, ...this.#sent.values()]);
     this.#dropSocket();
     this.status = 'connecting';
     this.problem = cause;
     this.#timer = after(backoffMs(this.#failures++), () => void this.#connect());
-    for (const operation of [...this.#operations]) operation.interrupt();
-    this.#options.onStatus?.('connecting', new GranaryError(cause));
+    for (const operation of operations) operation.interrupt(this);
+    (this.#direct ?? this.#options).onStatus?.('connecting', new GranaryError(cause));
   }
 
   #dropSocket(): void {

@@ -154,7 +154,7 @@ export class Grain<T extends GrainType> {
     const read = (): void => {
       let wanted = true;
       // It may be retried forever, so the grain's other calls must not wait behind it.
-      const queue = new CallQueue(this.#router.main);
+      const queue = new CallQueue(() => this.#router.main);
       const options = { timeoutMs: Infinity, read: 'fresh' } as const;
       const call = new Call(this.#router, this.#target, method, undefined, options, queue);
       current = {

@@ -2,6 +2,7 @@
 //
 // Calls are pipelined, and each names the one before it in `after`. If the host refuses one with a retryable error, it
 // therefore refuses all that are already on their way behind it, and the queue sends them again from the first.
+// It changes to another connection only while no call is in flight.
 
 import type { Connection } from './connection.js';
 import type { Problem } from './error.js';
@@ -14,12 +15,12 @@ export interface QueuedCall {
   send(previousId: number | undefined): number;
 }
 
-const queues = new WeakMap<Connection, Map<string, CallQueue>>();
-
 export class CallQueue {
   /** The error that has made the calls wait. */
   problem: Problem | undefined;
-  readonly #connection: Connection;
+  /** That of the calls in flight. */
+  connection: Connection;
+  readonly #route: () => Connection;
   readonly #onEmpty: (() => void) | undefined;
   /** In the order of their creation. */
   readonly #calls = new Set<QueuedCall>();
@@ -33,19 +34,10 @@ export class CallQueue {
   #backoff: Timer | undefined;
   #failures = 0;
 
-  constructor(connection: Connection, onEmpty?: () => void) {
-    this.#connection = connection;
+  constructor(route: () => Connection, onEmpty?: () => void) {
+    this.connection = route();
+    this.#route = route;
     this.#onEmpty = onEmpty;
-  }
-
-  /** A grain's queue, which exists for as long as it has calls. */
-  static of(connection: Connection, type: string, key: string): CallQueue {
-    const byGrain = queues.get(connection) ?? new Map<string, CallQueue>();
-    queues.set(connection, byGrain);
-    const name = `${type}/${key}`;
-    const queue = byGrain.get(name) ?? new CallQueue(connection, () => byGrain.delete(name));
-    byGrain.set(name, queue);
-    return queue;
   }
 
   add(call: QueuedCall): void {
@@ -55,7 +47,9 @@ export class CallQueue {
 
   /** Sends the calls whose turn it is. */
   advance(): void {
-    if (this.#connection.status !== 'open' || this.#backoff !== undefined) return;
+    const wanted = this.#route();
+    if (this.#inFlight.size === 0) this.connection = wanted;
+    if (this.connection !== wanted || wanted.status !== 'open' || this.#backoff !== undefined) return;
     if (this.#inFlight.size === 0) {
       this.#previousId = undefined;
       if (this.#isRewinding) this.#unsent = new Set(this.#calls);
@@ -86,11 +80,11 @@ export class CallQueue {
     this.advance();
   }
 
-  /** The socket is gone. */
-  interrupt(): void {
+  /** The socket is gone. Each call says so, and none is sent again before the last one in flight has. */
+  interrupt(call: QueuedCall): void {
     clearTimeout(this.#backoff);
     this.#backoff = undefined;
-    this.#inFlight.clear();
+    this.#inFlight.delete(call);
     this.#isRewinding = true;
   }
 

@@ -15,33 +15,28 @@ export class Router {
   /** For streams, tasks and the calls of grains whose host is unknown or unreachable. */
   readonly main: Connection;
   readonly #direct: Connection[];
-  /** The hosts of grains. Two generations forget old routes without any work for each call. */
+  /** The hosts of grains. With two generations, old routes are forgotten without a list in the order of their use. */
   #routes = new Map<string, string>();
   #olderRoutes = new Map<string, string>();
-  /** The newest queue of each grain that has calls. */
   readonly #queues = new Map<string, CallQueue>();
 
   constructor(options: RouterOptions) {
     const urls = [options.url].flat();
     if (options.direct && urls.length < 2) throw new TypeError('`direct` needs a `url` that lists every host');
-    this.main = new Connection({
-      ...options,
-      onStatus: (status, cause) => {
-        if (status === 'closed') for (const connection of this.#direct) connection.close(this.main.closedBy);
-        options.onStatus?.(status, cause);
-      },
-    });
-    this.#direct = options.direct ? urls.map((_, first) => connectDirectly(options, urls, first)) : [];
+    this.main = new Connection(options);
+    this.#direct = options.direct ? urls.map((url) => connectDirectly(options, url)) : [];
+    const fail = (): void => {
+      for (const connection of this.#direct) connection.close();
+    };
+    // Only so that they are closed with the main connection.
+    this.main.add({ start() {}, receive() {}, interrupt() {}, fail });
   }
 
-  /** The queue for a grain's next call. After a change of route it waits for the earlier calls, to keep their order. */
+  /** A grain's queue, which exists for as long as it has calls. */
   queueOf(target: Target): CallQueue {
     const name = nameOf(target);
-    const [connection, previous] = [this.#connectionOf(name), this.#queues.get(name)];
-    if (previous?.connection === connection) return previous;
-    const queue = new CallQueue(connection, previous, () => {
-      if (this.#queues.get(name) === queue) this.#queues.delete(name);
-    });
+    const onEmpty = (): void => void this.#queues.delete(name);
+    const queue = this.#queues.get(name) ?? new CallQueue(() => this.#connectionOf(name), onEmpty);
     this.#queues.set(name, queue);
     return queue;
   }
@@ -49,6 +44,11 @@ export class Router {
   /** Takes the host that a forwarded call's reply has named. */
   learn(target: Target, host: string): void {
     if (this.#direct.length > 0) this.#remember(nameOf(target), host);
+  }
+
+  /** The grain's host may be cut off from its cluster, although this client reaches it. */
+  forget(target: Target): void {
+    for (const routes of [this.#routes, this.#olderRoutes]) routes.delete(nameOf(target));
   }
 
   #remember(name: string, host: string): void {
@@ -60,9 +60,7 @@ export class Router {
     const host = this.#routes.get(name) ?? this.#olderRoutes.get(name);
     if (host === undefined) return this.main;
     if (!this.#routes.has(name)) this.#remember(name, host);
-    const found = this.#direct.find((connection) => connection.firstHostId === host);
-    if (!found) for (const connection of this.#direct) connection.returnToFirstHost();
-    return found ?? this.main;
+    return this.#direct.find(({ status, hostId }) => status === 'open' && hostId === host) ?? this.main;
   }
 }
 
@@ -70,16 +68,13 @@ function nameOf({ type, key }: Target): string {
   return `${type}/${key}`;
 }
 
-/** It fails over like the main connection, so that the calls which it has taken still end. */
-function connectDirectly(options: ConnectionOptions, urls: string[], first: number): Connection {
+function connectDirectly(options: ConnectionOptions, url: string): Connection {
   let hasWarned = false;
-  const connection = new Connection({
-    ...options,
-    url: [...urls.slice(first), ...urls.slice(0, first)],
-    onStatus(_, cause) {
-      if (cause && !hasWarned) console.warn(`granary-client: no direct calls to ${urls[first]}: ${cause.message}`);
-      hasWarned = connection.firstHostId === undefined;
+  return new Connection(options, {
+    url,
+    onStatus(status, cause) {
+      if (cause && !hasWarned) console.warn(`granary-client: no direct calls to ${url}: ${cause.message}`);
+      hasWarned = status !== 'open';
     },
   });
-  return connection;
 }

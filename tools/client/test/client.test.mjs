@@ -352,31 +352,52 @@ test("direct calls follow the grain's host, and do not overtake earlier ones", a
   await Promise.all([...calls, rejected]);
 });
 
-test('direct calls fail over in order, and return to a host that is back', async (t) => {
+test('direct calls go through the main socket while their host is away', async (t) => {
   const warn = t.mock.method(console, 'warn', () => {});
-  const { client, main, b, c, say, answer } = await connectDirectly();
+  const { main, b, say, answer } = await connectDirectly();
+  const calls = [say(1)];
+  answer(main, 1, 'b');
+  const lost = (n) => assert.rejects(say(n, { retry: false }), { code: 'disconnected', committed: 'unknown' });
+  calls.push(lost(2), say(3), lost(4), say(5));
+  b.emit('close');
+  assert.deepEqual(sentTo(main), [1, 3, 5]);
+  assert.equal(main.sent[2].idempotency_key, b.sent[2].idempotency_key);
+  for (const n of [3, 5]) answer(main, n, 'b');
+  await pass(100);
+  socketsTo('b')[0].emit('message', { op: 'close', ...problem('unauthenticated', 'no', false) });
+  await pass(200);
+  const back = greet(socketsTo('b')[0]);
+  calls.push(say(6));
+  main.emit('close');
+  answer(back, 6);
+  assert.deepEqual([sentTo(back), warn.mock.callCount()], [[6], 1]);
+  await Promise.all(calls);
+});
+
+test('a host that is cut off from its cluster loses its direct calls', async () => {
+  const { main, b, say, answer } = await connectDirectly();
   const calls = [say(1)];
   answer(main, 1, 'b');
   calls.push(say(2));
-  b.emit('close');
-  calls.push(say(3));
+  b.reply('error', problem('no_quorum', 'no', true));
   await pass(100);
-  const substitute = greet(socketsTo('c').find((socket) => socket !== c));
-  assert.deepEqual([main, b, substitute].map(sentTo), [[1], [2], [2]]);
-  assert.equal(substitute.sent[1].idempotency_key, b.sent[1].idempotency_key);
-  answer(substitute, 2);
-  answer(main, 3);
-  await pass(5000);
-  calls.push(say(4));
-  answer(main, 4, 'b');
-  await settle();
-  const back = greet(socketsTo('b')[0]);
-  const last = say(5);
-  assert.deepEqual([sentTo(back), substitute.closed, warn.mock.callCount()], [[5], true, 1]);
+  answer(main, 2);
+  assert.deepEqual([main, b].map(sentTo), [[1, 2], [2]]);
   await Promise.all(calls);
+});
+
+test('closing the client sends none of the calls that wait for another host', async () => {
+  const { client, main, b, say, answer } = await connectDirectly();
+  const calls = [say(1), say(2)];
+  answer(main, 1, 'b');
+  calls.push(say(3));
   client.close();
-  await assert.rejects(last, { code: 'closed' });
-  assert.ok(sockets.every(({ closed }) => closed));
+  const outcomes = await Promise.allSettled(calls);
+  assert.deepEqual(
+    outcomes.map(({ reason }) => reason?.committed),
+    [undefined, 'unknown', 'no'],
+  );
+  assert.deepEqual([sentTo(b), sockets.every(({ closed }) => closed)], [[], true]);
 });
 
 test('without `direct` a named host changes nothing, and one URL is not enough for it', async () => {
