@@ -31,9 +31,9 @@ int granary_define(JSContext *ctx, JSValueConst target, JSAtom key, JSValue valu
 // buffer is called before it gets a view of anything but bytes. Returns -1 after an exception.
 int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy);
 
-// Called when a script reads the code of a dot in a string. If a secret's placeholder may end there, calls the method
-// `granary.onRead` of strings, if they have one, with the index of that end. Returns -1 after an exception.
-int granary_read_dot(JSContext *ctx, JSValueConst string, uint32_t index);
+// Called when a script reads the code of a dot, or of a string's only character. If a secret's placeholder may end there,
+// calls its method `granary.onRead`, if strings have one, with the index of that end. Returns -1 after an exception.
+int granary_read_code(JSContext *ctx, JSValueConst string, uint32_t index);
 
 // Whether another task than the current owner has created this function of the script.
 bool granary_is_foreign(JSValueConst function);

@@ -136,16 +136,44 @@ int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy) {
     return JS_IsException(result) ? -1 : 0;
 }
 
-int granary_read_dot(JSContext *ctx, JSValueConst string, uint32_t index) {
-    JSString *text = JS_VALUE_GET_STRING(string);
-    for (const char *rest = ".placeholder"; *rest; rest++, index++) {
-        if (index == text->len || string_get(text, index) != *rest) return 0;
-    }
+static const char PLACEHOLDER_START[] = "granary-secret.", PLACEHOLDER_END[] = ".placeholder";
+
+static int report_read(JSContext *ctx, JSValueConst string, uint32_t index) {
     JSValue end = js_int32(index), method = JS_GetPropertyStr(ctx, string, "granary.onRead");
     JSValue result = JS_IsFunction(ctx, method) ? JS_Call(ctx, method, string, 1, &end) : js_dup(method);
     JS_FreeValue(ctx, method);
     JS_FreeValue(ctx, result);
     return JS_IsException(result) ? -1 : 0;
+}
+
+// Puts a placeholder together again that `split` or an iterator has taken apart.
+static int read_single(JSContext *ctx, int code) {
+    static char text[256];
+    static size_t length;
+    size_t start = sizeof PLACEHOLDER_START - 1, end = sizeof PLACEHOLDER_END - 1;
+    bool continues = length < start ? code == PLACEHOLDER_START[length] : code <= 'z' && length < sizeof text;
+    if (!continues) {
+        // Most codes get here, and must not dirty a page.
+        if (length > 0) length = 0;
+        if (code != PLACEHOLDER_START[0]) return 0;
+    }
+    text[length++] = code;
+    if (length < start + end || memcmp(text + length - end, PLACEHOLDER_END, end) != 0) return 0;
+    JSValue string = JS_NewStringLen(ctx, text, length);
+    uint32_t index = length;
+    length = 0;
+    int result = JS_IsException(string) ? -1 : report_read(ctx, string, index);
+    JS_FreeValue(ctx, string);
+    return result;
+}
+
+int granary_read_code(JSContext *ctx, JSValueConst string, uint32_t index) {
+    JSString *text = JS_VALUE_GET_STRING(string);
+    if (text->len == 1) return read_single(ctx, string_get(text, 0));
+    for (const char *rest = PLACEHOLDER_END; *rest; rest++, index++) {
+        if (index == text->len || string_get(text, index) != *rest) return 0;
+    }
+    return report_read(ctx, string, index);
 }
 
 size_t granary_allocated(JSRuntime *rt) { return rt->malloc_state.malloc_size; }

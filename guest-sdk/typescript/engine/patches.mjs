@@ -151,12 +151,12 @@ export const PATCHES = [
   [
     'c = string_get(p, idx);\n        ret = js_int32(c);',
     `c = string_get(p, idx);
-        ret = c == '.' && granary_read_dot(ctx, val, idx) ? JS_EXCEPTION : js_int32(c);`,
+        ret = (c == '.' || p->len == 1) && granary_read_code(ctx, val, idx) ? JS_EXCEPTION : js_int32(c);`,
   ],
   [
     'c = string_getc(p, &idx);\n        ret = js_int32(c);',
     `c = string_getc(p, &idx);
-        ret = c == '.' && granary_read_dot(ctx, val, idx - 1) ? JS_EXCEPTION : js_int32(c);`,
+        ret = (c == '.' || p->len == 1) && granary_read_code(ctx, val, idx - 1) ? JS_EXCEPTION : js_int32(c);`,
   ],
   [
     'for (pos = 0; pos < len; pos++) {\n            count += src[pos] >> 7;',

@@ -6,10 +6,11 @@ import { MARK, placeholderAtEnd, SALT } from './web/placeholders.ts';
 
 /** See `granary_copied` in engine/hooks.h. */
 const ON_COPY = 'granary.onCopy';
-/** See `granary_read_dot` there. */
+/** See `granary_read_code` there. */
 const ON_READ = 'granary.onRead';
 /** No placeholder is longer. */
 const PLACEHOLDER_LENGTH = 512;
+const END = '.placeholder';
 
 let hasGuardedStrings = false;
 
@@ -28,7 +29,7 @@ export function secret(name: string, { pem = false }: { pem?: boolean } = {}): s
   }
   encoded.guard = guardBytes;
   guardStrings();
-  const placeholder = `${MARK}${SALT}.${name}.placeholder`;
+  const placeholder = `${MARK}${SALT}.${name}${END}`;
   return pem ? `-----BEGIN PRIVATE KEY-----\n${btoa(placeholder)}\n-----END PRIVATE KEY-----\n` : placeholder;
 }
 
@@ -36,10 +37,11 @@ function refuseReading(): never {
   throw new TypeError("a secret's bytes cannot be read: pass them to `crypto.subtle.importKey`");
 }
 
-/** A word before the placeholder makes a derived key, as in AWS's signatures. Other text is on its way into a request. */
+/** A word before the placeholder makes a derived key, as in AWS's signatures. Other text may be on its way into a request. */
 function guardBytes(text: string, bytes: Uint8Array): void {
   const found = placeholderAtEnd(text);
   if (found && /^\w*$/.test(found.before)) guard(bytes, found.secret);
+  else if (text.includes(MARK)) onRead.call(text, text.indexOf(END, text.indexOf(MARK)) + END.length);
 }
 
 /** Code that computes with a key asks for its length or iterates over it. Code that passes it to `importKey` does not. */

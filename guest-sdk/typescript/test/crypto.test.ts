@@ -102,6 +102,9 @@ test('code that reads a placeholder element by element is logged, unless it pass
     [`${overText}; ${overText}`, 1],
     [`text = 'ü€' + text + 'body'; ${overText.replace('charCodeAt', 'codePointAt')}`, 1],
     [overBytes, 1],
+    ["for (const character of 'gg' + text) sum += character.charCodeAt(0)", 1],
+    ["sum = bytes(text + 'body')[0]", 1],
+    [`${imported}; ${overBytes}`, 0],
     [`${overText}; text = secret('other'); ${imported}`, 1],
     [`${overText}; ${overBytes}; ${imported}`, 0],
     [`text = 'granary-secret.typed.shared.placeholder .placeholde'; ${overText}`, 0],
@@ -113,6 +116,17 @@ test('code that reads a placeholder element by element is logged, unless it pass
     const warnings = JSON.stringify(host.logs.slice(before)).split('placeholder of the secret `shared`').length - 1;
     assert.equal(warnings, count, code);
   }
+});
+
+test('the build reports such a read in top-level code, and grains do not', async () => {
+  const script = `import { secret } from 'granary-sdk';
+    const sum = [...secret('key')].reduce((sum, it) => sum + it.charCodeAt(0), 0);
+    export default class A { get() { return sum; } }`;
+  const built = buildWithOutput({ 'a.js': script }, '2');
+  assert.match(built.output, /placeholder of the secret `key`/);
+  const other = new TestHost(built.modules);
+  await other.grain<{ get(): number }>('a', 'a').get();
+  assert.deepEqual(other.logs, []);
 });
 
 test('a copy of those bytes is still a key, and credentials can still be encoded', async () => {

@@ -88,6 +88,7 @@ export function start(exported: Record<string, Class>): void {
   const description = describe(type, grain);
   hasTasks = prepareTasks(type.prototype, grain, methods);
   drain();
+  warnOfSecretReads();
   host.handler = [() => description, call, save, load, check, trackRejection, ownerOfJob];
 }
 

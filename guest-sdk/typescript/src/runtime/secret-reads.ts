@@ -5,30 +5,31 @@
 
 import { host, LOG_WARN } from './host.ts';
 
-/** The names of the secrets that this turn has read and not passed on. */
-let unexplained: Set<string> | undefined;
-/** Each is reported once. */
+/** By the secrets that this turn has read or used, whether it has used them. */
+let ofTurn: Map<string, boolean> | undefined;
+/** A grain reports each once. */
 let reported: Set<string> | undefined;
 
 export function noteSecretRead(name: string): void {
-  if (!reported?.has(name)) unexplained = (unexplained ?? new Set()).add(name);
+  if (!ofTurn?.has(name)) ofTurn = (ofTurn ?? new Map()).set(name, false);
 }
 
 /** The secret goes into a request or a key. */
 export function noteSecretUse(name: string): void {
-  unexplained?.delete(name);
+  ofTurn = (ofTurn ?? new Map()).set(name, true);
 }
 
-/** At the end of a turn. */
+/** At the end of a turn, and of top-level code. */
 export function warnOfSecretReads(): void {
-  if (!unexplained) return;
-  for (const name of unexplained) {
-    reported = (reported ?? new Set()).add(name);
-    const advice = "A hash or signature made from it is not the secret's: use `crypto.subtle`.";
+  if (!ofTurn) return;
+  for (const [name, isUsed] of ofTurn) {
+    if (isUsed || reported?.has(name)) continue;
+    if (host.handler) reported = (reported ?? new Set()).add(name);
+    const what = `Code has read the placeholder of the secret \`${name}\` without sending or importing it`;
     host.log(
       LOG_WARN,
-      `Code has read the placeholder of the secret \`${name}\` without sending or importing it. ${advice}`,
+      `${what}. If it computes a hash or a signature, that is not the secret's: use \`crypto.subtle\`.`,
     );
   }
-  unexplained = undefined;
+  ofTurn = undefined;
 }
