@@ -229,49 +229,39 @@ impl Marks {
                  each with its own `#[cfg]`",
             ));
         }
-        if let Some(mark) = self
-            .users
-            .as_ref()
-            .filter(|_| !matches!(role(function, self), Role::Method))
-        {
-            let why = "`#[users]` must be on a `pub fn` that takes `&self` or `&mut self`";
-            return Err(Error::new_spanned(mark, why));
+        if matches!(role(function, self), Role::Method) {
+            return Ok(());
         }
-        if let Some(mark) = self
-            .formerly
-            .first()
-            .filter(|_| !matches!(role(function, self), Role::Method))
-        {
-            let why = "`#[formerly]` must be on a `pub fn` that takes `&self` or `&mut self`";
-            return Err(Error::new_spanned(mark, why));
-        }
-        if let Some(mark) = self
-            .http
-            .as_ref()
-            .filter(|_| !matches!(role(function, self), Role::Method))
-        {
-            let why = "`#[http]` must be on a task, or on a `pub fn` that takes `&self` or `&mut self`";
-            return Err(Error::new_spanned(mark, why));
-        }
-        let signal = self.task_role[1].as_ref();
-        if let Some(mark) = signal.filter(|_| !matches!(role(function, self), Role::Method)) {
-            let why = "`#[signal]` must be on a `pub fn` that takes `&mut self`";
-            return Err(Error::new_spanned(mark, why));
-        }
-        let hook = self.presence.iter().flatten().next();
-        if let Some(mark) = hook.filter(|_| !matches!(role(function, self), Role::Method)) {
-            return Err(Error::new_spanned(
-                mark,
+        let for_methods = [
+            (
+                self.users.as_ref(),
+                "`#[users]` must be on a `pub fn` that takes `&self` or `&mut self`",
+            ),
+            (
+                self.formerly.first(),
+                "`#[formerly]` must be on a `pub fn` that takes `&self` or `&mut self`",
+            ),
+            (
+                self.http.as_ref(),
+                "`#[http]` must be on a task, or on a `pub fn` that takes `&self` or `&mut self`",
+            ),
+            (
+                self.task_role[1].as_ref(),
+                "`#[signal]` must be on a `pub fn` that takes `&mut self`",
+            ),
+            (
+                self.presence.iter().flatten().next(),
                 "a presence hook must be a `pub fn` that takes `&mut self`",
-            ));
-        }
-        match self.internal.as_ref().or(self.callback.as_ref()) {
-            Some(mark) if !matches!(role(function, self), Role::Method) => Err(Error::new_spanned(
-                mark,
+            ),
+            (
+                self.internal.as_ref().or(self.callback.as_ref()),
                 "`#[internal]` and `#[callback]` must be on a `pub fn` that takes `&self` or `&mut self`",
-            )),
-            _ => Ok(()),
-        }
+            ),
+        ];
+        let misplaced = for_methods
+            .into_iter()
+            .find_map(|(mark, why)| Some(Error::new_spanned(mark?, why)));
+        misplaced.map_or(Ok(()), Err)
     }
 }
 

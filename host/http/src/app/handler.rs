@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use granary_api::tasks::Pending;
-use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::api::Code;
 use granary_core::id::GrainName;
 use granary_core::identity::{Identity, User};
 use granary_core::system::TaskId;
@@ -24,7 +24,7 @@ use crate::api::{Api, is_load};
 use crate::arguments::body::{self, Limits};
 use crate::error::HttpError;
 use crate::memory::{Memory, Share};
-use crate::routes::invoke::{deployed_within, no_room};
+use crate::routes::invoke::{after_turn, deployed_within, no_room};
 use crate::{Response, cors, full};
 
 /// How often one request may be forwarded.
@@ -249,13 +249,7 @@ impl Exchange<'_> {
         let request = self.arrival.id;
         tracing::warn!(%request, %grain, handler = name, why, "an HTTP handler has returned an invalid response");
         let detail = "the handler has returned an invalid response; see the host's log";
-        HttpError::from(CallFailure {
-            committed: match kind {
-                MethodKind::Read => Committed::No,
-                MethodKind::Write => Committed::Yes,
-            },
-            ..CallFailure::before(Code::Internal, detail)
-        })
+        after_turn(kind, Code::Internal, detail).into()
     }
 }
 

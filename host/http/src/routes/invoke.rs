@@ -281,12 +281,17 @@ fn by_query(verb: &Method, method: &description::Method) -> Result<bool, HttpErr
 /// The failure when a reply can't be held while it's sent. The call's effect stands.
 pub(crate) fn no_room(kind: MethodKind) -> CallFailure {
     let detail = "the call ran, but the host has no memory available for a reply of this size";
+    after_turn(kind, Code::ReplyNotKept, detail)
+}
+
+/// A failure of the host after the method has run.
+pub(crate) fn after_turn(kind: MethodKind, code: Code, detail: &'static str) -> CallFailure {
     CallFailure {
         committed: match kind {
             MethodKind::Read => Committed::No,
             MethodKind::Write => Committed::Yes,
         },
-        ..CallFailure::before(Code::ReplyNotKept, detail)
+        ..CallFailure::before(code, detail)
     }
 }
 
