@@ -10,9 +10,11 @@ use crate::cases::Effort;
 use crate::cluster::{cluster_of, processor_us};
 use crate::footprint::Usage;
 use crate::host::Server;
-use crate::load::{self, Call};
+use crate::load::{self, Call, Load, Until};
 
 const STEPS: usize = 4;
+/// Larger batches create the grains in two thirds of the time that 64 connections need.
+const CONNECTIONS: usize = 512;
 /// For a checkpoint, and for the allocator to return its free pages.
 const SETTLING: Duration = Duration::from_secs(30);
 const IDLE: Duration = Duration::from_secs(5);
@@ -26,7 +28,13 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
     println!("| stored grains | created per second | MiB per host | idle CPU per host |\n|---|---|---|---|");
     let mut kib = Vec::new();
     for step in 1..=STEPS {
-        let created = load::touch(hosts[0].address(), &Call::add("counter", &format!("{step}-")), each)?;
+        let created = load::run(&Load {
+            to: hosts[0].address(),
+            call: Call::add("counter", &format!("{step}-")),
+            connections: CONNECTIONS,
+            keys: each,
+            until: Until::EachKey,
+        })?;
         std::thread::sleep(SETTLING);
         let before = processor_us(&hosts)?;
         std::thread::sleep(IDLE);
