@@ -24,7 +24,8 @@ use crate::retry::Ending;
 /// The largest part of a document, and of an event stream, whose parts take much more CPU time per byte.
 const DOCUMENT_PART: usize = 256 << 10;
 const EVENTS_PART: usize = 32 << 10;
-/// The least time between two parts that are not full, on an idle host and on a busy one.
+/// How long a part that is not full collects bytes after its first one, on an idle host and on a busy one. Bytes that come
+/// this long after the previous part do not wait.
 const INTERVAL: Duration = Duration::from_millis(25);
 const BUSY_INTERVAL: Duration = Duration::from_millis(60);
 /// Between those, the interval is this multiple of the time that the previous part took. Most of a part's cost does not
@@ -76,6 +77,8 @@ impl Attempt<'_> {
             limit: if is_events { EVENTS_PART } else { DOCUMENT_PART },
             pending: Vec::new(),
             ready: 0,
+            ready_since: Instant::now(),
+            interval: Duration::ZERO,
             has_ended: false,
             failure: None,
         };
@@ -113,7 +116,8 @@ impl Attempt<'_> {
                 (Ending::Permanent, FailureCode::Timeout.because(message))
             };
             let is_wanted = timeout_at(sent + request.timeout, reader.read_during(self, receiver.part(part))).await;
-            earliest = sent + (sent.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL, BUSY_INTERVAL);
+            reader.interval = (sent.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL, BUSY_INTERVAL);
+            earliest = sent + reader.interval;
             if !is_wanted.map_err(unread)? {
                 // Another host may have taken the request over, so this must not pass for its response.
                 let message = format!("the response from {} was abandoned", request.origin());
@@ -139,6 +143,9 @@ struct Reader {
     pending: Vec<u8>,
     /// The pending bytes that cannot be the beginning of a secret.
     ready: usize,
+    /// When the first of them was read.
+    ready_since: Instant,
+    interval: Duration,
     has_ended: bool,
     /// Reported after the bytes before it.
     failure: Option<(Ending, Failure)>,
@@ -155,8 +162,8 @@ impl Reader {
         let (request, mut due, mut lingered) = (attempt.request, None, 0);
         while self.wants_more() {
             if self.ready > 0 && lingered < LINGERED_FRAMES {
-                let soon = Instant::now() + LINGER;
-                (due, lingered) = (Some(earliest.max(soon)), lingered + u32::from(soon > earliest));
+                let (soon, end) = (Instant::now() + LINGER, self.end_of_batch(earliest));
+                (due, lingered) = (Some(end.max(soon)), lingered + u32::from(soon > end));
             }
             let until = due.or(latest);
             match timeout_at(until.unwrap_or(Instant::now() + request.timeout), self.read(attempt)).await {
@@ -172,6 +179,15 @@ impl Reader {
         let len = self.ready.min(self.limit);
         self.ready -= len;
         Ok(self.pending.drain(..len).collect())
+    }
+
+    /// Counting from a part's first byte instead of the previous part makes fewer parts, and no byte waits any longer than
+    /// the interval either way.
+    fn end_of_batch(&self, earliest: Instant) -> Instant {
+        match self.ready_since < earliest {
+            true => earliest.max(self.ready_since + self.interval),
+            false => earliest,
+        }
     }
 
     /// Reads the next part while `delivery` runs. Otherwise frames would queue up in the socket of a busy host, whose
@@ -214,6 +230,9 @@ impl Reader {
     }
 
     fn push(&mut self, attempt: &Attempt<'_>, bytes: &[u8]) {
+        if self.ready == 0 {
+            self.ready_since = Instant::now();
+        }
         self.pending.extend_from_slice(bytes);
         let unchecked = &mut self.pending[self.ready..];
         attempt.grant.masked().for_each(|secret| mask(unchecked, secret));
