@@ -259,7 +259,8 @@ fn a_damaged_grain_that_has_stopped_the_archive_is_restored_to_its_last_point() 
     host.start_again();
     host.client().call("probe/large/add", "[1]").expect(200);
     flip_in(&host.data().join("images"));
-    host.until_metric("granary_damaged_grains", 1.0);
+    // Not the gauge, which drops again as soon as the host has rewritten the grain from memory.
+    host.until_metric("granary_damage_found_total", 1.0);
     cli::granary(host, &["restore", "--grain", "probe/large", "--at", "0s"]).ok();
     assert_eq!(host.metric("granary_damaged_grains"), Some(0.0));
     host.kill();

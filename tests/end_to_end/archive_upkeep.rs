@@ -73,6 +73,27 @@ fn a_copy_never_writes_the_archive_and_a_wiped_host_is_not_ready() {
 }
 
 #[test]
+fn the_images_of_a_backup_stay_out_of_the_archive() {
+    let (directory, backups) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut host = prepared(directory.path(), &[]);
+    host.start_again();
+    host.deploy("counter");
+    add(&host, 1);
+    let runs = || {
+        next_point(&host);
+        std::fs::read_dir(directory.path().join("runs")).unwrap().count()
+    };
+    let before = runs();
+    // An image that took long to read would arrive after later commits, and end the grain's chain of commits.
+    cli::granary(&host, &["backup", text(backups.path())]).ok();
+    assert_eq!(runs(), before);
+    add(&host, 2);
+    next_point(&host);
+    assert_eq!(restored(&host, directory.path(), &[]), 3);
+    assert_eq!(restored(&host, backups.path(), &[]), 1);
+}
+
+#[test]
 fn lost_objects_are_reported_and_written_again() {
     let directory = tempfile::tempdir().unwrap();
     let mut host = prepared(directory.path(), &["--archive-retention", "1s"]);

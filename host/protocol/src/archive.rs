@@ -20,7 +20,8 @@
 //! 5. **All hosts restate a grain in doubt.** A refuted commit may still be chosen later, and is then on the next
 //!    point's tapes.
 //!
-//! A standalone host has one order of commits, and every prefix of its tape is consistent.
+//! A standalone host has one order of commits, and every prefix of its tape is consistent. Its commits have no ranks, so
+//! a point takes only the restated grains that it has asked for itself: another reader's may be older than its start.
 //!
 //! **Not here:** the tape (`storage`), the requests between hosts (`runtime`), the stored format (`archive`).
 

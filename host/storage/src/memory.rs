@@ -129,7 +129,8 @@ impl Storage for MemoryStorage {
         }
         let lsn = Lsn(state.last.0 + 1);
         state.last = lsn;
-        self.tape.record(commit, &encoded, hash);
+        // Reads wait for `state`.
+        self.tape.record(commit, &encoded, hash, || ());
         state.bytes += encoded.len() as u64;
         state.grains.remove(&commit.grain);
         match apply(&mut stored, commit.clone(), hash) {

@@ -228,14 +228,9 @@ impl Storage for SledStorage {
             head: commit.head(hash),
             agenda: commit.system.header().map(|header| header.agenda),
         };
-        // Before the index, so that an image on the tape never precedes its commit.
-        let is_recorded = self.tape.record(commit, encoded, hash);
-        let pushed = self.index.push(&commit.grain, entry, link);
+        let publish = || self.index.push(&commit.grain, entry, link);
+        let pushed = self.tape.record(commit, encoded, hash, publish);
         drop(placed.hold);
-        if !is_recorded {
-            // A reader that has come in between may have read the grain without this commit.
-            self.tape.record(commit, encoded, hash);
-        }
         let long = pushed.expect("it was checked, and nobody else appends to this grain");
         self.due.appended(commit);
         if whole || entry.deletes {

@@ -122,29 +122,34 @@ impl Tape {
         Some(bytes)
     }
 
-    /// Records a grain's state, or its [absence](Commit::absence). Returns the size, by which all limits grow until
-    /// their readers return: a grain may be larger than the limit.
-    pub fn restate(&self, image: &Commit) -> usize {
+    /// Records a grain's state, or its [absence](Commit::absence). Returns the record's offset and the state's size, by
+    /// which all limits grow until their readers return: a grain may be larger than the limit.
+    pub fn restate(&self, image: &Commit) -> (u64, usize) {
         let mut encoded = Vec::new();
         image.encode(&mut encoded);
         let mut inner = self.lock();
         let leases = inner.leases.values_mut();
         leases.for_each(|lease| lease.limit += (HEADER + encoded.len()) as u64);
+        let offset = inner.end;
         self.push(&mut inner, true, image.head([0; 16]).hash, &encoded);
-        encoded.len()
+        (offset, encoded.len())
     }
 
-    /// Records an append. Returns false if the tape has no reader.
-    pub(crate) fn record(&self, commit: &Commit, encoded: &[u8], hash: [u8; 16]) -> bool {
-        if !self.is_recording.load(Ordering::SeqCst) {
-            return false;
+    /// Records an append, which `publish` makes visible to reads of its grain. Both happen under the lock, so a
+    /// state that is read after a mark has every commit from before that mark.
+    pub(crate) fn record<T>(&self, commit: &Commit, encoded: &[u8], hash: [u8; 16], publish: impl FnOnce() -> T) -> T {
+        let held = self.is_recording.load(Ordering::SeqCst).then(|| self.lock());
+        let published = publish();
+        // A reader that has come in between may have read the grain without this commit.
+        let held = held.or_else(|| self.is_recording.load(Ordering::SeqCst).then(|| self.lock()));
+        if let Some(mut inner) = held {
+            let head = commit.head(hash);
+            // An absence says only that a slot has moved or that a deletion is forgotten.
+            if !head.is_nothing() {
+                self.push(&mut inner, false, head.hash, encoded);
+            }
         }
-        let head = commit.head(hash);
-        // An absence says only that a slot has moved or that a deletion is forgotten.
-        if !head.is_nothing() {
-            self.push(&mut self.lock(), false, head.hash, encoded);
-        }
-        true
+        published
     }
 
     fn push(&self, inner: &mut Inner, is_restated: bool, hash: [u8; 16], commit: &[u8]) {
@@ -222,13 +227,27 @@ mod tests {
 
     use super::*;
 
-    fn record(tape: &Tape, body: &[u8]) -> bool {
+    fn deletion() -> Commit {
         let grain = GrainName::new(GrainType::new("t").unwrap(), GrainKey::new("k").unwrap());
-        let commit = Commit {
+        Commit {
             change: CommitChange::Delete,
             ..Commit::absence(grain)
-        };
-        tape.record(&commit, body, [1; 16])
+        }
+    }
+
+    /// Returns whether the tape has kept it.
+    fn record(tape: &Tape, body: &[u8]) -> bool {
+        tape.record(&deletion(), body, [1; 16], || ());
+        tape.bytes() > 0
+    }
+
+    #[test]
+    fn no_mark_comes_between_a_commit_and_its_record() {
+        let tape = Tape::default();
+        let first = tape.record(&deletion(), b"raced", [1; 16], || tape.open(1, None, 1 << 20, None));
+        let bytes = tape.read(1, first, usize::MAX).unwrap();
+        assert_eq!(TapeRecord::parse(&bytes).unwrap().0.commit, b"raced");
+        tape.record(&deletion(), b"", [2; 16], || assert!(tape.inner.try_lock().is_err()));
     }
 
     #[test]

@@ -68,6 +68,8 @@ struct Reading {
     partial: Vec<u8>,
     /// Where the responses about grains in doubt begin.
     responses_from: Option<u64>,
+    /// On a standalone host, the offsets of the states that this round has asked for, in ascending order.
+    requested: Option<Vec<u64>>,
 }
 
 impl BackupService {
@@ -227,15 +229,13 @@ impl<'a> Round<'a> {
         while let Some((host, response)) = responses.next().await {
             match response {
                 Ok(next) => {
-                    let (partial, responses_from) = (Vec::new(), None);
-                    round.tapes.insert(
-                        host,
-                        Reading {
-                            next,
-                            partial,
-                            responses_from,
-                        },
-                    );
+                    let reading = Reading {
+                        next,
+                        partial: Vec::new(),
+                        responses_from: None,
+                        requested: round.config.is_none().then(Vec::new),
+                    };
+                    round.tapes.insert(host, reading);
                 }
                 other => round.leave_out(host, other.err()),
             }
@@ -320,10 +320,17 @@ impl<'a> Round<'a> {
                     bytes,
                     from,
                     config,
+                    offsets,
                 }) if config == number => {
                     (least, most) = (least.min(count), most.max(bytes));
-                    if let Some(tape) = self.tapes.get_mut(&host).filter(|_| all) {
+                    let Some(tape) = self.tapes.get_mut(&host) else {
+                        continue;
+                    };
+                    if all {
                         tape.responses_from.get_or_insert(from.offset);
+                    }
+                    if let Some(requested) = &mut tape.requested {
+                        requested.extend(offsets);
                     }
                 }
                 other => self.leave_out(host, other.err()),
@@ -471,6 +478,13 @@ impl Reading {
         let mut at = 0;
         while let Some((record, length)) = TapeRecord::parse(&self.partial[at..]) {
             let offset = start + at as u64;
+            at += length;
+            // A backup, or a round that was cancelled, may have read its state before the previous point's last commit.
+            // In a cluster the ranks show that. Here it would take the grain back, and no later commit would follow it.
+            let is_foreign = |requested: &Vec<u64>| requested.binary_search(&offset).is_err();
+            if record.is_restated && self.requested.as_ref().is_some_and(is_foreign) {
+                continue;
+            }
             let is_before_mark = mark.is_some_and(|mark| offset < mark.offset);
             gathered.add(
                 host,
@@ -478,7 +492,6 @@ impl Reading {
                 is_before_mark,
                 self.responses_from.is_some_and(|from| offset >= from),
             )?;
-            at += length;
         }
         self.partial.drain(..at);
         Ok(())

@@ -70,6 +70,9 @@ pub(crate) struct Restated {
     pub(super) from: Mark,
     /// The number of the host's configuration afterwards; `None` on a standalone host.
     pub(super) config: Option<u64>,
+    /// Where the states are on the tape. Only a standalone host needs them, so they are not sent.
+    #[serde(skip)]
+    pub(super) offsets: Vec<u64>,
 }
 
 /// Stops the cluster task. The response is the tape's end and the number of the host's configuration.
@@ -145,7 +148,7 @@ impl Handler<Restate> for BackupService {
         let accepted = accepted.ok_or_else(shutting_down)?;
         let from = self.host.parts.storage.tape().end();
         let restate = move |storage: &dyn Storage| {
-            let (mut count, mut bytes) = (0, 0);
+            let (mut offsets, mut bytes) = (Vec::new(), 0);
             for (grain, accepted) in grains.into_iter().zip(accepted) {
                 let named = |error| match error {
                     StorageError::Corrupt(cause) => {
@@ -162,19 +165,22 @@ impl Handler<Restate> for BackupService {
                     }
                     None => Commit::absence(grain),
                 };
-                (count, bytes) = (count + 1, bytes + storage.tape().restate(&image));
+                let (offset, size) = storage.tape().restate(&image);
+                offsets.push(offset);
+                bytes += size;
                 if bytes >= PAGE_BYTES && !all {
                     break;
                 }
             }
-            Ok::<_, StorageError>((count, bytes))
+            Ok::<_, StorageError>((offsets, bytes))
         };
-        let (count, bytes) = self.host.parts.read(restate).await.map_err(RpcError::refused)?;
+        let (offsets, bytes) = self.host.parts.read(restate).await.map_err(RpcError::refused)?;
         Ok(Restated {
-            count,
+            count: offsets.len(),
             bytes,
             from,
             config: self.config_number(),
+            offsets,
         })
     }
 }
