@@ -1,20 +1,23 @@
 // The client's option `direct` on three hosts.
 
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
+import { test } from 'node:test';
 
 import { until } from '../dashboard/hosts.mjs';
 import { modulePath, Site, WebSocket } from './site.mjs';
 
-const site = new Site();
+for (const [how, signal] of [
+  ['is killed', 'SIGKILL'],
+  ['hangs', 'SIGSTOP'],
+]) {
+  test(`calls go straight to their grains' hosts, and keep their order when one ${how}`, (t) => check(t, signal));
+}
 
-before(async () => {
+async function check(t, signal) {
+  const site = new Site();
+  t.after(() => site.stop());
   await site.start([], 3);
   await site.deploy(site.hosts[0], modulePath('chat'));
-});
-after(() => site.stop());
-
-test("calls go straight to their grains' hosts, and keep their order when one is killed", async () => {
   let forwarded = 0;
   const used = new Set();
   class Counting extends WebSocket {
@@ -33,7 +36,8 @@ test("calls go straight to their grains' hosts, and keep their order when one is
   const sayEverywhere = () => {
     const text = `${said.length}`;
     said.push(text);
-    return Promise.all(rooms.map((room) => room.call('say', { text })));
+    // Less than the time after which any client gives up a silent connection.
+    return Promise.all(rooms.map((room) => room.call('say', { text }, { timeoutMs: 30_000 })));
   };
   await sayEverywhere();
   assert.ok(forwarded > 0);
@@ -45,10 +49,10 @@ test("calls go straight to their grains' hosts, and keep their order when one is
   assert.equal(used.size, 3);
 
   const pending = [sayEverywhere(), sayEverywhere()];
-  await site.hosts[1].kill();
+  site.hosts[1].child.kill(signal);
   await Promise.all([...pending, sayEverywhere(), sayEverywhere()]);
   for (const room of rooms) {
     const texts = (await room.call('history')).messages.map(({ text }) => text);
     assert.deepEqual(texts, said);
   }
-});
+}

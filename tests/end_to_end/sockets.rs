@@ -11,6 +11,18 @@ use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
 #[test]
+fn a_socket_that_is_too_busy_to_read_a_ping_sends_heartbeats() {
+    let host = Host::start();
+    host.deploy("probe");
+    let mut socket = Socket::open(&host);
+    socket.request("call", 0, "probe/busy/sleep_ms", json!({"args": [3000]}));
+    (1..1024).for_each(|id| socket.request("call", id, "probe/busy/add", json!({"args": [1]})));
+    socket.send(&json!({"op": "ping", "id": 1024}));
+    let mut texts = std::iter::repeat_with(|| socket.0.read().unwrap()).filter(Message::is_text);
+    assert_eq!(texts.next(), Some(Message::text(r#"{"op":"heartbeat"}"#)));
+}
+
+#[test]
 fn one_socket_carries_ordered_calls_watches_and_subscriptions() {
     let host = Host::start();
     host.deploy("counter");

@@ -29,6 +29,8 @@ export interface Target {
 }
 
 const DEFAULT_TIMEOUT_MS = 60_000;
+/** Far below a host's limit on a request's `timeout`, and below the default that it replaces. */
+const SHORT_TIMEOUT_MS = 5000;
 /** The host closes the connection at a message above 1 MiB, which would interrupt all other requests too. */
 const MAX_REQUEST_BYTES = 1024 * 1024 - 64;
 const NOT_A_TASK: Problem = { code: 'bad_arguments', detail: 'the method is not a task: use `call`', committed: 'yes' };
@@ -100,13 +102,16 @@ export class Call implements Operation, QueuedCall {
     // Any method may be a task. A reply that waited for its end would hold up the grain's later calls, such as the
     // task's own signals, and a caller who gave up before then would never learn its ID.
     const isAsync = this.#options.isStart || connection.hostFeatures.includes('async');
-    const fields = (isChained ? `"after":${previousId},` : '') + (isAsync ? '"async":true,' : '');
+    let fields = (isChained ? `"after":${previousId},` : '') + (isAsync ? '"async":true,' : '');
+    // The grain's calls cannot change to another host until this one has ended here.
+    const leftMs = Math.ceil(this.#began + (this.#options.timeoutMs ?? DEFAULT_TIMEOUT_MS) - Date.now());
+    if (this.#router.isDirect && leftMs < SHORT_TIMEOUT_MS) fields += `"timeout":"${Math.max(leftMs, 1)}ms",`;
     this.#id = connection.send(this, `{${fields}${this.#request.slice(1)}`);
     return this.#id;
   }
 
   receive(message: Message): void {
-    if (typeof message.grain_host === 'string') this.#router.learn(this.#target, message.grain_host);
+    this.#router.learn(this.#target, message);
     if (typeof message.task === 'string' && (message.op === 'result' || message.op === 'error')) {
       this.#attach(message.task, message);
     } else if (message.op === 'result') {
@@ -117,7 +122,6 @@ export class Call implements Operation, QueuedCall {
       const problem = message.error;
       this.#id = undefined;
       this.#inDoubt ||= problem.committed === 'unknown';
-      if (problem.retryable) this.#router.forget(this.#target);
       if (this.retries && this.#router.main.canRetry(problem)) this.#queue.retry(this, problem);
       else this.fail(problem, true);
     }
@@ -156,7 +160,7 @@ export class Call implements Operation, QueuedCall {
     this.#options.signal?.removeEventListener('abort', this.#onAbort);
     clearTimeout(this.#deadline);
     this.#router.main.remove(this, undefined);
-    this.#queue.connection.remove(this, this.#id);
+    if (this.#id !== undefined) this.#queue.abandon(this.#id, (reply) => this.#router.learn(this.#target, reply));
     this.#queue.remove(this, wasAnswered);
   }
 }

@@ -1,8 +1,8 @@
-import type { Status } from './connection.js';
+import type { ConnectionOptions, Status } from './connection.js';
 import { type AnyGrains, Grain, type GrainType } from './grain.js';
-import { Router, type RouterOptions } from './router.js';
+import { Router } from './router.js';
 
-export type ClientOptions = RouterOptions;
+export type ClientOptions = ConnectionOptions;
 
 /** A connection to a cluster, for one user or service. `Grains` is the interface that `granary-types` generates. */
 export class Client<Grains extends Record<keyof Grains, GrainType> = AnyGrains> {

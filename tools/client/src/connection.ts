@@ -19,6 +19,8 @@ export type Status = 'connecting' | 'open' | 'closed';
 export interface ConnectionOptions {
   /** A host's URL, with any sub-path. Given several, the client moves to the next after each disconnection. */
   url: string | readonly string[];
+  /** For a backend: also connects to each host in `url`, and sends a grain's calls straight to its host. */
+  direct?: boolean;
   /** A token, or a function that returns a fresh one for each connection and before the last one expires. */
   token?: string | (() => string | Promise<string>);
   /** Required where there is no global `WebSocket`, as in Node.js 20: pass that of the package `ws`. */
@@ -61,6 +63,11 @@ export interface Operation {
 const CONNECT_TIMEOUT_MS = 10_000;
 /** The host sends a heartbeat every 15 s. */
 const SILENCE_TIMEOUT_MS = 35_000;
+/** With `direct`, a host that owes replies gets a ping after this much silence, and then has this long to respond. */
+const PING_AFTER_MS = 1000;
+const PING_TIMEOUT_MS = 3000;
+/** If this process has stalled, its timers run before it reads what has arrived meanwhile. */
+const READ_GRACE_MS = 100;
 /** A connection that ends sooner counts as a failure, so that a host that accepts and closes gets a backoff too. */
 const STABLE_MS = 5000;
 const RENEW_AT = 0.8;
@@ -124,6 +131,13 @@ export class Connection {
     this.#sent.set(id, operation);
     this.#socket?.send(`{"id":${id},${request.slice(1)}`);
     return id;
+  }
+
+  /** Gives the outcome of a request to another operation. Returns false if the request has already ended. */
+  reassign(id: number, operation: Operation): boolean {
+    const isPending = this.#sent.has(id);
+    if (isPending) this.#sent.set(id, operation);
+    return isPending;
   }
 
   /** The position of the host that the socket uses or tries, for `httpUrl`. */
@@ -210,7 +224,7 @@ export class Connection {
       this.#reconnect(disconnected('the server sent a message that is not a JSON object'));
       return;
     }
-    if (this.status === 'open') this.#expectMessage(SILENCE_TIMEOUT_MS);
+    if (this.status === 'open') this.#watchSilence();
     const { op, id } = message;
     if (op === 'close' || (id === AUTH_ID && op === 'error')) {
       if (this.#isRefusal(message.error) && !this.#renews() && !this.#direct) this.close(message.error);
@@ -234,7 +248,7 @@ export class Connection {
     this.status = 'open';
     this.problem = undefined;
     this.#openedAt = Date.now();
-    this.#expectMessage(SILENCE_TIMEOUT_MS);
+    this.#watchSilence();
     for (const operation of [...this.#operations]) operation.start();
     (this.#direct ?? this.#options).onStatus?.('open');
   }
@@ -248,9 +262,26 @@ export class Connection {
     else this.#socket?.send(greeting);
   }
 
-  #expectMessage(withinMs: number): void {
+  /**
+   * Without `direct` the client may be on a slow link, where a ping waits behind its uploads. Hosts without an ID do not
+   * show that they are alive while they are too busy to read one.
+   */
+  #watchSilence(silentMs = 0): void {
+    if (!this.#options.direct || this.hostId === undefined) {
+      this.#expectMessage(SILENCE_TIMEOUT_MS);
+      return;
+    }
     clearTimeout(this.#timer);
-    this.#timer = after(withinMs, () => this.#reconnect(disconnected(`no response within ${withinMs / 1000} s`)));
+    this.#timer = after(PING_AFTER_MS, () => {
+      if (this.#sent.size === 0 && silentMs < SILENCE_TIMEOUT_MS) return this.#watchSilence(silentMs + PING_AFTER_MS);
+      this.#timer = after(PING_TIMEOUT_MS, () => this.#expectMessage(READ_GRACE_MS, 'the host does not answer a ping'));
+      this.#socket?.send(JSON.stringify({ op: 'ping', id: this.#nextId++ }));
+    });
+  }
+
+  #expectMessage(withinMs: number, detail = `no response within ${withinMs / 1000} s`): void {
+    clearTimeout(this.#timer);
+    this.#timer = after(withinMs, () => this.#reconnect(disconnected(detail)));
   }
 
   #reconnect(cause: Problem): void {

@@ -2,9 +2,9 @@
 //
 // Calls are pipelined, and each names the one before it in `after`. If the host refuses one with a retryable error, it
 // therefore refuses all that are already on their way behind it, and the queue sends them again from the first.
-// It changes to another connection only while no call is in flight.
+// It changes to another connection only while no attempt is in flight, not even one whose call was given up.
 
-import type { Connection } from './connection.js';
+import type { Connection, Message } from './connection.js';
 import type { Problem } from './error.js';
 import { after, backoffMs, type Timer } from './timers.js';
 
@@ -26,6 +26,8 @@ export class CallQueue {
   readonly #calls = new Set<QueuedCall>();
   readonly #inFlight = new Set<QueuedCall>();
   #unsent = new Set<QueuedCall>();
+  /** Attempts in flight whose calls were given up. */
+  #abandoned = 0;
   #previousId: number | undefined;
   /** A call has to be sent again, so nothing is sent until the attempts in flight have ended. */
   #isRewinding = false;
@@ -48,7 +50,7 @@ export class CallQueue {
   /** Sends the calls whose turn it is. */
   advance(): void {
     const wanted = this.#route();
-    if (this.#inFlight.size === 0) this.connection = wanted;
+    if (this.#inFlight.size + this.#abandoned === 0) this.connection = wanted;
     if (this.connection !== wanted || wanted.status !== 'open' || this.#backoff !== undefined) return;
     if (this.#inFlight.size === 0) {
       this.#previousId = undefined;
@@ -88,6 +90,19 @@ export class CallQueue {
     this.#isRewinding = true;
   }
 
+  /** Waits for the end of an attempt that no call waits for, if it is still in flight. */
+  abandon(id: number, onReply: (message: Message) => void): void {
+    const end = (): void => {
+      this.#abandoned--;
+      this.#proceed();
+    };
+    const receive = (message: Message): void => {
+      onReply(message);
+      if (message.op === 'result' || message.op === 'error') end();
+    };
+    if (this.connection.reassign(id, { start() {}, receive, interrupt: end, fail() {} })) this.#abandoned++;
+  }
+
   /** `wasAnswered` tells a call that has its outcome from one that was given up. */
   remove(call: QueuedCall, wasAnswered: boolean): void {
     if (!this.#calls.delete(call)) return;
@@ -98,11 +113,16 @@ export class CallQueue {
       this.#failures = 0;
       this.#window++;
     }
+    this.#proceed();
+  }
+
+  #proceed(): void {
     if (this.#calls.size > 0) {
       this.advance();
     } else {
       clearTimeout(this.#backoff);
-      this.#onEmpty?.();
+      this.#backoff = undefined;
+      if (this.#abandoned === 0) this.#onEmpty?.();
     }
   }
 }

@@ -1,13 +1,8 @@
 // Chooses the connection for a grain's calls: the main one, or with `direct` that of the grain's host.
 
 import type { Target } from './calls.js';
-import { Connection, type ConnectionOptions } from './connection.js';
+import { Connection, type ConnectionOptions, type Message } from './connection.js';
 import { CallQueue } from './queue.js';
-
-export interface RouterOptions extends ConnectionOptions {
-  /** For a backend: also connects to each host in `url`, and sends a grain's calls straight to its host. */
-  direct?: boolean;
-}
 
 const MAX_ROUTES = 100_000;
 
@@ -20,7 +15,7 @@ export class Router {
   #olderRoutes = new Map<string, string>();
   readonly #queues = new Map<string, CallQueue>();
 
-  constructor(options: RouterOptions) {
+  constructor(options: ConnectionOptions) {
     const urls = [options.url].flat();
     if (options.direct && urls.length < 2) throw new TypeError('`direct` needs a `url` that lists every host');
     this.main = new Connection(options);
@@ -41,9 +36,15 @@ export class Router {
     return queue;
   }
 
-  /** Takes the host that a forwarded call's reply has named. */
-  learn(target: Target, host: string): void {
-    if (this.#direct.length > 0) this.#remember(nameOf(target), host);
+  get isDirect(): boolean {
+    return this.#direct.length > 0;
+  }
+
+  /** Takes the host that a forwarded call's reply has named, or gives up one that has refused a call. */
+  learn(target: Target, { op, error, grain_host }: Message): void {
+    if (!this.isDirect) return;
+    if (op === 'error' && error.retryable) this.forget(target);
+    else if (typeof grain_host === 'string') this.#remember(nameOf(target), grain_host);
   }
 
   /** The grain's host may be cut off from its cluster, although this client reaches it. */

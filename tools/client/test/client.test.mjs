@@ -383,6 +383,62 @@ test('a host that is cut off from its cluster loses its direct calls', async () 
   await pass(100);
   answer(main, 2);
   assert.deepEqual([main, b].map(sentTo), [[1, 2], [2]]);
+
+  calls.push(say(3));
+  answer(main, 3, 'b');
+  const abandoned = new AbortController();
+  calls.push(assert.rejects(say(4, { signal: abandoned.signal }), { code: 'aborted' }));
+  abandoned.abort();
+  b.reply('error', problem('no_quorum', 'no', true));
+  calls.push(say(5));
+  answer(main, 5);
+  await Promise.all(calls);
+});
+
+test('a call that was given up is not overtaken on another connection', async (t) => {
+  t.mock.method(console, 'warn', () => {});
+  const { main, b, say, answer } = await connectDirectly();
+  const giveUp = (n) => {
+    const abandoned = new AbortController();
+    const call = say(n, { signal: abandoned.signal });
+    abandoned.abort();
+    return assert.rejects(call, { code: 'aborted', committed: 'unknown' });
+  };
+  const calls = [say(1), giveUp(2)];
+  answer(main, 1, 'b');
+  calls.push(say(3));
+  main.reply('from a later release');
+  assert.deepEqual([main, b].map(sentTo), [[1, 2], []]);
+  answer(main, 2);
+  answer(b, 3);
+  calls.push(assert.rejects(say(4, { timeoutMs: 10 }), { code: 'deadline' }));
+  assert.deepEqual([b.sent[1].timeout, b.sent[2].timeout], [undefined, '10ms']);
+  await pass(10);
+  calls.push(say(5));
+  assert.deepEqual(sentTo(main), [1, 2]);
+  b.emit('close');
+  answer(main, 5);
+  assert.deepEqual(sentTo(b), [3, 4]);
+  await Promise.all(calls);
+});
+
+test('a host that does not answer a ping loses its direct calls, but a slow one keeps them', async (t) => {
+  t.mock.method(console, 'warn', () => {});
+  const { main, b, c, say, answer } = await connectDirectly();
+  const calls = [say(1)];
+  answer(main, 1, 'b');
+  calls.push(say(2));
+  for (let second = 0; second < 10; second++) {
+    await pass(1000);
+    assert.equal(b.sent.at(-1).op, 'ping');
+    b.reply('ok');
+  }
+  await pass(1000);
+  await pass(3000);
+  assert.ok(!b.closed, 'a process that has stalled reads first');
+  await pass(100);
+  answer(main, 2);
+  assert.deepEqual([b.closed, c.sent.length], [true, 1], 'an idle connection sends no pings');
   await Promise.all(calls);
 });
 

@@ -43,6 +43,8 @@ const STREAM_LIMIT: usize = 1000;
 const UNSENT_LIMIT: usize = 256;
 /// Heartbeats without any frame from the client, which answers each with a pong, until it counts as gone.
 const SILENT_HEARTBEATS: u8 = 2;
+/// The time between heartbeats while the session is too busy to read a `ping`.
+const BUSY_HEARTBEAT: Duration = Duration::from_secs(1);
 /// How long calls in flight may take when the connection ends, and then how long its last messages may.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
@@ -126,11 +128,20 @@ impl Session {
         while let Poll::Ready(Some(reply)) = self.calls.poll_reply(cx) {
             self.unsent.push_back(reply);
         }
+        if self.is_busy() {
+            let due = self.heartbeat.deadline().min(Instant::now() + BUSY_HEARTBEAT);
+            self.heartbeat.as_mut().reset(due);
+        }
         let _ = self.poll_write(cx)?;
         if !has_read_all && self.may_read() {
             cx.waker().wake_by_ref();
         }
         Ok(())
+    }
+
+    /// Whether messages wait unread for a reason other than a slow client.
+    fn is_busy(&self) -> bool {
+        self.calls.is_full() || self.authentication.is_some() && !self.needs_token
     }
 
     fn may_read(&self) -> bool {
@@ -264,7 +275,7 @@ impl Session {
             ));
         }
         // Its pong may be waiting behind calls that the host is not reading yet.
-        self.silent_heartbeats += u8::from(!self.calls.is_full());
+        self.silent_heartbeats += u8::from(!self.is_busy());
         self.heartbeat.as_mut().reset(Instant::now() + HEARTBEAT);
         // A browser answers a ping, but does not show it to the page.
         self.owes_ping = true;
