@@ -14,6 +14,17 @@ extern bool granary_may_collect;
         granary_block;                                                                                                 \
     })
 
+// The reference count of the base image's objects and names, which never changes. Counting would copy each page of code
+// and prototypes that a grain uses, and the host would compare all of them after every turn.
+enum { GRANARY_IMMORTAL = 1 << 30 };
+
+static inline void granary_increment(int *count) {
+    if (*count < GRANARY_IMMORTAL) ++*count;
+}
+
+// Returns the new count.
+static inline int granary_decrement(int *count) { return *count < GRANARY_IMMORTAL ? --*count : *count; }
+
 // The replacer, if any, that `JSON.stringify` does not call for primitives, plain objects and arrays.
 extern void *granary_instance_replacer;
 

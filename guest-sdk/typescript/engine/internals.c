@@ -63,15 +63,19 @@ void granary_freeze(JSContext *ctx) {
     JS_RunGC(rt);
 
     // The collector subtracts the references among the objects on its list, and keeps what has others left. So an
-    // object that is not on the list is a root. It needs an extra reference, because the collector takes back any object
+    // object that is not on the list is a root. It must be immortal, because the collector takes back any object
     // whose count reaches zero. An unshared shape must keep its count of one, and only its frozen owner refers to it.
     init_list_head(&frozen);
     struct list_head *link, *next;
     list_for_each_safe(link, next, &rt->gc_obj_list) {
         JSGCObjectHeader *header = list_entry(link, JSGCObjectHeader, link);
-        if (JS_GC_TYPE(header) != JS_GC_OBJ_TYPE_SHAPE || ((JSShape *)header)->is_hashed) JS_REF_COUNT(header)++;
+        bool is_unshared = JS_GC_TYPE(header) == JS_GC_OBJ_TYPE_SHAPE && !((JSShape *)header)->is_hashed;
+        if (!is_unshared) JS_REF_COUNT(header) = GRANARY_IMMORTAL;
         list_del(link);
         list_add_tail(link, &frozen);
+    }
+    for (int i = 0; i < rt->atom_size; i++) {
+        if (!atom_is_free(rt->atom_array[i])) JS_REF_COUNT(rt->atom_array[i]) = GRANARY_IMMORTAL;
     }
 }
 
@@ -127,23 +131,23 @@ void granary_release_shapes(JSRuntime *rt) {
     cache.definitions = 0;
 }
 
-int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy) {
-    if (granary_key_count(original) == 0) return 0;
-    JSValue method = JS_GetPropertyStr(ctx, original, "granary.onCopy");
-    JSValue result = JS_IsFunction(ctx, method) ? JS_Call(ctx, method, original, 1, &copy) : js_dup(method);
+// Calls a method with one argument, if the value has that method. Returns -1 after an exception.
+static int notify(JSContext *ctx, JSValueConst value, const char *name, JSValueConst argument) {
+    JSValue method = JS_GetPropertyStr(ctx, value, name);
+    JSValue result = JS_IsFunction(ctx, method) ? JS_Call(ctx, method, value, 1, &argument) : js_dup(method);
     JS_FreeValue(ctx, method);
     JS_FreeValue(ctx, result);
     return JS_IsException(result) ? -1 : 0;
 }
 
+int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy) {
+    return granary_key_count(original) == 0 ? 0 : notify(ctx, original, "granary.onCopy", copy);
+}
+
 static const char PLACEHOLDER_START[] = "granary-secret.", PLACEHOLDER_END[] = ".placeholder";
 
 static int report_read(JSContext *ctx, JSValueConst string, uint32_t index) {
-    JSValue end = js_int32(index), method = JS_GetPropertyStr(ctx, string, "granary.onRead");
-    JSValue result = JS_IsFunction(ctx, method) ? JS_Call(ctx, method, string, 1, &end) : js_dup(method);
-    JS_FreeValue(ctx, method);
-    JS_FreeValue(ctx, result);
-    return JS_IsException(result) ? -1 : 0;
+    return notify(ctx, string, "granary.onRead", js_int32(index));
 }
 
 // Puts a placeholder together again that `split` or an iterator has taken apart.

@@ -63,6 +63,19 @@ const ATOMS = [
   ],
 ];
 
+/** Every change of a reference count, by the name of its variable, with the number of its places. hooks.h says why. */
+const COUNTS = [
+  ...Object.entries({ p: 8, var_ref: 6, b: 1, ctx: 1, gc_obj: 1, s: 1, sh: 1, 'sf->cur_gc_obj': 1 }).map(
+    ([name, places]) => [`JS_REF_COUNT(${name})++`, `granary_increment(&JS_REF_COUNT(${name}))`, places],
+  ),
+  ...Object.entries({ p: 2, ctx: 1, m: 1, s: 1, sh: 1, str: 1, var_ref: 1 }).map(([name, places]) => [
+    `--JS_REF_COUNT(${name})`,
+    `granary_decrement(&JS_REF_COUNT(${name}))`,
+    places,
+  ]),
+  ...['p', 'str'].map((name) => [`JS_REF_COUNT(${name})--`, `granary_decrement(&JS_REF_COUNT(${name}))`]),
+];
+
 const LAST_JOB = 'list_entry(ctx->rt->job_list.prev, JSJobEntry, link)';
 
 /**
@@ -122,12 +135,15 @@ const OWNERS = [
   ],
 ];
 
-/** Each text, which must occur exactly once, and its replacement. */
+/** Each text, its replacement, and how often it must occur if not once. */
 export const PATCHES = [
   ...COLLECTING.map(([before, call]) => [`${before}${call};`, `${before}GRANARY_COLLECTING(${call});`]),
   ...DIRECT,
   ...ATOMS,
+  ...COUNTS,
   ...OWNERS,
+  // WebAssembly has no computed `goto`, so it becomes a `switch` behind one more table.
+  ['#define DIRECT_DISPATCH  1', '#define DIRECT_DISPATCH 0'],
   [
     'memcpy(abuf->data, src_abuf->data + ta->offset, abuf->byte_length);',
     'memcpy(abuf->data, src_abuf->data + ta->offset, abuf->byte_length); if (granary_copied(ctx, src_obj, obj)) goto fail;',
@@ -233,9 +249,10 @@ export const PATCHES = [
  * @returns {string}
  */
 export function patch(source) {
-  return PATCHES.reduce((text, [old = '', replacement = '']) => {
-    const parts = text.split(old);
-    if (parts.length !== 2) throw new Error(`quickjs.c has ${parts.length - 1} places for the patch of: ${old}`);
-    return parts.join(replacement);
+  return PATCHES.reduce((text, [old = '', replacement = '', places = 1]) => {
+    const parts = text.split(`${old}`);
+    const found = parts.length - 1;
+    if (found !== places) throw new Error(`quickjs.c has ${found} places for the patch of: ${old}`);
+    return parts.join(`${replacement}`);
   }, source);
 }

@@ -79,3 +79,21 @@ test('data that does not fit still traps, and cannot be caught', () => {
     assert.throws(() => limitedTo(6 << 20)(code), Trap);
   }
 });
+
+test('references to built-in objects and names leave the base image unchanged', () => {
+  const instance = new World().instantiate(new WebAssembly.Module(unlimited));
+  const run = (code: string) => instance.handle('call', 'a', 'test', 'run', JSON.stringify([code]));
+  run('');
+  const before = Buffer.from(instance.bytes);
+  const kept = run(`const owners = [Math, Reflect, JSON, Object, ...[Array, String, Date, Map].map((it) => it.prototype)];
+    this.kept = owners.flatMap((owner) => Object.entries(Object.getOwnPropertyDescriptors(owner)))
+      .flatMap(([name, { value }]) => (typeof value === 'function' ? [name, value] : []));
+    return this.kept.length`);
+  assert.ok(Number(kept) > 400, `${kept}`);
+  // A count that goes up changes one byte, and nothing next to it.
+  const after = instance.bytes;
+  const differs = (at: number) => after[at] !== before[at];
+  const isCounted = (byte: number, at: number) => byte > 0 && after[at] === byte + 1 && !differs(at + 1);
+  const counts = before.filter(isCounted).length;
+  assert.ok(counts < 40, `${counts} counts have changed`);
+});
