@@ -4,6 +4,7 @@
 
 mod connection;
 mod decoding;
+mod gate;
 mod parts;
 mod pools;
 mod response;
@@ -22,6 +23,7 @@ use hyper::header::{HeaderMap, HeaderValue};
 use tokio::time::{Instant, timeout_at};
 
 use self::connection::guarded_request;
+use self::gate::Gate;
 pub use self::parts::{Part, Receiver};
 use self::pools::{Pools, not_allowed};
 pub use self::response::Response;
@@ -105,11 +107,13 @@ pub struct Outcome {
 pub struct Client {
     pools: Pools,
     limits: Limits,
+    gate: Gate,
     pending: Arc<PendingRequests>,
 }
 
 struct Attempt<'a> {
     slot: Slot<'a>,
+    gate: &'a Gate,
     request: &'a Request,
     grant: &'a Grant,
     deadline: Instant,
@@ -122,6 +126,7 @@ impl Client {
         Ok(Client {
             pools: Pools::new(config.ca_file.as_deref())?,
             limits: Limits::new(config.requests, config.memory_budget),
+            gate: Gate::new(std::thread::available_parallelism().map_or(1, usize::from)),
             pending: PendingRequests::new(PENDING_LIMIT),
         })
     }
@@ -159,6 +164,7 @@ impl Client {
         attempts.count += 1;
         let mut attempt = Attempt {
             slot,
+            gate: &self.gate,
             request: &request,
             grant,
             deadline: Instant::now() + request.timeout.saturating_sub(attempts.elapsed),

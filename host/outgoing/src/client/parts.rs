@@ -27,9 +27,9 @@ const EVENTS_PART: usize = 32 << 10;
 /// How long a part that is not full collects bytes after its first one, on an idle host and on a busy one. Bytes that come
 /// this long after the previous part do not wait.
 const INTERVAL: Duration = Duration::from_millis(25);
-const BUSY_INTERVAL: Duration = Duration::from_millis(60);
+const BUSY_INTERVAL: Duration = Duration::from_millis(45);
 /// Between those, the interval is this multiple of the time that the previous part took. Most of a part's cost does not
-/// depend on its size, so a host whose queues grow relieves itself with fewer and larger parts.
+/// depend on its size, so a host whose queues grow relieves itself with fewer and larger parts. The gate does the rest.
 const INTERVAL_FACTOR: u32 = 16;
 /// How long to wait for the frames behind one that has arrived, which hyper passes on one at a time, and for how many.
 const LINGER: Duration = Duration::from_millis(1);
@@ -79,6 +79,7 @@ impl Attempt<'_> {
             ready: 0,
             ready_since: Instant::now(),
             interval: Duration::ZERO,
+            held: Duration::ZERO,
             has_ended: false,
             failure: None,
         };
@@ -116,7 +117,7 @@ impl Attempt<'_> {
                 (Ending::Permanent, FailureCode::Timeout.because(message))
             };
             let is_wanted = timeout_at(sent + request.timeout, reader.read_during(self, receiver.part(part))).await;
-            reader.interval = (sent.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL, BUSY_INTERVAL);
+            reader.interval = ((reader.held + sent.elapsed()) * INTERVAL_FACTOR).clamp(INTERVAL, BUSY_INTERVAL);
             earliest = sent + reader.interval;
             if !is_wanted.map_err(unread)? {
                 // Another host may have taken the request over, so this must not pass for its response.
@@ -146,6 +147,8 @@ struct Reader {
     /// When the first of them was read.
     ready_since: Instant,
     interval: Duration,
+    /// How long the last part has waited at the gate.
+    held: Duration,
     has_ended: bool,
     /// Reported after the bytes before it.
     failure: Option<(Ending, Failure)>,
@@ -171,6 +174,12 @@ impl Reader {
                 Err(_) if until.is_some() => break,
                 Err(_) => return Err(timed_out(request)),
             }
+        }
+        self.held = Duration::ZERO;
+        if latest.is_none() && self.wants_more() {
+            let began = Instant::now();
+            self.read_during(attempt, attempt.gate.pass()).await;
+            self.held = began.elapsed();
         }
         // A request that fails before its first part is one that packages retry.
         if let Some(failure) = self.failure.take_if(|_| self.ready == 0 || latest.is_some()) {
