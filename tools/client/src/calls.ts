@@ -29,8 +29,6 @@ export interface Target {
 }
 
 const DEFAULT_TIMEOUT_MS = 60_000;
-/** Far below a host's limit on a request's `timeout`, and below the default that it replaces. */
-const SHORT_TIMEOUT_MS = 5000;
 /** The host closes the connection at a message above 1 MiB, which would interrupt all other requests too. */
 const MAX_REQUEST_BYTES = 1024 * 1024 - 64;
 const NOT_A_TASK: Problem = { code: 'bad_arguments', detail: 'the method is not a task: use `call`', committed: 'yes' };
@@ -102,10 +100,7 @@ export class Call implements Operation, QueuedCall {
     // Any method may be a task. A reply that waited for its end would hold up the grain's later calls, such as the
     // task's own signals, and a caller who gave up before then would never learn its ID.
     const isAsync = this.#options.isStart || connection.hostFeatures.includes('async');
-    let fields = (isChained ? `"after":${previousId},` : '') + (isAsync ? '"async":true,' : '');
-    // The grain's calls cannot change to another host until this one has ended here.
-    const leftMs = Math.ceil(this.#began + (this.#options.timeoutMs ?? DEFAULT_TIMEOUT_MS) - Date.now());
-    if (this.#router.isDirect && leftMs < SHORT_TIMEOUT_MS) fields += `"timeout":"${Math.max(leftMs, 1)}ms",`;
+    const fields = (isChained ? `"after":${previousId},` : '') + (isAsync ? '"async":true,' : '');
     this.#id = connection.send(this, `{${fields}${this.#request.slice(1)}`);
     return this.#id;
   }

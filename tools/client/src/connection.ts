@@ -63,7 +63,7 @@ export interface Operation {
 const CONNECT_TIMEOUT_MS = 10_000;
 /** The host sends a heartbeat every 15 s. */
 const SILENCE_TIMEOUT_MS = 35_000;
-/** With `direct`, a host that owes replies gets a ping after this much silence, and then has this long to respond. */
+/** With `direct`, a host that is in use gets a ping after this much silence, and then has this long to respond. */
 const PING_AFTER_MS = 1000;
 const PING_TIMEOUT_MS = 3000;
 /** If this process has stalled, its timers run before it reads what has arrived meanwhile. */

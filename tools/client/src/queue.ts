@@ -2,11 +2,14 @@
 //
 // Calls are pipelined, and each names the one before it in `after`. If the host refuses one with a retryable error, it
 // therefore refuses all that are already on their way behind it, and the queue sends them again from the first.
-// It changes to another connection only while no attempt is in flight, not even one whose call was given up.
+// It changes to another connection only while no call is in flight, and waits a little for those that were given up.
 
-import type { Connection, Message } from './connection.js';
+import type { Connection, Message, Operation } from './connection.js';
 import type { Problem } from './error.js';
 import { after, backoffMs, type Timer } from './timers.js';
+
+/** After this long, a call that was given up no longer keeps later ones from leaving a host that may be cut off. */
+const ABANDONED_WAIT_MS = 1000;
 
 export interface QueuedCall {
   /** Whether the call is sent again after a retryable error. */
@@ -27,7 +30,9 @@ export class CallQueue {
   readonly #inFlight = new Set<QueuedCall>();
   #unsent = new Set<QueuedCall>();
   /** Attempts in flight whose calls were given up. */
-  #abandoned = 0;
+  readonly #abandoned = new Set<Operation>();
+  #abandonedAt = 0;
+  #abandonedWait: Timer | undefined;
   #previousId: number | undefined;
   /** A call has to be sent again, so nothing is sent until the attempts in flight have ended. */
   #isRewinding = false;
@@ -50,7 +55,7 @@ export class CallQueue {
   /** Sends the calls whose turn it is. */
   advance(): void {
     const wanted = this.#route();
-    if (this.#inFlight.size + this.#abandoned === 0) this.connection = wanted;
+    if (this.#inFlight.size === 0 && this.connection !== wanted) this.#changeTo(wanted);
     if (this.connection !== wanted || wanted.status !== 'open' || this.#backoff !== undefined) return;
     if (this.#inFlight.size === 0) {
       this.#previousId = undefined;
@@ -93,14 +98,16 @@ export class CallQueue {
   /** Waits for the end of an attempt that no call waits for, if it is still in flight. */
   abandon(id: number, onReply: (message: Message) => void): void {
     const end = (): void => {
-      this.#abandoned--;
-      this.#proceed();
+      if (this.#abandoned.delete(attempt)) this.#proceed();
     };
     const receive = (message: Message): void => {
       onReply(message);
       if (message.op === 'result' || message.op === 'error') end();
     };
-    if (this.connection.reassign(id, { start() {}, receive, interrupt: end, fail() {} })) this.#abandoned++;
+    const attempt: Operation = { start() {}, receive, interrupt: end, fail() {} };
+    if (!this.connection.reassign(id, attempt)) return;
+    this.#abandoned.add(attempt);
+    this.#abandonedAt = Date.now();
   }
 
   /** `wasAnswered` tells a call that has its outcome from one that was given up. */
@@ -116,13 +123,25 @@ export class CallQueue {
     this.#proceed();
   }
 
+  #changeTo(wanted: Connection): void {
+    const waitMs = Math.min(this.#abandonedAt + ABANDONED_WAIT_MS - Date.now(), ABANDONED_WAIT_MS);
+    clearTimeout(this.#abandonedWait);
+    if (this.#abandoned.size > 0 && waitMs > 0) {
+      this.#abandonedWait = after(waitMs, () => this.advance());
+    } else {
+      this.#abandoned.clear();
+      this.connection = wanted;
+    }
+  }
+
   #proceed(): void {
+    clearTimeout(this.#abandonedWait);
     if (this.#calls.size > 0) {
       this.advance();
     } else {
       clearTimeout(this.#backoff);
       this.#backoff = undefined;
-      if (this.#abandoned === 0) this.#onEmpty?.();
+      if (this.#abandoned.size === 0) this.#onEmpty?.();
     }
   }
 }

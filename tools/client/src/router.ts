@@ -36,13 +36,9 @@ export class Router {
     return queue;
   }
 
-  get isDirect(): boolean {
-    return this.#direct.length > 0;
-  }
-
   /** Takes the host that a forwarded call's reply has named, or gives up one that has refused a call. */
   learn(target: Target, { op, error, grain_host }: Message): void {
-    if (!this.isDirect) return;
+    if (this.#direct.length === 0) return;
     if (op === 'error' && error.retryable) this.forget(target);
     else if (typeof grain_host === 'string') this.#remember(nameOf(target), grain_host);
   }

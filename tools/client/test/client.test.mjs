@@ -412,13 +412,29 @@ test('a call that was given up is not overtaken on another connection', async (t
   answer(main, 2);
   answer(b, 3);
   calls.push(assert.rejects(say(4, { timeoutMs: 10 }), { code: 'deadline' }));
-  assert.deepEqual([b.sent[1].timeout, b.sent[2].timeout], [undefined, '10ms']);
   await pass(10);
   calls.push(say(5));
   assert.deepEqual(sentTo(main), [1, 2]);
   b.emit('close');
   answer(main, 5);
   assert.deepEqual(sentTo(b), [3, 4]);
+  await Promise.all(calls);
+});
+
+test('a call that has timed out holds up the change to another host for a second at most', async () => {
+  const { main, b, say, answer } = await connectDirectly();
+  const calls = [say(1)];
+  answer(main, 1, 'b');
+  for (const n of [2, 3, 4]) {
+    calls.push(assert.rejects(say(n, { timeoutMs: 400 }), { code: 'deadline' }));
+    await pass(400);
+  }
+  calls.push(say(5));
+  await pass(199);
+  assert.deepEqual(sentTo(main), [1]);
+  await pass(1);
+  answer(b, 2);
+  answer(main, 5);
   await Promise.all(calls);
 });
 

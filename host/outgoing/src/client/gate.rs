@@ -19,7 +19,7 @@ impl Gate {
         Gate(Semaphore::new(workers))
     }
 
-    /// Returns once a worker has run the tasks that the earlier parts have woken.
+    /// Returns once a worker has run the tasks that the earlier parts have woken, or sooner if the caller is woken too.
     pub(super) async fn pass(&self) {
         let idle = async {
             let _permit = self.0.acquire().await;

@@ -25,7 +25,7 @@ use crate::retry::Ending;
 const DOCUMENT_PART: usize = 256 << 10;
 const EVENTS_PART: usize = 32 << 10;
 /// How long a part that is not full collects bytes after its first one, on an idle host and on a busy one. Bytes that come
-/// this long after the previous part do not wait.
+/// this long after the previous part wait only at the gate.
 const INTERVAL: Duration = Duration::from_millis(25);
 const BUSY_INTERVAL: Duration = Duration::from_millis(45);
 /// Between those, the interval is this multiple of the time that the previous part took. Most of a part's cost does not
@@ -190,8 +190,8 @@ impl Reader {
         Ok(self.pending.drain(..len).collect())
     }
 
-    /// Counting from a part's first byte instead of the previous part makes fewer parts, and no byte waits any longer than
-    /// the interval either way.
+    /// Counting from a part's first byte instead of the previous part makes fewer parts, and no byte reaches the gate
+    /// later than the interval either way.
     fn end_of_batch(&self, earliest: Instant) -> Instant {
         match self.ready_since < earliest {
             true => earliest.max(self.ready_since + self.interval),
