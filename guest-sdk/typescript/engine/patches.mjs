@@ -142,8 +142,6 @@ export const PATCHES = [
   ...ATOMS,
   ...COUNTS,
   ...OWNERS,
-  // WebAssembly has no computed `goto`, so it becomes a `switch` behind one more table.
-  ['#define DIRECT_DISPATCH  1', '#define DIRECT_DISPATCH 0'],
   [
     'memcpy(abuf->data, src_abuf->data + ta->offset, abuf->byte_length);',
     'memcpy(abuf->data, src_abuf->data + ta->offset, abuf->byte_length); if (granary_copied(ctx, src_obj, obj)) goto fail;',

@@ -85,7 +85,8 @@ test('references to built-in objects and names leave the base image unchanged', 
   const run = (code: string) => instance.handle('call', 'a', 'test', 'run', JSON.stringify([code]));
   run('');
   const before = Buffer.from(instance.bytes);
-  const kept = run(`const owners = [Math, Reflect, JSON, Object, ...[Array, String, Date, Map].map((it) => it.prototype)];
+  const kept =
+    run(`const owners = [Math, Reflect, JSON, Object, ...[Array, String, Date, Map].map((it) => it.prototype)];
     this.kept = owners.flatMap((owner) => Object.entries(Object.getOwnPropertyDescriptors(owner)))
       .flatMap(([name, { value }]) => (typeof value === 'function' ? [name, value] : []));
     return this.kept.length`);
