@@ -155,7 +155,9 @@ export class Call implements Operation, QueuedCall {
     this.#options.signal?.removeEventListener('abort', this.#onAbort);
     clearTimeout(this.#deadline);
     this.#router.main.remove(this, undefined);
-    if (this.#id !== undefined) this.#queue.abandon(this.#id, (reply) => this.#router.learn(this.#target, reply));
+    if (!wasAnswered && this.#id !== undefined) {
+      this.#queue.abandon(this.#id, (reply) => this.#router.learn(this.#target, reply));
+    }
     this.#queue.remove(this, wasAnswered);
   }
 }
