@@ -59,6 +59,8 @@ pub fn json<G: Grain>() -> Vec<u8> {
         edition: u32,
         #[serde(skip_serializing_if = "Option::is_none")]
         retry_for: Option<&'static str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        socket_state: Option<Schema>,
         #[serde(flatten)]
         description: Description,
     }
@@ -69,6 +71,7 @@ pub fn json<G: Grain>() -> Vec<u8> {
         let described = WithEdition {
             edition: G::EDITION,
             retry_for: G::RETRY_FOR,
+            socket_state: G::SOCKET_STATE.map(|schema| schema()),
             description: G::describe(),
         };
         serde_json::to_vec(&described).expect("a description is made of texts and schemas only")
@@ -362,6 +365,12 @@ impl Topic {
 /// The schema of a value that a grain writes.
 pub(crate) fn written<T: JsonSchema>() -> Schema {
     schema::<T>(Contract::Serialize)
+}
+
+/// The schema of a socket's state. It is that of reading, so that a new field with a default counts as optional.
+#[doc(hidden)]
+pub fn socket_state<T: JsonSchema>() -> Schema {
+    schema::<T>(Contract::Deserialize)
 }
 
 /// Makes a schema that stands alone: subschemas are written in place, and a recursive type keeps its `$defs`. Only a

@@ -138,6 +138,9 @@ pub trait Grain: Sized + 'static {
     /// `message` or `close`, with the name of the method that is this hook.
     #[doc(hidden)]
     const SOCKET_HOOKS: &'static [(&'static str, &'static str)] = &[];
+    /// Makes the schema of `#[grain(socket_state = T)]`.
+    #[doc(hidden)]
+    const SOCKET_STATE: Option<fn() -> schemars::Schema> = None;
     /// The function that fills the statics shared by all grains of a revision: `#[grain(init = path)]`.
     const INIT_HOOK: Option<fn()> = None;
     /// `None` unless the type has a task.

@@ -17,7 +17,7 @@
 //! #[derive(Default, Serialize, Deserialize)]
 //! pub struct Room;
 //!
-//! #[grain(edition = 2)]
+//! #[grain(edition = 2, socket_state = String)]
 //! impl Room {
 //!     #[http]
 //!     pub fn join(&mut self, ctx: &Context, request: Request) -> Result<Response, EffectError> {

@@ -197,6 +197,7 @@ impl Webhook {
     /// rolls back the turn, so fail before you change the state, or panic.
     ///
     /// The handler must be able to have [effects](crate::effects). In a stateless one, use [`verify`](Self::verify).
+    #[must_use = "return this response, or the sender will take a refused delivery for a processed one"]
     pub fn receive<'r, O: Outcome>(
         &self,
         ctx: &Context,
@@ -225,6 +226,7 @@ impl Webhook {
     /// ```
     ///
     /// Each step commits, so the steps before a failure run again when the sender retries.
+    #[must_use = "return this response, or the sender will take a refused delivery for a processed one"]
     pub async fn receive_async<'r, O: Outcome>(
         &self,
         ctx: &Context,

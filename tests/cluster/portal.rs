@@ -1,9 +1,12 @@
 //! WebSockets, webhooks and streamed responses whose grain is on another host, moves, or loses its host.
 
 use granary_tests::mounts::APP;
-use granary_tests::portal::{Peer, app, deliver, publish, read, release, until_logged, webhook};
+use granary_tests::portal::{
+    Peer, app, deliver, publish, read, refuses_or_closes_for_another_state, release, until_logged, webhook,
+    with_another_state,
+};
 use granary_tests::secrets::Key;
-use granary_tests::{Cluster, Request, wait};
+use granary_tests::{Cluster, Request, cli, wait};
 use serde_json::json;
 
 fn start() -> (Cluster, Key) {
@@ -56,6 +59,15 @@ fn sockets_lose_and_repeat_nothing_while_their_grain_moves_and_its_host_dies() {
         (800.into(), "2".into())
     );
     drop(doomed);
+}
+
+#[test]
+fn a_revision_with_another_state_closes_sockets_on_other_hosts() {
+    let ((cluster, _key), file) = (start(), with_another_state());
+    cluster.hosts[0].served("portal/changed/announce", r#"["x"]"#);
+    move_to(&cluster, "portal/changed", 0);
+    let (host, deploy) = (&cluster.hosts[1], ["deploy", file.path().to_str().unwrap()]);
+    refuses_or_closes_for_another_state(host, |flags| cli::granary(host, &[&deploy, flags].concat()));
 }
 
 #[test]

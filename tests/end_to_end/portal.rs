@@ -10,10 +10,10 @@ use std::fs;
 
 use granary_tests::cli::granary_in;
 use granary_tests::mounts::APP;
-use granary_tests::portal::publish;
+use granary_tests::portal::{publish, refuses_or_closes_for_another_state};
 use granary_tests::secrets::Key;
-use granary_tests::{Host, built};
-use tempfile::TempDir;
+use granary_tests::{Host, built, cli};
+use tempfile::{NamedTempFile, TempDir};
 
 use crate::own_crate::new;
 use crate::typescript::{has_tools, link_packages};
@@ -45,10 +45,11 @@ fn typescript_does_the_same() {
     let project = new(directory.path(), &["portals", "--lang", "typescript"]);
     link_packages(&project, "project", &["package.json"]);
     let script = fs::read_to_string(built::repository().join("guest-sdk/typescript/test/guests/portal.ts")).unwrap();
-    let deploy = |host: &Host, script: &str| {
+    let deploy_with = |host: &Host, script: &str, flags: &[&str]| {
         fs::write(project.join("src/index.ts"), script).unwrap();
-        granary_in(&project, host, &["deploy"], &[]).ok();
+        granary_in(&project, host, &[&["deploy"], flags].concat(), &[])
     };
+    let deploy = |host: &Host, script: &str| _ = deploy_with(host, script, &[]).ok();
     deploy(&host, &script);
     publish(&host);
     for scenario in [
@@ -61,7 +62,23 @@ fn typescript_does_the_same() {
     {
         scenario(&host);
     }
-    sockets::survive_a_deploy(&host, || deploy(&host, &script.replace("'no thanks'", "'not now'")));
+    sockets::survive_a_deploy(&host, || deploy(&host, &script.replace("on_message(", "renamed_hook(")));
     sockets::are_closed_after_a_crash(&mut host);
     webhooks::survive_a_crash(&mut host);
+    let changed = script
+        .replace("  count: number;", "  count: number;\n  color: string;")
+        .replace("count: 0 }", "count: 0, color: 'red' }");
+    refuses_or_closes_for_another_state(&host, |flags| deploy_with(&host, &changed, flags));
+}
+
+#[test]
+fn a_deploy_that_removes_a_handler_names_its_mount() {
+    let (host, _key) = rust_host(&[]);
+    let counter = NamedTempFile::with_suffix(".wasm").unwrap();
+    fs::write(&counter, built::module_bytes("counter")).unwrap();
+    let refused = cli::granary(&host, &["deploy", counter.path().to_str().unwrap(), "--type", "portal"]);
+    let says = "`stripe` was removed, and is mounted at `/stripe/{key}`";
+    assert!(refused.code != 0 && refused.stderr.contains(says), "{}", refused.stderr);
+    let unclear = cli::granary(&host, &["secret", "set", "portal", "stripe"]);
+    assert!(unclear.expect(2).stderr.contains("--crypto"), "{}", unclear.stderr);
 }

@@ -1,6 +1,8 @@
 //! Trace export follows OpenTelemetry's variables and conventions, as seen by a collector.
 
 use granary_tests::collector::Collector;
+use granary_tests::mounts::{APP, mount};
+use granary_tests::portal::app;
 use granary_tests::streams::Socket;
 use granary_tests::{Host, Reply, Request, wait};
 use serde_json::json;
@@ -117,4 +119,27 @@ fn spans_that_the_collector_rejects_are_counted() {
     call(&host, "get", "01").expect(200);
     host.has_logged("no turn spans");
     assert_eq!(host.metric("granary_spans_dropped_total"), Some(1.0));
+}
+
+#[test]
+fn a_request_for_a_handler_has_a_server_span() {
+    let collector = Collector::start();
+    let host = Host::start_with(&[&APP[..], &["--otlp", collector.url()]].concat());
+    host.deploy("portal");
+    mount(&host, &["/anybody/{key} portal/{key} anybody"]);
+    let send = |verb, path| {
+        let request = Request::new(verb, path).header("traceparent", &format!("00-{TRACE}-00f067aa0ba902b7-01"));
+        app(&host).send(&request)
+    };
+    send("POST", "/v1/resume/secret");
+    send("PUT", "/anybody/a").expect(200);
+    wait::until_equal(
+        "the spans arrive",
+        ["PUT", "portal.anybody", "turn"].map(String::from).to_vec(),
+        || {
+            let mut names = Vec::from_iter(collector.spans().into_iter().map(|span| span.name));
+            names.sort();
+            names
+        },
+    );
 }

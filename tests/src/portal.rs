@@ -13,7 +13,7 @@ use tokio_tungstenite::tungstenite::{self, HandshakeError, Message, WebSocket};
 
 use crate::mounts::{address, mount};
 use crate::openssl::hmac;
-use crate::{Client, Host, Reply, Request, cli, wait};
+use crate::{Client, Host, Reply, Request, built, cli, wait};
 
 const HANDLERS: &str = "socket private_socket stripe github standard brief patient download login me members anybody";
 const SIGNING_KEY: &str = "whsec_test";
@@ -209,4 +209,32 @@ impl Peer {
             .unwrap();
         assert_eq!(self.closed().0, code);
     }
+}
+
+/// A file with the Rust guest, in which a field of a socket's state has another name.
+pub fn with_another_state() -> NamedTempFile {
+    let (mut module, old) = (built::module_bytes("portal").to_vec(), b"count_of_client");
+    while let Some(at) = module.windows(old.len()).position(|bytes| bytes == old) {
+        module[at..][..old.len()].copy_from_slice(b"total_of_client");
+    }
+    let file = NamedTempFile::with_suffix(".wasm").unwrap();
+    std::fs::write(&file, module).unwrap();
+    file
+}
+
+/// `deploy` adds flags to the deploy of a revision that cannot read the states of open sockets.
+pub fn refuses_or_closes_for_another_state(host: &Host, deploy: impl Fn(&[&str]) -> cli::Ended) {
+    let [mut idle, mut busy] = ["idle", "busy"].map(|name| Peer::join(host, "changed", name));
+    let refused = deploy(&[]);
+    assert!(
+        refused.code != 0 && refused.stderr.contains("--allow portal.socket_state"),
+        "{}",
+        refused.stderr
+    );
+    assert_eq!(busy.ask("count"), "busy 1");
+    deploy(&["--allow", "portal.socket_state"]).ok();
+    // The turn that upgrades the grain must not see the old sockets, not even those that send nothing.
+    let mut new = Peer::join(host, "changed", "new");
+    assert_eq!(new.ask("list"), "1");
+    assert_eq!([idle.closed().0, busy.closed().0], [1012; 2]);
 }

@@ -172,12 +172,14 @@ fn acts(grain: &GrainBlock) -> TokenStream {
     let former_names = crate::formerly::constant(&grain.methods);
     let handlers = handlers::constant(&grain.methods);
     let socket_hooks = crate::sockets::constant(&grain.methods);
+    let socket_state = crate::sockets::state_constant(&grain.options);
     let tasks = tasks::implementation(grain);
     quote! {
         #upgrade
         #former_names
         #handlers
         #socket_hooks
+        #socket_state
         #describe
         #activate
         #dispatch

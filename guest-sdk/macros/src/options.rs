@@ -4,7 +4,7 @@ use proc_macro2::{TokenStream, TokenTree};
 use syn::parse::{Parse, ParseBuffer, ParseStream, Parser};
 use syn::punctuated::Punctuated;
 use syn::{
-    Attribute, ExprPath, Ident, LitInt, LitStr, Meta, Result, Token, meta::ParseNestedMeta, parenthesized, token,
+    Attribute, ExprPath, Ident, LitInt, LitStr, Meta, Result, Token, Type, meta::ParseNestedMeta, parenthesized, token,
 };
 
 use crate::tasks::TaskOptions;
@@ -24,6 +24,7 @@ pub(crate) struct Options {
     pub(crate) retry_for: Option<String>,
     pub(crate) stateless: bool,
     pub(crate) init: Option<ExprPath>,
+    pub(crate) socket_state: Option<Type>,
     pub(crate) version: u32,
     pub(crate) migrate: Option<Migrate>,
     pub(crate) upgrade: UpgradeOptions,
@@ -94,6 +95,7 @@ impl Default for Options {
             retry_for: None,
             stateless: false,
             init: None,
+            socket_state: None,
             version: 1,
             migrate: None,
             upgrade: UpgradeOptions::default(),
@@ -123,10 +125,17 @@ impl Options {
         let is_of_tasks = |option: &&Ident| TaskOptions::NAMES.iter().any(|name| *option == name);
         options.tasks.first = seen.iter().find(is_of_tasks).cloned();
         let is_of_state = |option: &&Ident| {
-            ["durability", "placement", "idempotency_window", "version", "migrate"]
-                .iter()
-                .chain(&UpgradeOptions::NAMES)
-                .any(|of| **option == of)
+            [
+                "durability",
+                "placement",
+                "idempotency_window",
+                "socket_state",
+                "version",
+                "migrate",
+            ]
+            .iter()
+            .chain(&UpgradeOptions::NAMES)
+            .any(|of| **option == of)
         };
         if let Some(option) = seen.iter().find(is_of_state).filter(|_| options.stateless) {
             return Err(syn::Error::new(
@@ -193,6 +202,7 @@ impl Options {
             "task_retention" => self.tasks.retention = Some(duration(meta, TASK_RETENTION)?),
             "task_drain" => self.tasks.drain = Some(duration(meta, TASK_DRAIN)?),
             "init" => self.init = Some(value(meta, INIT)?),
+            "socket_state" => self.socket_state = Some(value(meta, SOCKET_STATE)?),
             "version" => self.version = version(&value(meta, VERSION)?)?,
             "migrate" => self.migrate = Some(migrate(meta)?),
             _ if UpgradeOptions::NAMES.contains(&option) => self.upgrade.set(option, meta)?,
@@ -210,10 +220,12 @@ fn value<T: Parse>(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<T> {
 
 const UNKNOWN: &str = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \
  \"...\"`, `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `workflow`, \
- `task_retention = \"...\"`, `task_drain = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, \
+ `task_retention = \"...\"`, `task_drain = \"...\"`, `stateless`, `init = path`, `socket_state = Type`, `deny_drops`, `drops(...)`, \
  `skip_save_check`, `version = N` or `migrate = path`";
 
 const INIT: &str = "`init` must name a function without parameters: `init = prepare`";
+
+const SOCKET_STATE: &str = "`socket_state` must name a type: `socket_state = Member`";
 
 const NAME: &str = "the grain type name must be a string literal: `name = \"chat-room\"`";
 

@@ -1,7 +1,7 @@
-//! Reads `#[on_message]` and `#[on_close]`, and writes `Grain::SOCKET_HOOKS`.
+//! Reads `#[on_message]` and `#[on_close]`, and writes `Grain::SOCKET_HOOKS` and `Grain::SOCKET_STATE`.
 
 use proc_macro2::TokenStream;
-use quote::{format_ident, quote};
+use quote::{format_ident, quote, quote_spanned};
 use syn::spanned::Spanned;
 use syn::{Attribute, Error, Meta, Result, Type, parse_quote_spanned};
 
@@ -86,4 +86,14 @@ pub(crate) fn constant(methods: &[Method]) -> Option<TokenStream> {
     });
     let pairs: Vec<_> = pairs.collect();
     (!pairs.is_empty()).then(|| quote!(const SOCKET_HOOKS: &'static [(&'static str, &'static str)] = &[#(#pairs),*];))
+}
+
+/// The same for the option `socket_state`.
+pub(crate) fn state_constant(options: &Options) -> Option<TokenStream> {
+    let state = options.socket_state.as_ref()?;
+    let schema = quote_spanned!(state.span()=> ::granary_sdk::describe::socket_state::<#state>);
+    Some(quote! {
+        const SOCKET_STATE: ::core::option::Option<fn() -> ::granary_sdk::schemars::Schema> =
+            ::core::option::Option::Some(#schema);
+    })
 }

@@ -66,8 +66,8 @@ impl Socket {
 
     /// Returns the state that [`accept`](super::accept) or [`set_state`](Self::set_state) has stored.
     ///
-    /// The host keeps it as JSON, and no migration sees it. A socket can outlive its revision, so `T` must also read
-    /// what the previous revision has written.
+    /// `T` is the type in `#[grain(socket_state = T)]`. A socket outlives its revision, so a deploy is refused unless that
+    /// type still reads what the previous revision has stored.
     ///
     /// # Errors
     /// `not_found` once the socket's close hook has run, and `bad_reply` if the state is not a `T`.
@@ -86,7 +86,7 @@ impl Socket {
     ///
     /// # Errors
     /// `not_found` once the socket's close hook has run, `bad_arguments` if the state cannot be serialized as JSON,
-    /// `too_large` above 16 KiB, and `effect_not_allowed` as for [`send`](Self::send).
+    /// `too_large` above 16 KiB, and `effect_not_allowed` without the option `socket_state`, or as for [`send`](Self::send).
     pub fn set_state(&self, ctx: &Context, state: &(impl Serialize + ?Sized)) -> Result<(), EffectError> {
         #[derive(Serialize)]
         struct Update<'a> {

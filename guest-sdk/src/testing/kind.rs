@@ -23,6 +23,8 @@ pub(super) struct GrainKind {
     pub(super) handlers: &'static [&'static str],
     #[cfg(feature = "http")]
     pub(super) socket_hooks: &'static [(&'static str, &'static str)],
+    #[cfg(feature = "http")]
+    pub(super) has_socket_state: bool,
     pub(super) type_id: TypeId,
     pub(super) describe: fn() -> Description,
 }
@@ -44,6 +46,8 @@ impl GrainKind {
             handlers: G::HANDLERS,
             #[cfg(feature = "http")]
             socket_hooks: G::SOCKET_HOOKS,
+            #[cfg(feature = "http")]
+            has_socket_state: G::SOCKET_STATE.is_some(),
             type_id: TypeId::of::<G>(),
             describe: G::describe,
         }

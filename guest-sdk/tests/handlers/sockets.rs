@@ -20,7 +20,7 @@ pub struct Ticker {
     closed: Vec<(bool, Option<String>, u8)>,
 }
 
-#[grain(edition = 2)]
+#[grain(edition = 2, socket_state = u8)]
 impl Ticker {
     #[http]
     pub fn follow(&mut self, ctx: &Context, request: Request) -> Result<Response, EffectError> {
@@ -206,4 +206,25 @@ fn a_query_does_not_handle_an_earlier_failure() {
     host.advance(Duration::from_secs(1));
     let codes = Vec::from_iter(host.take_failures().into_iter().map(|failure| failure.code));
     assert_eq!(codes, ["overloaded"]);
+}
+
+/// Has not declared the state that it stores.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Undeclared;
+
+#[grain(edition = 2)]
+impl Undeclared {
+    #[http]
+    pub fn join(&mut self, ctx: &Context, request: Request) -> Response<String> {
+        Response::new(sockets::accept(ctx, &request, &7).unwrap_err().message)
+    }
+}
+
+#[test]
+fn a_state_needs_a_declared_type() {
+    let described = String::from_utf8(granary_sdk::describe::json::<Ticker>()).unwrap();
+    assert!(described.contains(r#""socket_state":{"#) && described.contains("uint8"));
+    let host = Host::new().with::<Undeclared>();
+    let refusal = host.connect::<Undeclared>("a", "join", handshake("/")).unwrap_err();
+    assert!(format!("{refusal:?}").contains("socket_state = State"), "{refusal:?}");
 }

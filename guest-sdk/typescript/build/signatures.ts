@@ -20,7 +20,7 @@ import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
 import { HiddenFields } from './private.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
-import { flawOfHook, hooksOf } from './socket-hooks.ts';
+import { flawOfHook, hooksOf, stateOfHook } from './socket-hooks.ts';
 import { isScriptFile, modifiersOf, Origins, STANDARD_LIBRARY } from './sources.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
@@ -121,6 +121,7 @@ function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'>
     doc: checker.getDocumentationCommentOfSymbol(symbol),
     fields: fieldsOf(instance),
     methods,
+    socketState: readSocketState(types, members),
     topics: statics.flatMap((member) => {
       const type = checker.getTypeOfSymbol(member);
       if (!type.isTypeReference() || type.getSymbol()?.name !== 'Topic') return [];
@@ -128,6 +129,20 @@ function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'>
       return [{ name: member.name, event: schemaOf(types, event, 'output', member, 'the event') }];
     }),
   };
+}
+
+function readSocketState(types: Types, members: readonly TsSymbol[]): Schema | undefined {
+  let found: Schema | undefined;
+  for (const hook of members.filter((member) => hooksOf(types.origins, member).length > 0)) {
+    const state = stateOfHook(types.origins, hook);
+    if (!state) continue;
+    const schema = schemaOf(types, state, 'input', hook, "the socket's state");
+    if (found && JSON.stringify(found) !== JSON.stringify(schema)) {
+      throw problem(hook, "the socket's state has another type than in the other hook");
+    }
+    found = schema;
+  }
+  return found;
 }
 
 function readMethod(types: Types, method: TsSymbol): Signatures['methods'][0] {

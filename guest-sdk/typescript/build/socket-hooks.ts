@@ -20,6 +20,15 @@ export function hooksOf(origins: Origins, member: TsSymbol): HookName[] {
   return names.filter((name) => name === 'onMessage' || name === 'onClose');
 }
 
+/** The `State` of a hook's `Socket<State>`, unless that is `unknown`. A hook without types may get any state. */
+export function stateOfHook({ checker }: Origins, hook: TsSymbol): Type | undefined {
+  const [signature] = checker.getTypeOfSymbol(hook).getNonNullableType().getCallSignatures();
+  const [param] = signature?.getParameters() ?? [];
+  const socket = param && checker.getTypeOfSymbol(param).getNonNullableType();
+  const [state] = socket?.isTypeReference() ? checker.getTypeArguments(socket) : [socket];
+  return state && !(state.flags & TypeFlags.Unknown) ? state : undefined;
+}
+
 /** What is wrong with a hook's signature, if anything. */
 export function flawOfHook(
   origins: Origins,

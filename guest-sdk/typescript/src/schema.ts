@@ -39,6 +39,8 @@ export interface Signatures {
     error: Schema | null;
   }[];
   topics: { name: string; event: Schema }[];
+  /** The `State` of its hooks' `Socket<State>`. */
+  socketState?: Schema | undefined;
   /** For the test host only: see src/testing/lines.ts. */
   firstLines?: Record<string, number>;
 }

@@ -1,6 +1,6 @@
 // Raw WebSockets. The host keeps each socket's connection and state, and a grain has only handles.
 //
-// **Not here:** the arguments of `@onMessage` and `@onClose` (runtime/socket-hooks.ts).
+// **Not here:** the arguments of `@onMessage` and `@onClose` (runtime/socket-hooks.ts), and states (socket-state.ts).
 
 import { type Class, serializable } from './classes.ts';
 import { EffectError } from './errors.ts';
@@ -8,8 +8,8 @@ import { SOCKET_HEADER } from './handler-protocol.ts';
 import { toBase64 } from './json.ts';
 import { refusalError } from './refusals.ts';
 import { callHost } from './runtime/host-functions.ts';
+import { checkedState, readState } from './socket-state.ts';
 import { bytesOf } from './web/idl.ts';
-import { incomingOf } from './web/request.ts';
 
 /** So that a grain with few sockets does not search for closed ones at every `accept`. */
 const SPARE_HANDLES = 16;
@@ -54,15 +54,16 @@ export class Socket<State = unknown> {
   private constructor(readonly id: string) {}
 
   /**
-   * A JSON value that the host keeps until `@onClose` has run. What you read is frozen, so assign a changed copy:
+   * A JSON value that the host keeps until `@onClose` has run. Its type is the one that the grain's hooks declare, as in
+   * `socket: Socket<State>`. What you read is frozen, so assign a changed copy:
    * `socket.state = { ...socket.state, count: socket.state.count + 1 }`.
    */
   get state(): Readonly<State> {
-    return deeplyFrozen(detailsOf(this.id).state) as State;
+    return readState(detailsOf(this.id).state) as State;
   }
 
   set state(state: Readonly<State>) {
-    callHost('socket.set_state', { id: this.id, state: requireJson(state ?? null) });
+    callHost('socket.set_state', { id: this.id, state: checkedState(state) });
   }
 
   /** The subject of the user or visitor who has connected, until `@onClose` has run. */
@@ -110,9 +111,7 @@ export function acceptSocket<State>(
     throw refusalError(400, `the client has not offered the subprotocol \`${protocol}\``);
   }
   if (handles.size >= nextSweepSize) sweepHandles();
-  const id = callHost<string>('socket.accept', { offer, state: requireJson(state ?? null) });
-  const incoming = incomingOf(request);
-  if (incoming) incoming.hasAcceptedSocket = true;
+  const id = callHost<string>('socket.accept', { offer, state: checkedState(state) });
   const response = new Response(null, { headers: [[SOCKET_HEADER, 'accepted']] });
   if (protocol !== undefined) response.headers.set('sec-websocket-protocol', protocol);
   return { socket: handleOf(id), response };
@@ -184,27 +183,4 @@ function encodeMessage(data: SocketData): { text: string } | { binary: string } 
   const bytes = bytesOf(data);
   if (!bytes) throw new TypeError("a socket's message must be a string or bytes: use `JSON.stringify` for an object");
   return { binary: toBase64(bytes) };
-}
-
-/** `JSON.stringify` would silently turn a map into `{}`, and a date into a string. */
-function requireJson(state: unknown): unknown {
-  JSON.stringify(state, function (this: Record<string, unknown>, key, converted) {
-    const value = this[key];
-    if (isJson(value)) return converted;
-    const what = typeof value === 'number' ? value : `a ${Object(value).constructor?.name}`;
-    throw new TypeError(`a socket's state must be plain JSON, but ${key ? `\`${key}\`` : 'it'} is ${what}`);
-  });
-  return state;
-}
-
-function isJson(value: unknown): boolean {
-  if (typeof value === 'number') return Number.isFinite(value);
-  if (typeof value !== 'object') return ['string', 'boolean', 'undefined'].includes(typeof value);
-  return value === null || [Object.prototype, Array.prototype, null].includes(Object.getPrototypeOf(value));
-}
-
-/** The value is a copy, so a change to it has to throw, or it would be lost. */
-function deeplyFrozen(value: unknown): unknown {
-  if (typeof value === 'object' && value !== null) for (const member of Object.values(value)) deeplyFrozen(member);
-  return Object.freeze(value);
 }

@@ -8,7 +8,7 @@ import { World } from '../src/testing/world.ts';
 import type { Feed, Gate, Lobby } from './guests/lobby.ts';
 import type { Portal } from './guests/portal.ts';
 import { buildTypes, running, start } from './portal.ts';
-import { build } from './project.ts';
+import { build, source } from './project.ts';
 
 const modules = buildTypes({ portal: 'Portal', lobby: 'Lobby, Feed, Gate', counter: 'Counter' });
 
@@ -117,12 +117,13 @@ test('a change to a state is saved or throws', async () => {
   const { host, lobby } = start(modules);
   await join(host, 'ann');
   for (const [code, message] of Object.entries({
-    'state.tags = []': /read-only/,
-    'state.tags.push(1)': /TypeError/,
+    'state.tags = []': /read-only.*assign a changed copy/s,
+    'state.tags.push(1)': /TypeError.*assign a changed copy/s,
+    'state = { tags: [1] }': /hooks declare: expected .* at `state/,
     'state = { seen: new Map() }': /`seen` is a Map/,
     'state = [new Date()]': /`0` is a Date/,
     'state = NaN': /it is NaN/,
-    "state = 'x'.repeat(20_000)": /state may have/,
+    "state = { tags: ['x'.repeat(20_000)] }": /state may have/,
     'name = 1': /not extensible/,
     'send({})': /string or bytes/,
     'close(1005)': /the code must be/,
@@ -194,6 +195,7 @@ test('a hook that cannot work does not build', () => {
     ['@onMessage @onClose m() {}', /cannot have both/],
     ['m(socket: Socket) {}', /take its `id` for `ctx.socket`/],
     ['@onClose m() {} @onClose n() {}', /`A.n` cannot have `@onClose`: `m` already has it/],
+    ['@onMessage m(s: Socket<string>) {} @onClose n(s: Socket<number>) {}', /another type than in the other hook/],
     ['@onMessage @task m() {}', /it is a task/],
     ['@onMessage m() {}', /needs `edition = 2`/, '1'],
   ] as [string, RegExp, string?][]) {
@@ -220,6 +222,25 @@ test('accepting and then returning another response is logged, unless that is a 
     await assert.rejects(connect('return new Response()'));
     assert.deepEqual(host.logs, []);
     await assert.rejects(connect('ctx.accept(new Request(request)); return new Response()'));
-    assert.match(host.logs.join(), /has called `ctx.accept` but returned another response/);
+    assert.match(host.logs.join(), /has accepted a WebSocket but returned another response/);
   }
+});
+
+test('a state needs a declared type, and another revision cannot misread it', async () => {
+  const room = (hook: string, state: string) => {
+    const script = `import { ctx, grain, http, onMessage, type Socket } from 'granary-sdk';
+      @grain export class Room {
+        @http join(request: Request): Response { return ctx.accept(request, { state: ${state} }).response; }
+        @onMessage hear(socket: ${hook}): void { socket.send(JSON.stringify(socket.state)); }
+      }`;
+    return build({ 'a.ts': script, 'tsconfig.json': source('templates/project/tsconfig.json') }, '2');
+  };
+  const { host } = start(room('Socket', '1'));
+  const connect = () => host.connect<{ join(request: Request): Response }>('room', 'a').join('https://a.test/');
+  await assert.rejects(connect(), /declare the type of a socket's state/);
+  host.deploy(room('Socket<number>', '1'));
+  const old = await connect();
+  host.deploy(room('Socket<{ name: string }>', "{ name: 'ann' }"));
+  old.send('');
+  assert.deepEqual([old.receiveAll(), old.closed], [[], { code: 1011, reason: 'bad_reply' }]);
 });

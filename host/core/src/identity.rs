@@ -35,6 +35,8 @@ pub struct User {
     pub claims: Arc<str>,
     /// The token's `exp`, in Unix milliseconds.
     pub expires_ms: u64,
+    /// For a visitor, the subject that its request would have without a token. Guests do not see it.
+    pub address: Option<Arc<str>>,
 }
 
 impl User {
@@ -45,6 +47,7 @@ impl User {
             subject: subject.into(),
             claims: "{}".into(),
             expires_ms: u64::MAX,
+            address: None,
         }
     }
 
@@ -59,6 +62,7 @@ impl User {
             subject: subject.into(),
             claims: VISITOR_CLAIMS.into(),
             expires_ms,
+            address: None,
         }
     }
 
@@ -67,16 +71,13 @@ impl User {
         &*self.claims == VISITOR_CLAIMS
     }
 
-    /// Whose share of memory this user's requests take. All visitors have one, since anybody can become many.
-    pub fn account(&self) -> Arc<str> {
-        match self.is_visitor() {
-            true => "visitor:".into(),
-            false => self.subject.clone(),
-        }
+    /// Whose share of each limit this user takes. For a visitor that is an address, since anybody can become many.
+    pub fn account(&self) -> &Arc<str> {
+        self.address.as_ref().unwrap_or(&self.subject)
     }
 
     /// Whether this user is kept out of a table that has `used` of its `limit`. Visitors cannot take the last quarter, or
-    /// one client with many identities could lock out all who have signed in.
+    /// clients with many addresses could lock out all who have signed in.
     pub fn must_leave_room(&self, used: usize, limit: usize) -> bool {
         self.is_visitor() && used >= limit - limit / 4
     }
@@ -93,7 +94,9 @@ impl Identity {
 
     /// Bytes that a request or message holds for its caller.
     pub fn cost(&self) -> usize {
-        self.user().map_or(0, |user| user.subject.len() + user.claims.len())
+        let address = |user: &User| user.address.as_deref().map_or(0, str::len);
+        self.user()
+            .map_or(0, |user| user.subject.len() + user.claims.len() + address(user))
     }
 }
 
@@ -108,7 +111,11 @@ impl Encoding for Identity {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
             Identity::Service(name) => (0u32, name.clone()).put(out),
-            Identity::User(user) => (1u32, (user.subject.clone(), (user.claims.clone(), user.expires_ms))).put(out),
+            Identity::User(user) => match &user.address {
+                None => (1u32, (user.subject.clone(), (user.claims.clone(), user.expires_ms))).put(out),
+                // No type admits visitors below format level 3.
+                Some(address) => (5u32, (user.subject.clone(), (user.expires_ms, address.clone()))).put(out),
+            },
             Identity::Grain(grain) => (2u32, grain.clone()).put(out),
             Identity::Schedule(name) => (3u32, name.clone()).put(out),
             Identity::Callback => 4u32.put(out),
@@ -122,11 +129,17 @@ impl Encoding for Identity {
                 subject: Encoding::take(reader)?,
                 claims: Encoding::take(reader)?,
                 expires_ms: Encoding::take(reader)?,
+                address: None,
             }))),
             2 => Encoding::take(reader).map(Identity::Grain),
             3 => Encoding::take(reader).map(Identity::Schedule),
             4 => Ok(Identity::Callback),
-            _ => Err(reader.error("a caller from 0 to 4")),
+            5 => {
+                let mut visitor = User::visitor(&Arc::<str>::take(reader)?, Encoding::take(reader)?);
+                visitor.address = Some(Encoding::take(reader)?);
+                Ok(Identity::User(Arc::new(visitor)))
+            }
+            _ => Err(reader.error("a caller from 0 to 5")),
         }
     }
 }
@@ -142,18 +155,24 @@ mod tests {
             subject: "ü".into(),
             claims: r#"{"sub":"ü"}"#.into(),
             expires_ms: u64::MAX,
+            address: None,
+        };
+        let visitor = User {
+            address: Some("address 192.0.2.1".into()),
+            ..User::visitor("visitor:1", 7)
         };
         let grain = GrainName::new(GrainType::new("room").unwrap(), GrainKey::new("a/b").unwrap());
         for identity in [
             Identity::Service(None),
             Identity::Service(Some("ci".into())),
             Identity::User(Arc::new(user)),
+            Identity::User(Arc::new(visitor)),
             Identity::Grain(grain),
             Identity::Schedule("tick".into()),
             Identity::Callback,
         ] {
             assert_eq!(Identity::from_bytes(&identity.to_bytes()).unwrap(), identity);
         }
-        assert!(Identity::from_bytes(&[5]).is_err());
+        assert!(Identity::from_bytes(&[6]).is_err());
     }
 }

@@ -70,8 +70,8 @@ pub(crate) use self::ledger::{Delivery, Ledger, Origin};
 pub use self::presence::{Declaration, Hook};
 pub use self::retries::{Attempted, Holdup, Retry, RetryKey};
 pub use self::sockets::{
-    Audience, Frame, Offer, SOCKET_MESSAGE_LIMIT, SOCKET_METHOD, SOCKET_REASON_LIMIT, SOCKET_TOPIC, Socket,
-    SocketEvent, SocketId, SocketOutput,
+    Audience, Frame, Offer, SOCKET_MESSAGE_LIMIT, SOCKET_METHOD, SOCKET_REASON_LIMIT, SOCKET_TOPIC, SOCKET_UNANSWERED,
+    Socket, SocketEvent, SocketId, SocketOutput,
 };
 pub use self::staged::{StepInput, TurnEffects};
 pub use self::tasks::{

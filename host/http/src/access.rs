@@ -27,7 +27,7 @@ mod tokens;
 mod trail;
 mod users;
 
-pub(super) use authenticate::remove_ticket;
+pub(super) use authenticate::{coming_from, remove_ticket};
 pub(super) use needs::Need;
 pub use owner::OwnerSocket;
 pub(super) use rights::{Act, Rights};

@@ -6,6 +6,7 @@
 mod callers;
 mod forwarded;
 mod handler;
+mod liveness;
 mod messages;
 mod socket;
 mod socket_input;

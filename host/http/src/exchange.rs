@@ -55,7 +55,7 @@ where
     let mut body = Some(body);
     let trace_parent = headers::trace_parent(&parts.headers);
     let id = request_id::of(trace_parent);
-    let (part_of, mut span) = begin_span(api, id, trace_parent, &parts);
+    let (part_of, mut span) = begin_span(api, id, trace_parent, (&parts, ends.entrance));
     let noted = tracing::enabled!(tracing::Level::DEBUG).then(|| AccessLogEntry::of(&parts));
     let is_chunked = parts.headers.contains_key(header::TRANSFER_ENCODING);
     let mut allowed_origin = None;
@@ -104,27 +104,37 @@ where
     response
 }
 
-/// Begins the span of a call, if it's traced. Also returns what the call's own spans are parts of.
+/// Begins the span of a call or of a request to the application's listener, if it's traced. Also returns the parent of the
+/// call's own spans.
 fn begin_span(
     api: &Api,
     id: RequestId,
     caller: Option<TraceParent>,
-    parts: &Parts,
+    (parts, entrance): (&Parts, Entrance),
 ) -> (Option<SpanId>, Option<OpenSpan>) {
-    let grain = parts.uri.path().strip_prefix(path::PREFIX);
-    if grain.is_none_or(|grain| grain.matches('/').count() != 2) {
+    let path = parts.uri.path();
+    let grain = path.strip_prefix(path::PREFIX);
+    let is_call = grain.is_some_and(|grain| grain.matches('/').count() == 2);
+    // A single-use URL is a credential, and must not reach the collector.
+    let is_untraced = || matches!(path, "/healthz" | "/readyz") || path.contains(single_use::PREFIX);
+    if !is_call && (entrance != Entrance::App || is_untraced()) {
         return (None, None);
     }
     let verb = match parts.method {
         Method::GET | Method::HEAD | Method::POST => parts.method.as_str(),
+        Method::PUT | Method::PATCH | Method::DELETE | Method::OPTIONS if !is_call => parts.method.as_str(),
         // Callers can make up any number of others.
         _ => "_OTHER",
     };
-    let name = || format!("{verb} {}{{type}}/{{key}}/{{method}}", path::PREFIX);
+    let name = || match is_call {
+        true => format!("{verb} {}{{type}}/{{key}}/{{method}}", path::PREFIX),
+        // OpenTelemetry's name for a request whose route is unknown. Here the guest may have its own router.
+        false => verb.to_owned(),
+    };
     let (part_of, mut span) = api.spans.begin_request(id, caller, name);
     if let Some(span) = &mut span {
         span.set_attribute("http.request.method", verb);
-        span.set_attribute("url.path", shortened(parts.uri.path()));
+        span.set_attribute("url.path", shortened(path));
         if let Some(state) = caller.and_then(|_| headers::trace_state(&parts.headers)) {
             span.set_trace_state(&state);
         }

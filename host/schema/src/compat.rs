@@ -16,7 +16,7 @@ mod tests;
 use std::fmt::Write;
 
 use granary_core::api::Durability;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub use self::narrowing::{Narrowing, narrowings};
 use self::schema::{Finding, Side};
@@ -75,6 +75,10 @@ pub fn named_differences(old: &Contract, new: &Contract) -> Vec<Difference> {
     }
     for method in &old.description.methods {
         let name = &method.name;
+        // The host finds a hook by its event, whatever its name.
+        if method.socket.is_some_and(|hook| new.socket_hook(hook).is_some()) {
+            continue;
+        }
         let Some((_, now)) = new.method(name) else {
             note(name, format!("`{name}` was removed"));
             continue;
@@ -96,7 +100,28 @@ pub fn named_differences(old: &Contract, new: &Contract) -> Vec<Difference> {
             Some(_) => {}
         }
     }
+    let has_sockets = old.description.methods.iter().any(|method| method.socket.is_some());
+    if has_sockets || old.description.socket_state.is_some() {
+        for finding in of_socket_state(old, new) {
+            let what = "open WebSockets would be closed, and their state lost";
+            note("socket_state", sentence("socket_state", what, &finding));
+        }
+    }
     found
+}
+
+/// Whether `new` can read every state that `old` may have given a WebSocket.
+pub fn keeps_sockets(old: &Contract, new: &Contract) -> bool {
+    of_socket_state(old, new).is_empty()
+}
+
+fn of_socket_state(old: &Contract, new: &Contract) -> Vec<Finding> {
+    let Some(taken) = &new.description.socket_state else {
+        return Vec::new();
+    };
+    let null = json!({ "type": "null" });
+    let given = old.description.socket_state.as_ref().unwrap_or(&null);
+    schema::compare(given, taken, Side::Stored)
 }
 
 fn strength(durability: Durability) -> u8 {

@@ -70,6 +70,9 @@ pub struct Description {
     /// How long new tasks wait for an upgrade that others hold back, such as `2m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task_drain: Option<String>,
+    /// JSON Schema of a WebSocket's state. Without it, that is always `null`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub socket_state: Option<Value>,
     /// The version of the state's shape, for upgrades.
     #[serde(default = "first_version")]
     pub version: u32,

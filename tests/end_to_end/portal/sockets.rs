@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::time::Duration;
 
-use granary_tests::portal::{Peer, app, read, until_logged};
+use granary_tests::portal::{Peer, app, read, refuses_or_closes_for_another_state, until_logged, with_another_state};
 use granary_tests::streams::redeploy;
-use granary_tests::{Host, Request, wait};
+use granary_tests::{Host, Request, cli, wait};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
@@ -29,6 +29,9 @@ fn sockets_carry_messages_and_end_with_their_hook() {
     SCENARIOS.iter().for_each(|scenario| scenario(&host));
     survive_a_deploy(&host, || redeploy(&mut host.client(), "portal"));
     are_closed_after_a_crash(&mut host);
+    let file = with_another_state();
+    let deploy = ["deploy", file.path().to_str().unwrap()];
+    refuses_or_closes_for_another_state(&host, |flags| cli::granary(&host, &[&deploy, flags].concat()));
 }
 
 fn messages(host: &Host) {
@@ -87,7 +90,16 @@ fn closing(host: &Host) {
         Peer::try_open(host, "/socket/closing?name=unwanted&refuse", &[]).unwrap_err(),
         403
     );
+    assert_eq!(
+        Peer::try_open(host, "/socket/closing?name=forgotten&forget", &[]).unwrap_err(),
+        200
+    );
+    wait::until("the mistake is logged", || {
+        let log = cli::granary(host, &["logs", "portal/closing"]);
+        log.ok().contains("but returned another response").then_some(())
+    });
     let log = [
+        "forgotten 1006 the handler has returned another response",
         "polite 4001 done",
         "rude 1006 ",
         "asked 4000 bye",
@@ -142,6 +154,9 @@ fn bad_input(host: &Host) {
         peer.socket.get_mut().write_all(bytes).unwrap();
         assert_eq!(peer.closed().0, code);
     }
+    let mut peer = Peer::join(host, "bad", "");
+    peer.send(&[&"\u{1}".repeat(MESSAGE_LIMIT)]);
+    assert_eq!(peer.closed().0, 1009);
     let made_up = format!("{0}{0}-{0}-{0}", "0".repeat(16));
     let plain = app(host).send(&Request::new("GET", "/socket/bad").header("granary-socket", &made_up));
     assert!((400..500).contains(&plain.status), "{}", plain.text());

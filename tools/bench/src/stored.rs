@@ -12,7 +12,6 @@ use crate::footprint::Usage;
 use crate::host::Server;
 use crate::load::{self, Call, Load, Until};
 
-const STEPS: usize = 4;
 /// Larger batches create the grains in two thirds of the time that 64 connections need.
 const CONNECTIONS: usize = 512;
 /// For a checkpoint, and for the allocator to return its free pages.
@@ -20,14 +19,14 @@ const SETTLING: Duration = Duration::from_secs(30);
 const IDLE: Duration = Duration::from_secs(5);
 
 pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
-    let each = Effort { is_quick }.grains(1_000_000)?.div_ceil(STEPS);
+    let each = Effort { is_quick }.grains(1_000_000)?.div_ceil(2);
     let hosts = cluster_of(3, |_, flags| {
         Server::bare(&[flags, &["--max-resident", "1000"]].concat())
     })?;
     hosts[0].deploy("counter")?;
     println!("| stored grains | created per second | MiB per host | idle CPU per host |\n|---|---|---|---|");
     let mut kib = Vec::new();
-    for step in 1..=STEPS {
+    for step in 1..=2 {
         let created = load::run(&Load {
             to: hosts[0].address(),
             call: Call::add("counter", &format!("{step}-")),
@@ -49,7 +48,7 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
             idle * 100.0
         );
     }
-    let slope = (kib[STEPS - 1] - kib[STEPS / 2 - 1]) * 1024.0 / (STEPS / 2 * each) as f64;
+    let slope = (kib[1] - kib[0]) * 1024.0 / each as f64;
     println!("\nA further grain takes {slope:.0} bytes at each replica.\n");
     Ok(())
 }

@@ -22,19 +22,20 @@ const READ_LIMIT: u64 = 128 << 10;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Secret {
     /// Set a secret from standard input or a file. It cannot be read back
+    #[command(group = clap::ArgGroup::new("use").args(["origin", "crypto"]).required(true))]
     Set {
         #[command(flatten)]
         of: OfType,
         /// Name that the guest refers to
         name: String,
         /// The only origin that the secret is sent to, for example `https://api.example.com`
-        #[arg(long, required_unless_present = "crypto")]
+        #[arg(long)]
         origin: Option<String>,
         /// The only part of a request that it is sent in: `header:NAME`, `basic`, `path`, `query:NAME` or `form:NAME`
         #[arg(long = "in", value_name = "PLACE", conflicts_with = "crypto")]
         place: Option<String>,
-        /// Make it a key for `crypto.subtle` instead, which is never sent
-        #[arg(long, conflicts_with = "origin")]
+        /// Make it a key for webhooks and `crypto.subtle` instead, which is never sent
+        #[arg(long)]
         crypto: bool,
         /// Decode the value, for a binary key
         #[arg(long, conflicts_with = "origin", value_parser = ["base64", "hex"])]

@@ -50,7 +50,7 @@ struct Invocation<'a> {
 
 impl Caller {
     pub(in crate::testing) fn call_handler_function(&self, call: &RawCall) -> Result<Value, EffectError> {
-        let (grain, function, args) = (self.own_grain()?, call.method.as_str(), argument(call)?);
+        let (grain, function, args) = (self.own_grain()?, call.method.as_str(), argument::<Arguments>(call)?);
         let Scope::Turn(buffer) = &self.scope else {
             unreachable!("a grain's caller is a turn");
         };
@@ -61,6 +61,11 @@ impl Caller {
             .expect("the type of a turn is registered");
         if kind.handlers.is_empty() && kind.socket_hooks.is_empty() && kind.tasks.is_none() {
             let why = format!("`{function}` needs a type with an HTTP handler or a task");
+            return Err(EffectError::new("effect_not_allowed", why));
+        }
+        if !args.state.is_null() && !kind.has_socket_state {
+            let why =
+                "declare the type of a socket's state, so that deploys can check it: `#[grain(socket_state = State)]`";
             return Err(EffectError::new("effect_not_allowed", why));
         }
         let run = |buffer: &mut Buffer| {

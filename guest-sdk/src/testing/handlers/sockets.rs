@@ -162,8 +162,9 @@ impl Host {
         };
         let Failure { code, message, .. } = reply.err()?;
         Some(match code.as_str() {
-            "guest_error" => close(1008, &message[..message.floor_char_boundary(REASON_BYTES)]),
-            _ if message.starts_with(PROPAGATED) => close(1011, "a call has failed"),
+            "guest_error" if !message.starts_with(PROPAGATED) => {
+                close(1008, &message[..message.floor_char_boundary(REASON_BYTES)])
+            }
             code => close(1011, code),
         })
     }

@@ -1,5 +1,6 @@
 // Ends a turn with a trap, which undoes it.
 
+import { hintForFrozenState } from '../socket-state.ts';
 import { inspect } from '../web/console.ts';
 import { host } from './host.ts';
 import { describeError } from './stack.ts';
@@ -9,5 +10,5 @@ export function abort(error: unknown, prefix = 'Uncaught'): never {
 }
 
 export function describeThrown(error: unknown): string {
-  return error instanceof Error ? describeError(error) : inspect(error);
+  return error instanceof Error ? describeError(error) + hintForFrozenState(error) : inspect(error);
 }

@@ -58,7 +58,7 @@ export function decodeArguments({ name, params, decoders, parse }: Method, json:
 }
 
 /** The JSON of docs/reference/describe.md. Also gives the topics their names. */
-export function describe(type: Class, { doc, methods, topics }: Signatures): string {
+export function describe(type: Class, { doc, methods, topics, socketState }: Signatures): string {
   const options = grainOptions.get(type) ?? {};
   if (options.retryFor !== undefined && project.edition < 2) {
     throw new TypeError(`\`retryFor\` of \`${typeName(type)}\` needs \`edition = 2\` in grain.toml`);
@@ -92,6 +92,7 @@ export function describe(type: Class, { doc, methods, topics }: Signatures): str
     workflow: options.workflow || undefined,
     task_retention: options.taskRetention,
     task_drain: options.taskDrain,
+    socket_state: socketState,
   };
   return JSON.stringify(description, (key, value) => (key === 'x-js' && typeof value === 'string' ? undefined : value));
 }

@@ -9,6 +9,7 @@ import { writeOutput } from '../output.ts';
 import { hideFields } from '../private.ts';
 import { declarePackageClasses } from '../private-packages.ts';
 import type { Schema, Signatures } from '../schema.ts';
+import { declareSocketState } from '../socket-state.ts';
 import type { StateTypes } from '../state-types.ts';
 import { prepareHandler } from '../web/handlers.ts';
 import { resetLocaleWarning } from '../web/locales.ts';
@@ -89,6 +90,7 @@ export function start(exported: Record<string, Class>): void {
     if (http) prepareHandler(method, task === true);
     if (socket) prepareSocketHook(method, socket);
   }
+  if (grain.socketState) declareSocketState(nativeDecoder(grain.socketState));
   const description = describe(type, grain);
   hasTasks = prepareTasks(type.prototype, grain, methods);
   drain();

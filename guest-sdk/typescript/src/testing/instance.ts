@@ -22,6 +22,7 @@ export interface Description {
   workflow?: boolean;
   task_retention?: string;
   task_drain?: string;
+  socket_state?: unknown;
   durability: string;
   methods: {
     name: string;

@@ -52,6 +52,11 @@ export async function connect(
     const answer = await serve({ ...request, headers: [...headers] });
     const isAccepted = answer.headers.some(([name, value]) => name === SOCKET_HEADER && value === 'accepted');
     const response = responseOf(answer);
+    if (!isAccepted && response.ok && connection.grain) {
+      const reason = 'the handler has returned another response';
+      world.logs.push('a handler has accepted a WebSocket but returned another response, so the socket is closed');
+      world.sockets.close(connection, { ...LOST, reason });
+    }
     if (!isAccepted || answer.status !== 200 || !connection.grain) throw new HandshakeError(response);
     const protocol = response.headers.get('sec-websocket-protocol') ?? '';
     const offered = headers.get('sec-websocket-protocol')?.split(',') ?? [];

@@ -68,6 +68,10 @@ export class Sockets {
     const { sockets } = turn.effects;
     const entry = sockets.get(args.id);
     const open = () => [...sockets].flatMap(([id, { isOpen }]) => (isOpen ? id : []));
+    if ((args.state ?? null) !== null && turn.grain.revision.description.socket_state === undefined) {
+      const how = 'a parameter `Socket<State>` of `@onMessage` or `@onClose`';
+      throw new Refusal('effect_not_allowed', `declare the type of a socket's state by ${how}`);
+    }
     switch (method) {
       case 'socket.accept':
         return this.#accept(args, turn);
@@ -202,8 +206,7 @@ function boundedState(state: unknown): unknown {
 
 /** Only an application error is meant for the client, which gets as much of it as fits into a close frame. */
 function statusAfter({ code, message, isCommitted }: Failure): CloseStatus {
-  if (!isCommitted) return { code: 1011, reason: code };
-  if (message.startsWith(PROPAGATED)) return { code: 1011, reason: 'a call has failed' };
+  if (!isCommitted || message.startsWith(PROPAGATED)) return { code: 1011, reason: code };
   const { read } = new TextEncoder().encodeInto(message, new Uint8Array(REASON_LIMIT));
   return { code: 1008, reason: message.slice(0, read) };
 }

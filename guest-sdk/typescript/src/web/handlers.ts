@@ -3,10 +3,10 @@
 // **Not here:** sending a task's response in parts (streamed-response.ts).
 
 import { FORWARD_HEADER, forwards } from '../forward.ts';
-import { SOCKET_HEADER, type WireRequest, type WireResponse } from '../handler-protocol.ts';
+import type { WireRequest, WireResponse } from '../handler-protocol.ts';
 import { fromBase64, toBase64 } from '../json.ts';
 import type { Method } from '../runtime/description.ts';
-import { host, LOG_ERROR, LOG_WARN } from '../runtime/host.ts';
+import { host, LOG_ERROR } from '../runtime/host.ts';
 import { requireTask } from '../runtime/tasks.ts';
 import { AbortController } from './abort.ts';
 import { Content, contentIn, setParts } from './body.ts';
@@ -40,7 +40,7 @@ async function encode(result: unknown, incoming: Incoming, name: string, isTask:
   if (!(response instanceof Response) || response.type === 'error') {
     throw new TypeError(`the HTTP handler \`${name}\` must return a Response with a status`);
   }
-  if (response.ok) logMistakes(response, incoming, name);
+  if (response.ok) logIgnoredRefusal(response, incoming, name);
   const content = contentIn(response);
   if (isTask && content?.isReplayable === false) {
     content.requireUsable();
@@ -54,18 +54,13 @@ async function encode(result: unknown, incoming: Incoming, name: string, isTask:
   return Object.assign(headOf(response), { body: toBase64(body) });
 }
 
-/** Logs a 2xx response that should have been the one from `receive` or `ctx.accept`. */
-function logMistakes(response: Response, { hasAcceptedSocket, receiving, refusal }: Incoming, name: string): void {
-  if (receiving || refusal) {
-    const cause =
-      refusal && !receiving ? `has refused the delivery (${refusal.status}: ${refusal.reason})` : 'has not finished';
-    const what = `The handler \`${name}\` has responded with ${response.status}, although a webhook's \`receive\` ${cause}`;
-    host.log(LOG_ERROR, `${what}. The sender will not retry. Return the response of \`receive\`.`);
-  }
-  if (hasAcceptedSocket && response.headers.get(SOCKET_HEADER) !== 'accepted') {
-    const what = `The handler \`${name}\` has called \`ctx.accept\` but returned another response, so the socket is closed`;
-    host.log(LOG_WARN, `${what}. Return the \`response\` of \`ctx.accept\`, or refuse with a status of 300 or above.`);
-  }
+/** Logs a 2xx response that should have been the one from `receive`. */
+function logIgnoredRefusal(response: Response, { receiving, refusal }: Incoming, name: string): void {
+  if (!receiving && !refusal) return;
+  const cause =
+    refusal && !receiving ? `has refused the delivery (${refusal.status}: ${refusal.reason})` : 'has not finished';
+  const what = `The handler \`${name}\` has responded with ${response.status}, although a webhook's \`receive\` ${cause}`;
+  host.log(LOG_ERROR, `${what}. The sender will not retry. Return the response of \`receive\`.`);
 }
 
 function headOf(response: Response): Head {

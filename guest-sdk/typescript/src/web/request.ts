@@ -39,7 +39,6 @@ export let sourceSignal: (request: Request) => AbortSignal | undefined;
 export interface Incoming {
   /** Only in a task, since other handlers have ended before a client can leave. */
   controller?: AbortController;
-  hasAcceptedSocket?: boolean;
   /** How many calls of a webhook's `receive` have not finished. */
   receiving?: number;
   /** Why the last of them has refused the delivery, if it has. */

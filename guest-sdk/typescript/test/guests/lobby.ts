@@ -22,7 +22,7 @@ export class Lobby {
   static news = topic<string>({ users: { visitors: true } });
 
   names = new Map<Socket, string>();
-  present = new Set<Socket<{ tags: string[] }>>();
+  present = new Set<Socket<{ tags: string[] } | null>>();
   first?: Socket;
   notes: unknown[] = [];
 
@@ -43,7 +43,7 @@ export class Lobby {
   }
 
   @onClose
-  leave(socket: Socket<{ tags: string[] }>): void {
+  leave(socket: Socket<{ tags: string[] } | null>): void {
     this.notes.push([this.names.delete(socket), this.present.delete(socket), socket.isOpen, socket.user]);
   }
 

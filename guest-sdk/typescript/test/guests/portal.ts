@@ -39,6 +39,7 @@ function accept(request: Request): Response {
   const name = query.get('name') ?? '';
   const { socket, response } = ctx.accept<Peer>(request, { protocol, state: { name, count: 0 } });
   socket.send(`hello ${name}`);
+  if (query.has('forget')) return new Response();
   return query.has('refuse') ? new Response(null, { status: 403 }) : response;
 }
 

@@ -143,6 +143,8 @@ pub enum TurnEnd {
 pub enum UpgradeEnd {
     /// The instance runs the other revision and holds the state: commit it whole.
     Done(Upgraded),
+    /// The same for a revision that cannot read the states of the grain's WebSockets, which that commit closes.
+    DoneWithoutSockets(Upgraded),
     /// The instance runs the other revision, and there is nothing to commit: no state, or the same module.
     Unwritten(Upgraded),
     /// The grain's type was deleted after the grain's revision, so the grain is deleted instead; there is no instance.

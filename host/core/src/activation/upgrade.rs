@@ -106,7 +106,11 @@ impl Activation {
                 self.active().held_from = Some(order.target);
                 self.answer_upgrade(now, order, Err(failure), out);
             }
-            UpgradeEnd::Done(upgraded) => {
+            UpgradeEnd::Done(upgraded) | UpgradeEnd::DoneWithoutSockets(upgraded) => {
+                if matches!(end, UpgradeEnd::DoneWithoutSockets(_)) && self.effects.is_some() {
+                    self.ledger(now)
+                        .close_sockets(1012, "the application has changed: reconnect");
+                }
                 if self.tasks().is_some() {
                     self.ledger(now).restart_tasks();
                 }

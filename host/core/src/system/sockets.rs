@@ -34,6 +34,8 @@ pub const SOCKET_METHOD: &str = "#sockets";
 pub const SOCKET_MESSAGE_LIMIT: usize = 2 << 20;
 /// Bytes of the reason in a close frame, which has 125, of which the code takes two.
 pub const SOCKET_REASON_LIMIT: usize = 123;
+/// The reason that goes with 1006 if a handler has answered with 2xx, but not with the response that accepts its socket.
+pub const SOCKET_UNANSWERED: &str = "the handler has returned another response";
 /// What a socket counts for in the limit on bytes, besides its state and its caller.
 const SOCKET_COST: usize = 128;
 
@@ -163,9 +165,9 @@ impl Socket {
         SOCKET_COST + self.state.len() + self.caller.cost()
     }
 
-    /// The subject of its user, which for an anonymous one is an address.
+    /// The account of its user, which for a visitor or an anonymous one is an address.
     pub(super) fn user(&self) -> Option<&Arc<str>> {
-        self.caller.user().map(|user| &user.subject)
+        self.caller.user().map(|user| user.account())
     }
 }
 

@@ -43,7 +43,7 @@ impl Api {
             return check(purpose);
         };
         let origin = check(Purpose::Page)?.origin;
-        let (by, rights) = Box::pin(self.authenticate(credential, ends.entrance)).await?;
+        let (by, rights) = Box::pin(self.authenticate(credential, (address, ends.entrance))).await?;
         self.limit_rate(&by, address)?;
         Ok(Pass { by, rights, origin })
     }
@@ -53,7 +53,7 @@ impl Api {
     pub(crate) async fn authenticate(
         &self,
         credential: &str,
-        entrance: Entrance,
+        (address, entrance): (IpAddr, Entrance),
     ) -> Result<(Principal, Rights), HttpError> {
         let redeemed;
         let mut token = credential;
@@ -69,7 +69,7 @@ impl Api {
                 true => self.services.parts().configs.verify_token(token).map_err(invalid)?,
                 false => self.security.users.verify(token).await?,
             };
-            return Ok((Principal::User(Arc::new(user)), Rights::User));
+            return Ok((Principal::User(coming_from(address, user)), Rights::User));
         }
         match entrance {
             Entrance::App => Err(only_users()),
@@ -79,12 +79,17 @@ impl Api {
 
     /// The user whose token or ticket a request for a handler shows. A handler may have credentials of its own, so any other is
     /// no error.
-    pub(crate) async fn user_of(&self, parts: &Parts, takes_ticket: bool) -> Result<Option<Arc<User>>, HttpError> {
+    pub(crate) async fn user_of(
+        &self,
+        parts: &Parts,
+        address: IpAddr,
+        takes_ticket: bool,
+    ) -> Result<Option<Arc<User>>, HttpError> {
         let token = bearer(&parts.headers).filter(|token| self.security.users.is_candidate(token));
         let Some(credential) = token.or_else(|| ticket(&parts.uri).filter(|_| takes_ticket)) else {
             return Ok(None);
         };
-        match Box::pin(self.authenticate(credential, Entrance::App)).await? {
+        match Box::pin(self.authenticate(credential, (address, Entrance::App))).await? {
             (Principal::User(user), _) => Ok(Some(user)),
             _ => Ok(None),
         }
@@ -107,7 +112,7 @@ impl Api {
 
     /// Counts one request of somebody who has not signed in. Returns the subject under which other limits count it.
     pub(crate) fn limit_address(&self, address: IpAddr) -> Result<String, HttpError> {
-        let subject = format!("address {}", per_ip::owner(address));
+        let subject = subject_of(address);
         if self.security.address_rate.admit(&subject, Instant::now()) {
             return Ok(subject);
         }
@@ -115,6 +120,16 @@ impl Api {
         let detail = format!("this address has exceeded the limit of {rate} requests per second; retry later");
         Err(HttpError::new(Code::Quota, detail))
     }
+}
+
+/// Has a visitor count against the limits of its address.
+pub(crate) fn coming_from(address: IpAddr, user: User) -> Arc<User> {
+    let address = user.is_visitor().then(|| subject_of(address).into());
+    Arc::new(User { address, ..user })
+}
+
+fn subject_of(address: IpAddr) -> String {
+    format!("address {}", per_ip::owner(address))
 }
 
 /// The ticket in a URL. A grain's own path takes none: its query is the method's arguments.

@@ -179,6 +179,7 @@ fn user(claims: &Value, subject_prefix: &str) -> Result<User, HttpError> {
         subject: subject.ok_or_else(|| refusal(ErrorKind::InvalidSubject))?.into(),
         claims: claims.to_string().into(),
         expires_ms,
+        address: None,
     })
 }
 

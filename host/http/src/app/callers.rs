@@ -2,6 +2,7 @@
 //!
 //! **Not here:** signing and verifying the tokens (`granary_runtime`), and rules (`granary_schema`).
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::http::request::Parts;
@@ -14,7 +15,7 @@ use serde_json::json;
 use url::Url;
 
 use super::forwarded::Arrival;
-use crate::access::Principal;
+use crate::access::{Principal, coming_from};
 use crate::api::Api;
 use crate::error::HttpError;
 use crate::{Response, cors, full};
@@ -34,6 +35,7 @@ pub(super) struct Callers {
     /// What is wrong with the request's token.
     invalid: Option<HttpError>,
     trusts_cookies: bool,
+    address: IpAddr,
 }
 
 impl Callers {
@@ -45,7 +47,7 @@ impl Callers {
         parts: &Parts,
         takes_ticket: bool,
     ) -> Result<Callers, HttpError> {
-        let (shown, invalid) = match api.user_of(parts, takes_ticket).await {
+        let (shown, invalid) = match api.user_of(parts, arrival.address, takes_ticket).await {
             Ok(user) => (user, None),
             Err(error) => (None, Some(error)),
         };
@@ -54,7 +56,8 @@ impl Callers {
         let from_cookie = |name, is_visitor: bool| {
             let tokens = cookies(&parts.headers, name).filter(|_| trusts_cookies && invalid.is_none());
             let mut users = tokens.filter_map(|token| api.services.parts().configs.verify_token(token).ok());
-            users.find(|user| user.is_visitor() == is_visitor).map(Arc::new)
+            let user = users.find(|user| user.is_visitor() == is_visitor)?;
+            Some(coming_from(arrival.address, user))
         };
         let (user, visitor) = match shown {
             Some(visitor) if visitor.is_visitor() => (None, Some(visitor)),
@@ -75,6 +78,7 @@ impl Callers {
                 visitor,
                 invalid,
                 trusts_cookies,
+                address: arrival.address,
             }),
         }
     }
@@ -119,7 +123,7 @@ impl Callers {
             header::SET_COOKIE,
             cookie.try_into().expect("a token is a header value"),
         );
-        self.visitor = Some(Arc::new(visitor));
+        self.visitor = Some(coming_from(self.address, visitor));
         Ok((token, seconds))
     }
 }

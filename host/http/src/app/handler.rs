@@ -129,7 +129,13 @@ impl Exchange<'_> {
                         .and_then(|it| self.upgrade(it, user, returned.headers))
                         .map_err(invalid);
                 }
-                None => return self.respond((returned, rest), &memory, handler.kind).await,
+                None => {
+                    match candidate {
+                        Some(candidate) if returned.status.is_success() => candidate.leave_unanswered(),
+                        other => drop(other),
+                    }
+                    return self.respond((returned, rest), &memory, handler.kind).await;
+                }
                 Some(_) if !may_forward => return Err(invalid("only a stateless type can forward a request")),
                 Some(next) => next,
             };

@@ -18,7 +18,7 @@ use futures_util::{SinkExt, StreamExt};
 use granary_core::api::Code;
 use granary_core::id::GrainName;
 use granary_core::identity::User;
-use granary_core::system::{Offer, SOCKET_MESSAGE_LIMIT, SocketEvent, SocketOutput};
+use granary_core::system::{Offer, SOCKET_MESSAGE_LIMIT, SOCKET_UNANSWERED, SocketEvent, SocketOutput};
 use granary_services::streams::{Connection, Shared, Update};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -32,6 +32,7 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::forwarded::Arrival;
+use super::liveness::Liveness;
 use super::socket_input::Input;
 use crate::Response;
 use crate::access::Principal;
@@ -48,12 +49,8 @@ const WRITE_BUFFER: usize = 8 << 10;
 const FRAME_BYTES: usize = 16 << 10;
 /// Bytes of messages that leave the inbox at once.
 const TAKEN_BYTES: usize = 64 << 10;
-/// Heartbeats without a frame from the client, which answers each with a pong, or without room for a ping, until it counts as gone.
-const MISSED_HEARTBEATS: u8 = 2;
 /// A client that has been quiet may send this much time's messages at once.
 const BURST: Duration = Duration::from_secs(2);
-/// A client cannot answer a ping in the middle of a frame, so this many bytes since the last heartbeat count as an answer.
-const PROGRESS_BYTES: usize = 8 << 10;
 /// How long a client has to read the messages before the host's close frame, unless the host is stopping.
 const LINGER: Duration = Duration::from_secs(30);
 /// How long the closing handshake may take after that.
@@ -82,8 +79,7 @@ struct Session {
     /// The rest of the message that is being written.
     unsent: Option<(Data, Bytes)>,
     heartbeat: Pin<Box<Sleep>>,
-    silent_heartbeats: u8,
-    unsent_pings: u8,
+    liveness: Liveness,
     /// What a message costs of the rate limit, and when those so far are paid off.
     interval: Duration,
     paid_off: Instant,
@@ -111,10 +107,15 @@ impl Candidate {
         self.connection.offer()
     }
 
+    /// For a successful response that does not accept the connection. The grain logs that if it has accepted it all the same.
+    pub(super) fn leave_unanswered(self) {
+        self.connection.close(1006, SOCKET_UNANSWERED);
+    }
+
     /// Makes `response` the one that opens the WebSocket, and serves that.
     pub(super) fn open(self, api: &Api, (handshake, user): (Handshake, Arc<User>), response: &mut Response) {
         let (Candidate { mut connection, place }, upgraded) = (self, handshake.accept(response));
-        let memory = api.body_memory.for_user(Some(&user.account())).into_owned();
+        let memory = api.body_memory.for_user(Some(user.account())).into_owned();
         let interruption = api.streams.interruption(&api.draining, &Principal::User(user));
         let interval = Duration::from_secs(1) / api.config.user_rate.max(1);
         tokio::spawn(async move {
@@ -145,8 +146,7 @@ impl Session {
             updates: VecDeque::new(),
             unsent: None,
             heartbeat: Box::pin(tokio::time::sleep(HEARTBEAT)),
-            silent_heartbeats: 0,
-            unsent_pings: 0,
+            liveness: Liveness::default(),
             interval,
             paid_off: Instant::now(),
             throttle: None,
@@ -168,13 +168,8 @@ impl Session {
         }
         let has_read_all = self.read(cx, connection)?;
         while self.heartbeat.as_mut().poll(cx).is_ready() {
-            if std::mem::take(&mut self.socket.get_mut().position.received) >= PROGRESS_BYTES {
-                self.silent_heartbeats = 0;
-            }
-            // A pong may be among the frames that wait unread.
-            self.silent_heartbeats += u8::from(has_read_all);
-            self.unsent_pings += 1;
-            if self.silent_heartbeats.max(self.unsent_pings) > MISSED_HEARTBEATS {
+            let received = std::mem::take(&mut self.socket.get_mut().position.received);
+            if !self.liveness.beat(received, has_read_all) {
                 return Poll::Ready(Err(End::gone()));
             }
             self.heartbeat.as_mut().reset(Instant::now() + HEARTBEAT);
@@ -199,12 +194,18 @@ impl Session {
             let Poll::Ready(message) = self.socket.poll_next_unpin(cx) else {
                 return Ok(true);
             };
-            self.silent_heartbeats = 0;
+            self.liveness.heard();
             let now = Instant::now();
             self.paid_off = self.paid_off.max(now) + self.interval;
             self.throttle =
                 (self.paid_off > now + BURST).then(|| Box::pin(tokio::time::sleep_until(self.paid_off - BURST)));
             let event = match message.ok_or_else(End::gone)?.map_err(explain)? {
+                Message::Text(text) if is_too_long_as_json(&text) => {
+                    return Err(End::ours(
+                        1009,
+                        "the text has too many control characters: send it as binary",
+                    ));
+                }
                 Message::Text(text) => SocketEvent::Text(text.as_str().into()),
                 Message::Binary(bytes) => SocketEvent::Binary(bytes[..].into()),
                 Message::Close(frame) => {
@@ -226,7 +227,7 @@ impl Session {
     fn poll_write(&mut self, cx: &mut Context<'_>, connection: &Connection) -> Poll<Result<(), End>> {
         loop {
             ready!(self.socket.poll_ready_unpin(cx)).map_err(|_| End::gone())?;
-            let ping = (std::mem::take(&mut self.unsent_pings) > 0).then(|| Message::Ping(Bytes::new()));
+            let ping = self.liveness.take_ping().then(|| Message::Ping(Bytes::new()));
             if let Some(frame) = ping.or_else(|| self.next_frame()) {
                 self.socket.start_send_unpin(frame).map_err(|_| End::gone())?;
             } else if let Some((_, shared)) = self.updates.pop_front() {
@@ -354,6 +355,16 @@ fn message(shared: &Shared) -> Result<(Data, Bytes), End> {
         },
     };
     Ok((kind, payload.clone()))
+}
+
+/// A text reaches its guest as JSON, where most control characters take six bytes. Guests have room for two for each.
+fn is_too_long_as_json(text: &str) -> bool {
+    let size = |byte: u8| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2,
+        ..0x20 => 6,
+        _ => 1,
+    };
+    text.len() > SOCKET_MESSAGE_LIMIT / 3 && text.bytes().map(size).sum::<usize>() > 2 * SOCKET_MESSAGE_LIMIT
 }
 
 fn explain(error: Error) -> End {

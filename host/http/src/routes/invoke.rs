@@ -62,7 +62,7 @@ where
     check_freshness(freshness, method, described.kind)?;
     let _place = api.place()?;
     let user = caller.client.identity.user();
-    let memory = api.body_memory.for_user(user.map(|user| user.account()).as_ref());
+    let memory = api.body_memory.for_user(user.map(|user| user.account()));
     // The body's share of the memory is held until the reply is there, as the body's bytes are.
     let (args, _share) = if by_query {
         if body.as_ref().is_some_and(|body| !body.is_end_stream()) {
@@ -138,7 +138,7 @@ pub(crate) async fn task_result(
         return Ok(response);
     };
     let user = caller.client.identity.user();
-    let memory = api.body_memory.for_user(user.map(|user| user.account()).as_ref());
+    let memory = api.body_memory.for_user(user.map(|user| user.account()));
     let has_failed = reply.result.is_err();
     let mut responded = respond(&memory, MethodKind::Write, reply).await;
     match &mut responded {

@@ -130,13 +130,13 @@ impl Places {
         };
         if let Principal::User(user) = by {
             let mut counts = self.per_user.lock().expect("no panic under this lock");
-            let count = counts.entry(user.subject.clone()).or_default();
+            let count = counts.entry(user.account().clone()).or_default();
             if *count >= USER_LIMIT {
                 let detail = format!("this user already has {USER_LIMIT} live reads and subscriptions on this host");
                 return Err(HttpError::new(Code::Quota, detail));
             }
             *count += 1;
-            permit.of_user = Some((self.per_user.clone(), user.subject.clone()));
+            permit.of_user = Some((self.per_user.clone(), user.account().clone()));
         }
         Ok(permit)
     }
@@ -193,15 +193,14 @@ mod tests {
     #[test]
     fn one_user_cannot_take_all_subscriptions() {
         let places = Places::new(&HttpConfig::default(), IntGauge::new("open", "open").unwrap());
-        let [ann, bob] = ["ann", "bob"].map(|subject| {
-            Principal::User(Arc::new(User {
-                subject: subject.into(),
-                claims: "{}".into(),
-                expires_ms: 0,
-            }))
-        });
+        let [ann, bob] = ["ann", "bob"].map(|subject| Principal::User(Arc::new(User::anonymous(subject))));
         let mut permits = Vec::from_iter(std::iter::from_fn(|| places.subscription(&ann).ok()));
         assert_eq!(permits.len(), USER_LIMIT);
+        let visitor = User {
+            address: Some("ann".into()),
+            ..User::visitor("visitor:1", 0)
+        };
+        assert!(places.subscription(&Principal::User(Arc::new(visitor))).is_err());
         permits.pop();
         assert!(places.subscription(&ann).is_ok() && places.subscription(&bob).is_ok());
         drop(permits);

@@ -149,7 +149,7 @@ async fn a_refused_token_is_told_why() {
     assert_eq!(call.idempotency.unwrap().scope, "user:ann");
     let left = served
         .api
-        .authenticate(&token, Entrance::Port)
+        .authenticate(&token, ([127, 0, 0, 1].into(), Entrance::Port))
         .await
         .unwrap()
         .0

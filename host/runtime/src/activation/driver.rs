@@ -28,6 +28,7 @@ use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::stream::Notice;
 use granary_core::system::{Held, Release, Shipment};
 use granary_core::time::Time;
+use granary_schema::compat;
 use granary_wasm::LogLevel;
 
 pub use self::record::Recorded;
@@ -464,6 +465,7 @@ impl Driver {
             }
         }
         let upgraded = replace::upgraded(&target);
+        let keeps_sockets = compat::keeps_sockets(&resident.deployment.contract, &target.contract);
         let outcome = upgrade(&self.grain, &target, resident, exists, unsaved).await;
         let mut state = self.lock();
         let end = match outcome {
@@ -475,7 +477,10 @@ impl Driver {
                 parts.metrics.upgrades.inc();
                 let message = format!("upgraded from revision {} to {}", from.0, upgraded.revision.0);
                 self.grain.note(LogLevel::Info, message);
-                UpgradeEnd::Done(upgraded)
+                match keeps_sockets {
+                    true => UpgradeEnd::Done(upgraded),
+                    false => UpgradeEnd::DoneWithoutSockets(upgraded),
+                }
             }
             UpgradeOutcome::Unwritten(resident) => {
                 state.adopt(&self.grain, resident, target);

@@ -135,6 +135,7 @@ impl TypeConfigs {
                 subject: subject.into(),
                 claims: text.into(),
                 expires_ms,
+                address: None,
             }),
             Some(_) => Err("the type that has issued it may no longer issue tokens"),
         }

@@ -35,6 +35,8 @@ pub(super) enum Side {
     Argument,
     /// From the new revision to callers that know the old one.
     Result,
+    /// Stored by the old revision and read by the new one, which may ignore a part of them.
+    Stored,
 }
 
 /// A place where values no longer fit.
@@ -51,7 +53,7 @@ pub(super) fn compare(old: &Value, new: &Value, side: Side) -> Vec<Finding> {
         return Vec::new();
     }
     let (giver_root, taker_root) = match side {
-        Side::Argument => (old, new),
+        Side::Argument | Side::Stored => (old, new),
         Side::Result => (new, old),
     };
     let mut comparison = Comparison {
@@ -180,7 +182,7 @@ impl Comparison<'_> {
             });
             if !takes {
                 let what = match self.side {
-                    Side::Argument => format!("{} is no longer accepted", shown(Some(giver))),
+                    Side::Argument | Side::Stored => format!("{} is no longer accepted", shown(Some(giver))),
                     Side::Result => format!("{} is new", shown(Some(giver))),
                 };
                 self.find(at, &what);
@@ -325,8 +327,8 @@ impl Comparison<'_> {
             match (taken.get(name), takes_more) {
                 (Some(other), _) => self.fits(schema, other, &at, depth + 1),
                 (None, Some(other)) if *other != Value::Bool(false) => self.fits(schema, other, &at, depth + 1),
-                (None, None) if self.side == Side::Result || taken.is_empty() => {}
-                _ if self.side == Side::Argument => self.find(&at, &format!("property `{name}` was removed")),
+                (None, None) if self.side != Side::Argument || taken.is_empty() => {}
+                _ if self.side != Side::Result => self.find(&at, &format!("property `{name}` was removed")),
                 _ => self.find(
                     &at,
                     &format!("property `{name}` is new, but additional properties were not allowed"),
@@ -338,7 +340,7 @@ impl Comparison<'_> {
         for name in needed(taker).iter().filter(|name| !always.contains(name)) {
             let name = name.as_str().unwrap_or_default();
             let what = match self.side {
-                Side::Argument => format!("property `{name}` is now required"),
+                Side::Argument | Side::Stored => format!("property `{name}` is now required"),
                 Side::Result if given.contains_key(name) => format!("property `{name}` is now optional"),
                 Side::Result => format!("property `{name}` was removed"),
             };
@@ -368,7 +370,7 @@ impl Comparison<'_> {
 
     fn changed(&mut self, at: &str, what: &str, giver: Option<&Value>, taker: Option<&Value>) {
         let (old, new) = match self.side {
-            Side::Argument => (giver, taker),
+            Side::Argument | Side::Stored => (giver, taker),
             Side::Result => (taker, giver),
         };
         self.find(at, &format!("{what} was {} and is now {}", shown(old), shown(new)));

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::differences;
+use super::{differences, keeps_sockets};
 use crate::description::Contract;
 
 fn contract(durability: &str, methods: Value) -> Contract {
@@ -436,4 +436,43 @@ fn closing_to_users_breaks_callers_and_a_stricter_rule_does_not() {
     assert_eq!(differences(&open, &closed), expected);
     let without_topic = contract("committed", json!([{ "name": "do", "kind": "write" }]));
     assert_eq!(differences(&closed, &without_topic), ["the topic `news` was removed"]);
+}
+
+fn with_sockets(hook: &str, state: &Value) -> Contract {
+    let params = json!([{ "name": hook }, { "name": "event" }]);
+    let methods = json!([{ "name": hook, "kind": "write", "socket": "message", "params": params }]);
+    let document = json!({ "name": "room", "durability": "committed", "methods": methods, "socket_state": state });
+    Contract::of(serde_json::from_value(document).unwrap()).unwrap()
+}
+
+#[test]
+fn a_revision_must_read_the_states_of_open_sockets() {
+    let object = |required: &[&str], optional: &[&str]| {
+        let names = required.iter().chain(optional);
+        let properties = Value::from_iter(names.map(|name| (*name, json!({ "type": "string" }))));
+        json!({ "type": "object", "properties": properties, "required": required })
+    };
+    let (named, colored) = (object(&["name"], &[]), object(&["name"], &["color"]));
+    let nullable = json!({ "anyOf": [named, { "type": "null" }] });
+    for (old, new, fits) in [
+        (&named, &colored, true),
+        (&colored, &named, true),
+        (&named, &Value::Null, true),
+        (&Value::Null, &nullable, true),
+        (&Value::Null, &named, false),
+        (&nullable, &named, false),
+        (&named, &object(&["name", "color"], &[]), false),
+        (&named, &object(&["nick"], &[]), false),
+        (&named, &json!({ "type": "string" }), false),
+    ] {
+        let (old, new) = (with_sockets("hear", old), with_sockets("renamed", new));
+        let found = differences(&old, &new);
+        assert_eq!((keeps_sockets(&old, &new), found.is_empty()), (fits, fits), "{found:?}");
+    }
+    let without_sockets = contract("committed", json!([]));
+    assert_eq!(differences(&without_sockets, &with_sockets("hear", &named)), [""; 0]);
+    assert_eq!(
+        differences(&with_sockets("hear", &named), &without_sockets),
+        ["`hear` was removed"]
+    );
 }

@@ -42,6 +42,8 @@ pub(super) fn check(description: &Description) -> Result<(), String> {
         check_name("topic", &topic.name)?;
         check_schema(&topic.event).map_err(|why| format!("topic `{}`, schema of its events: {why}", topic.name))?;
     }
+    let socket_state = description.socket_state.as_ref().map_or(Ok(()), check_schema);
+    socket_state.map_err(|why| format!("schema of a socket's state: {why}"))?;
     description.methods.iter().try_for_each(check_method)
 }
 

@@ -27,7 +27,7 @@ enum Format {
 /// A field: its name, its format, and whether it has to be there.
 type Field = (&'static str, Format, bool);
 
-const TYPE: [Field; 15] = [
+const TYPE: [Field; 16] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("durability", Format::Text, true),
@@ -43,6 +43,7 @@ const TYPE: [Field; 15] = [
     ("workflow", Format::Flag, false),
     ("task_retention", Format::Text, false),
     ("task_drain", Format::Text, false),
+    ("socket_state", Format::Schema, false),
 ];
 const METHOD: [Field; 15] = [
     ("name", Format::Text, true),

@@ -233,9 +233,8 @@ mod tests {
         let claims = json!({"sub": "ann", "org": "x", "id": 7, "teams": ["a", 8, ["b"]], "no": null, "yes": true,
             "meta": {"org": "x", "teams": ["a"]}, "https://a.example/own": {"id": 7}, "a.b": "b", "a": {"b": "x"}});
         let user = User {
-            subject: "ann".into(),
             claims: claims.to_string().into(),
-            expires_ms: 0,
+            ..User::anonymous("ann")
         };
         let keys = ["ann", "Ann", "x", "7", "07", "a", "8", "b", "null", "true"];
         for (claim, expected) in [

@@ -232,6 +232,13 @@ impl DeployService {
                 detail,
             })
             .collect();
+        let mounts = self.host.parts.configs.mounts();
+        let is_lost = |handler: &str| switch.to.contract.handler(handler).is_none();
+        for mount in mounts.iter().filter(|it| it.kind == from.kind && is_lost(&it.handler)) {
+            if let Some(change) = changes.iter_mut().find(|change| change.name == mount.handler) {
+                change.detail += &format!(", and is mounted at `{}`", mount.pattern);
+            }
+        }
         let is_open =
             |change: &BreakingChange| !is_allowed(&change.name) && from.contract.method(&change.name).is_some();
         if !is_rollback || !changes.iter().any(is_open) {

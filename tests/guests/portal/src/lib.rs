@@ -38,15 +38,17 @@ pub enum PortalError {
 }
 
 /// The state of a socket.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Client {
     name: String,
+    /// A test renames this in the compiled module, so the name must be unique.
+    #[serde(rename = "count_of_client")]
     count: u64,
 }
 
-#[grain(edition = 2)]
+#[grain(edition = 2, socket_state = Client)]
 impl Portal {
-    /// Accepts a WebSocket and greets it. With `refuse`, it then answers 403.
+    /// Accepts a WebSocket and greets it. With `refuse`, it then answers 403, and with `forget` 200.
     #[http]
     pub fn socket(&mut self, ctx: &Context, request: Request) -> Result<Response, EffectError> {
         let name = parameter(&request, "name").unwrap_or_default();
@@ -56,6 +58,9 @@ impl Portal {
             false => sockets::accept(ctx, &request, &client)?,
         };
         socket.send(ctx, format!("hello {}", client.name))?;
+        if parameter(&request, "forget").is_some() {
+            return Ok(Response::default());
+        }
         if parameter(&request, "refuse").is_none() {
             return Ok(response);
         }

@@ -94,7 +94,7 @@ fn a_message_that_fails_closes_only_its_socket() {
         ("trap", 1011, "trap", 0),
         ("error", 1008, "no thanks", 1),
         ("close", 4000, "bye", 2),
-        ("add", 1011, "a call has failed", 3),
+        ("add", 1011, "overloaded", 3),
     ] {
         let client = join(&host, text);
         client.send(text);

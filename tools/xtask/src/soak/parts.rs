@@ -78,7 +78,9 @@ fn user_paths() -> Vec<Part> {
     yjs.tools = tools::BROWSER.to_vec();
     parts.push(yjs);
     let summary = "the Autobahn WebSocket test suite against an echo grain";
-    parts.push(Part::script("autobahn", summary, "tests/autobahn/run".to_owned()));
+    let mut autobahn = Part::script("autobahn", summary, "tests/autobahn/run".to_owned());
+    autobahn.tools.extend(tools::AUTOBAHN);
+    parts.push(autobahn);
     for language in ["rust", "ts"] {
         let (name, script) = (format!("tutorial-{language}"), format!("tests/tutorial/run {language}"));
         parts.push(Part::script(&name, "the tutorial's commands and their output", script));

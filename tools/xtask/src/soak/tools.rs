@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use self::Tool::{Conda, Debian, Root};
+use self::Tool::{Conda, Debian, Micromamba, Root};
 use crate::work::run_quietly;
 use crate::workspace::Workspace;
 
@@ -18,6 +18,7 @@ use crate::workspace::Workspace;
 pub(super) enum Tool {
     Debian(&'static str, &'static str),
     Conda(&'static str, &'static str),
+    Micromamba,
     Root,
 }
 
@@ -32,6 +33,7 @@ const PYTHON: Tool = Debian("python3", "python3-venv");
 const UNSHARE: Tool = Debian("unshare", "util-linux");
 const XZ: Tool = Debian("xz", "xz-utils");
 
+pub(super) const AUTOBAHN: &[Tool] = &[Micromamba];
 pub(super) const BROWSER: &[Tool] = &[CHROMIUM, NODE, NPM];
 pub(super) const FAULTS: &[Tool] = &[
     IP,
@@ -111,6 +113,7 @@ fn missing(tools: &BTreeSet<Tool>, path: &[PathBuf]) -> Vec<String> {
         Conda(binary, package) => {
             is_missing(binary).then(|| format!("`{binary}`: install micromamba, or {package} from conda-forge"))
         }
+        Micromamba => is_missing("micromamba").then(|| "`micromamba`: see https://mamba.readthedocs.io".to_owned()),
         Root => (!is_root()).then(|| "root, to change users and to install packages in an overlay".to_owned()),
     };
     tools.iter().filter_map(advice).collect()

@@ -39,6 +39,15 @@ impl Ledger {
         }
     }
 
+    /// Closes all open sockets. Their hooks run when their holders have noticed.
+    pub(crate) fn close_sockets(&mut self, code: u16, reason: &str) {
+        let mut turn = self.begin_turn(None);
+        for id in turn.open_sockets() {
+            turn.close_socket(id, code, reason);
+        }
+        self.accept(turn);
+    }
+
     /// Forgets all sockets without running a hook, because the memory that knows them goes. Their holders see the
     /// topic's reset.
     pub(super) fn remove_sockets(&mut self) {

@@ -296,14 +296,14 @@ fn check_room(tasks: &Tasks, new: &Task) -> Result<(), CallFailure> {
     if caller.is_some_and(|user| used.iter().any(|(used, limit)| user.must_leave_room(*used, *limit))) {
         return Err(full("the grain has no room for further tasks of visitors".into()));
     }
-    let subject = |task: &Task| {
+    let account = |task: &Task| {
         let user = task.call.on_behalf_of.as_deref().and_then(Identity::user);
-        user.map(|user| user.subject.clone())
+        user.map(|user| user.account().clone())
     };
-    let Some(user) = subject(new) else { return Ok(()) };
+    let Some(user) = account(new) else { return Ok(()) };
     let own = tasks
         .unfinished()
-        .filter(|(_, it, _)| subject(it).as_ref() == Some(&user));
+        .filter(|(_, it, _)| account(it).as_ref() == Some(&user));
     let (count, bytes) = own.fold((0, 0), |(count, bytes), (_, it, _)| (count + 1, bytes + it.call.cost()));
     if count >= USER_TASK_LIMIT {
         return Err(full(format!(

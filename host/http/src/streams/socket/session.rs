@@ -207,8 +207,11 @@ impl Session {
                 return Ok(());
             }
             Request::Auth(token) => {
-                let (api, entrance) = (self.api.clone(), self.caller.ends.entrance);
-                self.authentication = Some(Box::pin(async move { (id, api.authenticate(&token, entrance).await) }));
+                let (api, from) = (
+                    self.api.clone(),
+                    (self.caller.client.address, self.caller.ends.entrance),
+                );
+                self.authentication = Some(Box::pin(async move { (id, api.authenticate(&token, from).await) }));
                 return Ok(());
             }
             Request::Ping => {

@@ -15,7 +15,7 @@ use granary_core::identity::Identity;
 use granary_core::message::{Once, Request, Work};
 use granary_core::reply_table::Outcome;
 use granary_core::system::{
-    Encoding, Frame, SOCKET_METHOD, SOCKET_REASON_LIMIT, SocketEvent, TASK_METHOD, TurnEffects,
+    Encoding, Frame, SOCKET_METHOD, SOCKET_REASON_LIMIT, SOCKET_UNANSWERED, SocketEvent, TASK_METHOD, TurnEffects,
 };
 use granary_schema::description::SocketHook;
 use granary_wasm::LogLevel;
@@ -114,6 +114,11 @@ impl Batch<'_> {
         let (began, mut count) = (Instant::now(), 0_u64);
         for frame in frames {
             if let Some(socket) = self.effects.begin_frame(frame) {
+                if matches!(&frame.event, SocketEvent::Close(1006, reason) if &**reason == SOCKET_UNANSWERED) {
+                    let message = "a handler has accepted a WebSocket but returned another response, so the socket is \
+                        closed: return the response of `accept`, or refuse with a status of 300 or above";
+                    self.grain.note(LogLevel::Warn, message.to_owned());
+                }
                 let delivered = self.deliver(frame, socket.caller.clone()).await;
                 delivered.map_err(|failure| CallFailure {
                     error: Some(count.to_bytes()),
@@ -177,16 +182,13 @@ impl Batch<'_> {
             }),
             ..self.request.clone()
         };
-        let (code, message, is_public) = match self.call(request, plan).await? {
+        let (code, reason, message) = match self.call(request, plan).await? {
             Outcome::Value(_) => return Ok(()),
-            Outcome::GuestError { message, .. } => (1008, message, true),
-            Outcome::PassedOn { code, message, .. } => (1011, format!("{code}: {message}"), false),
+            Outcome::GuestError { message, .. } => (1008, message.clone(), message),
+            // Only an application error's message is meant for the client.
+            Outcome::PassedOn { code, message, .. } => (1011, code.to_string(), format!("{code}: {message}")),
         };
-        let reason = if is_public {
-            &message[..message.floor_char_boundary(SOCKET_REASON_LIMIT)]
-        } else {
-            "a call has failed"
-        };
+        let reason = &reason[..reason.floor_char_boundary(SOCKET_REASON_LIMIT)];
         self.effects.close_socket(frame.socket, code, reason);
         let (parts, grain) = (&self.grain.parts, &self.grain.name);
         parts.metrics.delivery_errors.inc();

@@ -166,6 +166,23 @@ fn visitors_leave_room_for_users_who_have_signed_in() {
 }
 
 #[test]
+fn the_visitors_of_one_address_share_its_limit() {
+    let mut ledger = Ledger::new(None, Lsn(0), 1);
+    let mut is_refused = |id, address: &str| {
+        let visitor = User {
+            address: Some(address.into()),
+            ..User::visitor(&format!("visitor:{id}"), u64::MAX)
+        };
+        let mut turn = ledger.begin_turn(None);
+        let result = turn.accept_socket(offer(id), Identity::User(Arc::new(visitor)), "null".into());
+        ledger.accept(turn);
+        result.is_err()
+    };
+    assert_eq!((0..).find(|id| is_refused(*id, "address 192.0.2.1")), Some(4096));
+    assert!(!is_refused(5000, "address 192.0.2.2"));
+}
+
+#[test]
 fn outputs_keep_their_stored_form() {
     let ids = vec![SocketId(1), SocketId(u64::MAX)];
     for (output, text) in [

@@ -4,7 +4,6 @@
 //! **Not here:** their rules and limits (`granary_core::system`), and tokens (`type_config`).
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -21,6 +20,9 @@ use serde_json::value::RawValue;
 
 use super::Recorder;
 use crate::single_use;
+
+const UNDECLARED_STATE: &str = "declare the type of a socket's state, so that deploys can check it: in TypeScript by a \
+    parameter `Socket<State>` of `@onMessage` or `@onClose`, and in Rust by `#[grain(socket_state = State)]`";
 
 /// The members of all functions' arguments.
 #[derive(Default, Deserialize)]
@@ -51,7 +53,10 @@ impl Recorder {
     ) -> Result<Vec<u8>, CallFailure> {
         let args: Arguments<'_> = serde_json::from_slice(args).map_err(|error| invalid(name, error))?;
         let socket = || args.id.parse::<SocketId>().map_err(|why| invalid(name, why));
-        let state = || Arc::<str>::from(args.state.map_or("null", RawValue::get));
+        let state = || match args.state.map_or("null", RawValue::get) {
+            state if state == "null" || self.running.contract.description.socket_state.is_some() => Ok(state.into()),
+            _ => Err(CallFailure::before(Code::EffectNotAllowed, UNDECLARED_STATE)),
+        };
         if !matches!(name, "socket.get" | "socket.list") {
             self.check_commits()?;
         }
@@ -59,7 +64,7 @@ impl Recorder {
         let result = match name {
             "socket.accept" => {
                 let offer: Offer = args.offer.parse().map_err(|why| invalid(name, why))?;
-                effects.accept_socket(offer, caller.clone(), state())?;
+                effects.accept_socket(offer, caller.clone(), state()?)?;
                 json!(offer.id.to_string())
             }
             "socket.send" => json!(effects.send_to_sockets(&args.message()?)?),
@@ -70,7 +75,7 @@ impl Recorder {
                 effects.close_socket(socket()?, args.code, &args.reason);
                 json!(null)
             }
-            "socket.set_state" => json!(effects.set_socket_state(socket()?, state())?),
+            "socket.set_state" => json!(effects.set_socket_state(socket()?, state()?)?),
             "socket.get" => {
                 let Some(found) = effects.socket(socket()?) else {
                     return Ok(b"null".to_vec());
