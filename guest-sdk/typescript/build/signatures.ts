@@ -11,16 +11,17 @@ import {
   SymbolFlags,
   type Symbol as TsSymbol,
   type Type,
+  TypeFlags,
 } from 'typescript/sync';
 import { HOOK_PARAMS, REQUEST_SCHEMA, RESPONSE_SCHEMA } from '../src/handler-protocol.ts';
 import type { Setup } from '../src/runtime/handler.ts';
-import type { Schema, Signatures } from '../src/schema.ts';
+import { needsConversion, type Schema, type Signatures } from '../src/schema.ts';
 import { findGrainClasses, type GrainClass } from './classes.ts';
 import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
 import { HiddenFields } from './private.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
-import { flawOfHook, hooksOf, stateOfHook } from './socket-hooks.ts';
+import { flawOfHook, hooksOf, statesOfHook } from './socket-hooks.ts';
 import { isScriptFile, modifiersOf, Origins, STANDARD_LIBRARY } from './sources.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
@@ -132,17 +133,17 @@ function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'>
 }
 
 function readSocketState(types: Types, members: readonly TsSymbol[]): Schema | undefined {
-  let found: Schema | undefined;
-  for (const hook of members.filter((member) => hooksOf(types.origins, member).length > 0)) {
-    const state = stateOfHook(types.origins, hook);
-    if (!state) continue;
-    const schema = schemaOf(types, state, 'input', hook, "the socket's state");
-    if (found && JSON.stringify(found) !== JSON.stringify(schema)) {
-      throw problem(hook, "the socket's state has another type than in the other hook");
-    }
-    found = schema;
-  }
-  return found;
+  const { origins, checker } = types;
+  const hooks = members.filter((member) => hooksOf(origins, member).length > 0);
+  const declared = hooks.flatMap((hook) => statesOfHook(origins, hook).map((state) => ({ hook, state })));
+  const chosen = declared.find(({ state }) => !(state.flags & TypeFlags.Any)) ?? declared[0];
+  if (!chosen) return undefined;
+  const fits = (from: Type, to: Type) => checker.isTypeAssignableTo(from, to);
+  const other = declared.find(({ state }) => !fits(state, chosen.state) || !fits(chosen.state, state));
+  if (other) throw problem(other.hook, "a grain's sockets have one type of state: write `Socket<A | B>` in both hooks");
+  const schema = schemaOf(types, chosen.state, 'input', chosen.hook, "the socket's state");
+  if (!needsConversion(schema)) return schema;
+  throw problem(chosen.hook, "the socket's state must be plain JSON, without dates, maps, sets, bytes or `bigint`");
 }
 
 function readMethod(types: Types, method: TsSymbol): Signatures['methods'][0] {

@@ -20,13 +20,18 @@ export function hooksOf(origins: Origins, member: TsSymbol): HookName[] {
   return names.filter((name) => name === 'onMessage' || name === 'onClose');
 }
 
-/** The `State` of a hook's `Socket<State>`, unless that is `unknown`. A hook without types may get any state. */
-export function stateOfHook({ checker }: Origins, hook: TsSymbol): Type | undefined {
+/** Each `State` of a hook's `Socket<State>`, unless that is `unknown`. A hook without types may get any state. */
+export function statesOfHook({ checker }: Origins, hook: TsSymbol): Type[] {
   const [signature] = checker.getTypeOfSymbol(hook).getNonNullableType().getCallSignatures();
-  const [param] = signature?.getParameters() ?? [];
-  const socket = param && checker.getTypeOfSymbol(param).getNonNullableType();
-  const [state] = socket?.isTypeReference() ? checker.getTypeArguments(socket) : [socket];
-  return state && !(state.flags & TypeFlags.Unknown) ? state : undefined;
+  const sockets = (signature?.getParameters() ?? []).slice(0, 1).flatMap((it) => partsOf(checker.getTypeOfSymbol(it)));
+  return sockets
+    .flatMap((type) => {
+      if (type.flags & TypeFlags.Any) return [type];
+      return type.isTypeReference() && type.getSymbol()?.name === 'Socket'
+        ? checker.getTypeArguments(type).slice(0, 1)
+        : [];
+    })
+    .filter((state) => !(state.flags & TypeFlags.Unknown));
 }
 
 /** What is wrong with a hook's signature, if anything. */
@@ -37,7 +42,6 @@ export function flawOfHook(
   result: Type | undefined,
 ): string | undefined {
   const { checker } = origins;
-  const partsOf = (type: Type) => (type.isUnionType() ? type.getTypes() : [type]);
   const isSocket = (type: Type) => type.getSymbol()?.name === 'Socket' && origins.of(type.getSymbol()) === 'sdk';
   const takesString = (type: Type) => checker.isTypeAssignableTo(checker.getStringType(), type);
   const takesNumber = (type: Type) => checker.isTypeAssignableTo(checker.getNumberType(), type);
@@ -55,4 +59,8 @@ export function flawOfHook(
   }
   const isNothing = !result || result.flags & (UNTYPED | TypeFlags.Void | TypeFlags.Undefined | TypeFlags.Never);
   return isNothing ? undefined : `an \`@${hook}\` method returns nothing: use \`socket.send\` to reply`;
+}
+
+function partsOf(type: Type): readonly Type[] {
+  return type.isUnionType() ? type.getTypes() : [type];
 }

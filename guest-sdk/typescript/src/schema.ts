@@ -57,7 +57,12 @@ const DATE_TIME = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d
 
 /** Whether `JSON.parse` and `JSON.stringify` are enough for the values of a schema. */
 export function isPlain(schema: Schema): boolean {
-  return !/"x-js":"[^u]|\{\}/.test(JSON.stringify(schema));
+  return !needsConversion(schema) && !JSON.stringify(schema).includes('{}');
+}
+
+/** Whether a schema has a type that JSON lacks, other than `undefined`. */
+export function needsConversion(schema: Schema): boolean {
+  return /"x-js":"[^u]/.test(JSON.stringify(schema));
 }
 
 /** Whether the values of a schema may contain bigints. */

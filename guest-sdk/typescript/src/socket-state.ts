@@ -15,33 +15,32 @@ export function declareSocketState(decoder: Decoder): void {
 export function checkedState(given: unknown): unknown {
   const state = given ?? null;
   // The decoder changes its input, so it gets a copy.
-  const copy = JSON.parse(JSON.stringify(state, requireJson));
-  const mismatch = mismatchOf(copy);
-  if (mismatch) throw new TypeError(`the socket's state is not the one that the grain's hooks declare: ${mismatch}`);
+  decoded(JSON.parse(JSON.stringify(state, requireJson)), (mismatch) => {
+    const hint = state === null ? '. Pass `state` to `ctx.accept`, or declare `Socket<State | null>`' : '';
+    return new TypeError(`the socket's state is not the one that the grain's hooks declare: ${mismatch}${hint}`);
+  });
   return state;
 }
 
-/** Only after a breaking deploy can a stored state have another type. */
-export function readState(state: unknown): unknown {
-  const mismatch = decode && mismatchOf(JSON.parse(JSON.stringify(state)));
-  if (mismatch) throw new EffectError('bad_reply', `another revision has stored the socket's state: ${mismatch}`);
+/** Decoding also turns `null` into `undefined` where the type says so, and drops the fields of earlier revisions. */
+export function readState(stored: unknown): unknown {
+  const why = "another revision has stored the socket's state";
   hasFrozen = true;
-  return deeplyFrozen(state);
+  return deeplyFrozen(decoded(stored, (mismatch) => new EffectError('bad_reply', `${why}: ${mismatch}`)));
 }
 
 /** The engine's errors for a frozen object do not say why it is frozen. */
 export function hintForFrozenState(error: Error): string {
   const isOfFrozen = hasFrozen && error instanceof TypeError && /read-only|not extensible/.test(error.message);
-  return isOfFrozen ? "\nIf this is a socket's state, assign a changed copy: `socket.state = { ...socket.state, … }`" : '';
+  const hint = "\nIf this is a socket's state, assign a changed copy: `socket.state = { ...socket.state, … }`";
+  return isOfFrozen ? hint : '';
 }
 
-function mismatchOf(state: unknown): string | undefined {
+function decoded(state: unknown, errorFor: (mismatch: string) => Error): unknown {
   try {
-    decode?.(state);
-    return undefined;
+    return decode ? decode(state) : state;
   } catch (error) {
-    if (error instanceof Mismatch) return `expected ${error.expected} at \`state${error.path}\``;
-    throw error;
+    throw error instanceof Mismatch ? errorFor(`expected ${error.expected} at \`state${error.path}\``) : error;
   }
 }
 

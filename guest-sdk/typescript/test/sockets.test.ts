@@ -195,7 +195,8 @@ test('a hook that cannot work does not build', () => {
     ['@onMessage @onClose m() {}', /cannot have both/],
     ['m(socket: Socket) {}', /take its `id` for `ctx.socket`/],
     ['@onClose m() {} @onClose n() {}', /`A.n` cannot have `@onClose`: `m` already has it/],
-    ['@onMessage m(s: Socket<string>) {} @onClose n(s: Socket<number>) {}', /another type than in the other hook/],
+    ['@onMessage m(s: Socket<string>) {} @onClose n(s: Socket<number>) {}', /one type of state/],
+    ['@onClose m(s: Socket<{ at: Date }>) {}', /must be plain JSON/],
     ['@onMessage @task m() {}', /it is a task/],
     ['@onMessage m() {}', /needs `edition = 2`/, '1'],
   ] as [string, RegExp, string?][]) {
@@ -227,20 +228,24 @@ test('accepting and then returning another response is logged, unless that is a 
 });
 
 test('a state needs a declared type, and another revision cannot misread it', async () => {
-  const room = (hook: string, state: string) => {
-    const script = `import { ctx, grain, http, onMessage, type Socket } from 'granary-sdk';
+  const room = (hook: string, state: string, closeHook = 'unknown') => {
+    const script = `import { ctx, grain, http, onClose, onMessage, type Socket } from 'granary-sdk';
       @grain export class Room {
         @http join(request: Request): Response { return ctx.accept(request, { state: ${state} }).response; }
-        @onMessage hear(socket: ${hook}): void { socket.send(JSON.stringify(socket.state)); }
+        @onMessage hear(socket: ${hook}): void { socket.send(String(socket.state)); }
+        @onClose leave(_socket: ${closeHook}): void {}
       }`;
     return build({ 'a.ts': script, 'tsconfig.json': source('templates/project/tsconfig.json') }, '2');
   };
   const { host } = start(room('Socket', '1'));
   const connect = () => host.connect<{ join(request: Request): Response }>('room', 'a').join('https://a.test/');
   await assert.rejects(connect(), /declare the type of a socket's state/);
-  host.deploy(room('Socket<number>', '1'));
+  host.deploy(room('Socket<number | undefined>', 'undefined', 'any'));
   const old = await connect();
-  host.deploy(room('Socket<{ name: string }>', "{ name: 'ann' }"));
+  old.send('');
+  assert.deepEqual(old.receiveAll(), ['undefined']);
+  host.deploy(room('Socket<{ name: string }>', 'undefined', 'Socket<Readonly<{ name: string }>>'));
+  await assert.rejects(connect(), /Pass `state` to `ctx.accept`/);
   old.send('');
   assert.deepEqual([old.receiveAll(), old.closed], [[], { code: 1011, reason: 'bad_reply' }]);
 });

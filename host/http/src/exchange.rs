@@ -93,6 +93,8 @@ where
         match code {
             // By OpenTelemetry's conventions, a 4xx is the client's error and leaves the server span's status unset.
             Some(code) if !response.status().is_server_error() => span.set_attribute("granary.code", code.as_str()),
+            // A handler's own response has no code.
+            None if response.status().is_server_error() => span.fail(Code::GuestError.as_str()),
             code => span.fail_with(code),
         }
     }
@@ -129,7 +131,7 @@ fn begin_span(
     let name = || match is_call {
         true => format!("{verb} {}{{type}}/{{key}}/{{method}}", path::PREFIX),
         // OpenTelemetry's name for a request whose route is unknown. Here the guest may have its own router.
-        false => verb.to_owned(),
+        false => verb.replace("_OTHER", "HTTP"),
     };
     let (part_of, mut span) = api.spans.begin_request(id, caller, name);
     if let Some(span) = &mut span {

@@ -116,11 +116,9 @@ pub fn keeps_sockets(old: &Contract, new: &Contract) -> bool {
 }
 
 fn of_socket_state(old: &Contract, new: &Contract) -> Vec<Finding> {
-    let Some(taken) = &new.description.socket_state else {
-        return Vec::new();
-    };
+    // A revision without a state must not inherit one, or the next revision would be compared with the wrong schema.
     let null = json!({ "type": "null" });
-    let given = old.description.socket_state.as_ref().unwrap_or(&null);
+    let [given, taken] = [old, new].map(|it| it.description.socket_state.as_ref().unwrap_or(&null));
     schema::compare(given, taken, Side::Stored)
 }
 

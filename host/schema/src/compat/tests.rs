@@ -457,7 +457,7 @@ fn a_revision_must_read_the_states_of_open_sockets() {
     for (old, new, fits) in [
         (&named, &colored, true),
         (&colored, &named, true),
-        (&named, &Value::Null, true),
+        (&named, &Value::Null, false),
         (&Value::Null, &nullable, true),
         (&Value::Null, &named, false),
         (&nullable, &named, false),
@@ -472,7 +472,7 @@ fn a_revision_must_read_the_states_of_open_sockets() {
     let without_sockets = contract("committed", json!([]));
     assert_eq!(differences(&without_sockets, &with_sockets("hear", &named)), [""; 0]);
     assert_eq!(
-        differences(&with_sockets("hear", &named), &without_sockets),
+        differences(&with_sockets("hear", &Value::Null), &without_sockets),
         ["`hear` was removed"]
     );
 }
