@@ -225,6 +225,8 @@ fn a_state_needs_a_declared_type() {
     let described = String::from_utf8(granary_sdk::describe::json::<Ticker>()).unwrap();
     assert!(described.contains(r#""socket_state":{"#) && described.contains("uint8"));
     let host = Host::new().with::<Undeclared>();
-    let refusal = host.connect::<Undeclared>("a", "join", handshake("/")).unwrap_err();
-    assert!(format!("{refusal:?}").contains("socket_state = State"), "{refusal:?}");
+    let Err(ConnectError::Refused(response)) = host.connect::<Undeclared>("a", "join", handshake("/")) else {
+        panic!("expected the handler's own response");
+    };
+    assert!(String::from_utf8_lossy(response.body()).contains("socket_state = State"));
 }
