@@ -13,7 +13,7 @@ use granary_tests::mounts::APP;
 use granary_tests::portal::{publish, refuses_or_closes_for_another_state};
 use granary_tests::secrets::Key;
 use granary_tests::{Host, built, cli};
-use tempfile::{NamedTempFile, TempDir};
+use tempfile::TempDir;
 
 use crate::own_crate::new;
 use crate::typescript::{has_tools, link_packages};
@@ -74,9 +74,8 @@ fn typescript_does_the_same() {
 #[test]
 fn a_deploy_that_removes_a_handler_names_its_mount() {
     let (host, _key) = rust_host(&[]);
-    let counter = NamedTempFile::with_suffix(".wasm").unwrap();
-    fs::write(&counter, built::module_bytes("counter")).unwrap();
-    let refused = cli::granary(&host, &["deploy", counter.path().to_str().unwrap(), "--type", "portal"]);
+    let counter = built::module("counter");
+    let refused = cli::granary(&host, &["deploy", counter.to_str().unwrap(), "--type", "portal"]);
     let says = "`stripe` was removed, and is mounted at `/stripe/{key}`";
     assert!(refused.code != 0 && refused.stderr.contains(says), "{}", refused.stderr);
     let unclear = cli::granary(&host, &["secret", "set", "portal", "stripe"]);

@@ -29,6 +29,7 @@ import { defaultTypeName } from '../src/decorators.ts';
 import { assignmentOperator } from './changes.ts';
 import type { GrainClass } from './classes.ts';
 import type { Anchors } from './positions.ts';
+import { partsOf } from './schemas.ts';
 import { descendants, type Edit, hasKeyword, type Origins } from './sources.ts';
 import { addressingFunction } from './statements.ts';
 
@@ -170,9 +171,8 @@ export class Isolation {
     if (isIdentifier(node)) return ['Reflect', 'eval'].includes(node.text);
     if (!isElementAccessExpression(node) || isStringLiteralLikeNode(node.argumentExpression)) return false;
     const type = this.origins.checker.getTypeAtLocation(node).getNonNullableType();
-    const parts = type.isUnionType() ? type.getTypes() : [type];
     const isUnknown = TypeFlags.Any | TypeFlags.Unknown | TypeFlags.InstantiableNonPrimitive;
-    return parts.some((part) => part.flags & isUnknown || part.getCallSignatures().length > 0);
+    return partsOf(type).some((part) => part.flags & isUnknown || part.getCallSignatures().length > 0);
   }
 }
 

@@ -213,9 +213,7 @@ export class Schemas {
       if (isInherited || omitted.includes(member.name) || !isNamed(member)) continue;
       if (hidden.includes(member.name)) continue;
       const declared = this.#checker.getTypeOfSymbol(member);
-      const mayBeAbsent = (declared.isUnionType() ? declared.getTypes() : [declared]).some(
-        ({ flags }) => flags & NOTHING,
-      );
+      const mayBeAbsent = partsOf(declared).some(({ flags }) => flags & NOTHING);
       if (!mayBeAbsent && !(member.flags & SymbolFlags.Optional)) required.push(member.name);
       const description = this.#checker.getDocumentationCommentOfSymbol(member);
       properties.push([member.name, { ...this.#derive(declared), ...(description ? { description } : {}) }]);
@@ -246,4 +244,9 @@ function orUndefined(schema: Schema): Schema {
   const alternatives = schema.anyOf ?? [schema];
   const acceptsNull = Object.keys(schema).length === 0 || alternatives.some(({ type }) => type === 'null');
   return acceptsNull ? schema : { anyOf: [...alternatives, { type: 'null', 'x-js': 'undefined' }] };
+}
+
+/** The alternatives of a union, or else the type itself. */
+export function partsOf(type: Type): readonly Type[] {
+  return type.isUnionType() ? type.getTypes() : [type];
 }

@@ -2,7 +2,7 @@
 
 import { isDecorator } from 'typescript/ast';
 import { SymbolFlags, type Symbol as TsSymbol, type Type, TypeFlags } from 'typescript/sync';
-import { declarationOf } from './schemas.ts';
+import { declarationOf, partsOf } from './schemas.ts';
 import { modifiersOf, type Origins } from './sources.ts';
 
 export type HookName = 'onMessage' | 'onClose';
@@ -59,8 +59,4 @@ export function flawOfHook(
   }
   const isNothing = !result || result.flags & (UNTYPED | TypeFlags.Void | TypeFlags.Undefined | TypeFlags.Never);
   return isNothing ? undefined : `an \`@${hook}\` method returns nothing: use \`socket.send\` to reply`;
-}
-
-function partsOf(type: Type): readonly Type[] {
-  return type.isUnionType() ? type.getTypes() : [type];
 }
