@@ -447,3 +447,77 @@ pub use granary_sdk_macros::on_message;
 ///
 #[doc(inline)]
 pub use granary_sdk_macros::on_close;
+
+/// Marks the method that returns a grain's [row](crate::rows), and declares indexes over it.
+///
+/// ```
+/// use granary_sdk::access::User;
+/// use granary_sdk::prelude::*;
+/// use granary_sdk::serde_json::{Value, json};
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Ticket {
+///     summary: Option<Summary>,
+///     comments: Vec<String>,
+/// }
+///
+/// #[derive(Clone, Serialize, Deserialize, JsonSchema)]
+/// pub struct Summary {
+///     number: u32,
+///     owner: String,
+///     tags: Vec<String>,
+/// }
+///
+/// #[grain(edition = 2)]
+/// impl Ticket {
+///     #[row(
+///         unique(by_number(number)),
+///         index(by_tag(tags)),
+///         index(by_owner(owner, number), users(owner = "sub", fields(number))),
+///     )]
+///     pub fn row(&self) -> Option<Summary> {
+///         self.summary.clone()
+///     }
+///
+///     pub fn open(&mut self, number: u32, owner: String, tags: Vec<String>) {
+///         self.summary = Some(Summary { number, owner, tags });
+///     }
+/// }
+///
+/// let host = granary_sdk::testing::Host::new().with::<Ticket>();
+/// host.grain::<Ticket>("t-17").open(17, "ann".into(), vec!["printer".into()])?;
+///
+/// let ann = host.user(User::new("ann"));
+/// let own = ann.find::<Ticket>().by_owner().equals("ann").decode::<Value>().all()?;
+/// assert_eq!(own[0].row, json!({"number": 17}));
+/// # Ok::<(), CallError>(())
+/// ```
+///
+/// The method is a [read](macro@crate::read) without arguments that returns a struct, or an `Option` of one: a grain
+/// that returns `None` has no row. The host calls it at the end of every turn that commits, so it must be quick, and
+/// cannot call other grains or have effects. If it fails, or its row has more than 16 KiB of JSON, the turn is rolled
+/// back with `bad_row`. It requires edition 2, and a type that is neither stateless nor volatile.
+///
+/// | Option | Declares |
+/// |---|---|
+/// | `index(NAME(FIELD, ...))` | An index over one to eight fields. One of them can be a list, whose elements are indexed |
+/// | `unique(NAME(FIELD, ...))` | An index in which no two grains have the same values, unless one of them is `None` |
+///
+/// A type has at most 16 indexes. Their fields are booleans, numbers, decimals, times, strings or enums without data,
+/// or `Option`s or lists of those.
+///
+/// A `FIELD` is the Rust name of a field, and clients see the name that `#[serde(rename)]` or `rename_all` gives it.
+/// Write the JSON name as a string, as in `by_city("cityName")`, for a field that is flattened, or that is renamed in a
+/// struct which does not use the prelude's `Serialize` derive. A name that the row's schema lacks fails the deploy, and
+/// panics in the test host.
+///
+/// `users(...)` after an index's fields opens it to end users:
+///
+/// | Option | Meaning |
+/// |---|---|
+/// | `FIELD = "CLAIM"` | A lookup must have this field equal to the user's claim, or to an element of it. For the index's first fields. **Without one, every signed-in user sees every row** |
+/// | `fields(FIELD, ...)` | The fields that users see. Required, and must include the index's other fields, which its order reveals |
+/// | `visitors` | [Visitors](crate::access::User::is_visitor) count as users |
+///
+#[doc(inline)]
+pub use granary_sdk_macros::row;

@@ -41,6 +41,7 @@ use crate::testing as outside;
 /// |---|---|
 /// | Identity | [`key`](Self::key), [`request_id`](Self::request_id), [`caller`](Self::caller), [`user`](Self::user) |
 /// | Calls | [`grain`](Self::grain), [`prepare`](Self::prepare), [`all`](Self::all), [`run`](Self::run) |
+/// | Indexes | [`find`](Self::find), [`find_in`](Self::find_in), [`claim`](Self::claim) |
 /// | Messages | [`send`](Self::send), [`send_after`](Self::send_after), [`send_call`](Self::send_call) |
 /// | Schedules | [`schedule`](Self::schedule), [`cancel_schedule`](Self::cancel_schedule) |
 /// | HTTP | [`fetch`](Self::fetch), [`cancel_fetch`](Self::cancel_fetch), [`config`](Self::config) |

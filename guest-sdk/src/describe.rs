@@ -28,12 +28,13 @@ use schemars::{JsonSchema, Schema};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
+use crate::rows::description::RowDescription;
 use crate::tasks::executor::TaskOptions;
 use crate::{CalleeError, Durability, Grain, Placement};
 
 /// Returns the UTF-8 JSON that the module of `G` reports to the host: its [`Description`], with
-/// [`Grain::FORMER_NAMES`], its tasks, handlers and socket hooks, and with [`Grain::EDITION`] and [`Grain::RETRY_FOR`]
-/// from edition 2 on.
+/// [`Grain::FORMER_NAMES`], its tasks, handlers, socket hooks and row, and with [`Grain::EDITION`] and
+/// [`Grain::RETRY_FOR`] from edition 2 on.
 ///
 /// ```
 /// # use granary_sdk::prelude::*;
@@ -61,6 +62,8 @@ pub fn json<G: Grain>() -> Vec<u8> {
         retry_for: Option<&'static str>,
         #[serde(skip_serializing_if = "Option::is_none")]
         socket_state: Option<Schema>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        row: Option<RowDescription>,
         #[serde(flatten)]
         description: Description,
     }
@@ -72,6 +75,7 @@ pub fn json<G: Grain>() -> Vec<u8> {
             edition: G::EDITION,
             retry_for: G::RETRY_FOR,
             socket_state: G::SOCKET_STATE.map(|schema| schema()),
+            row: G::ROW.map(|row| row()),
             description: G::describe(),
         };
         serde_json::to_vec(&described).expect("a description is made of texts and schemas only")

@@ -386,6 +386,12 @@ impl<E> CallError<E> {
         self.code() == CANCELLED
     }
 
+    /// Returns whether the call or [claim](crate::Context::claim) failed because another grain has a
+    /// [unique value](crate::rows#unique-values).
+    pub fn is_duplicate(&self) -> bool {
+        self.code() == "duplicate"
+    }
+
     pub(crate) fn bad_arguments(message: String) -> Self {
         Self::failed("bad_arguments", message)
     }
@@ -419,14 +425,17 @@ pub(crate) const CANCELLED_IN_DOUBT: &str = "the task was cancelled, and its cal
 
 /// Codes of calls whose turn did not run, or ran and left no trace in its grain. A host never uses them for a call
 /// whose outcome is unknown.
-const WITHOUT_EFFECT: [&str; 20] = [
+const WITHOUT_EFFECT: [&str; 24] = [
     "bad_arguments",
+    "bad_row",
     "chain_too_deep",
     "deadlock",
     "disk_reserve",
+    "duplicate",
     "forbidden",
     "idempotency_full",
     "idempotency_mismatch",
+    "incomplete",
     "internal_method",
     "mailbox_full",
     "memory_limit",
@@ -438,6 +447,7 @@ const WITHOUT_EFFECT: [&str; 20] = [
     "trap",
     "turn_timeout",
     "unauthenticated",
+    "unknown_index",
     "unknown_method",
     "unknown_type",
 ];

@@ -4,6 +4,7 @@
 
 use serde::Serialize;
 
+use crate::rows::description::RowDescription;
 use crate::saved::{self, SavedState};
 use crate::saving::Passage;
 use crate::tasks::Task;
@@ -141,6 +142,9 @@ pub trait Grain: Sized + 'static {
     /// Makes the schema of `#[grain(socket_state = T)]`.
     #[doc(hidden)]
     const SOCKET_STATE: Option<fn() -> schemars::Schema> = None;
+    /// Describes the `#[row]` method and its indexes.
+    #[doc(hidden)]
+    const ROW: Option<fn() -> RowDescription> = None;
     /// The function that fills the statics shared by all grains of a revision: `#[grain(init = path)]`.
     const INIT_HOOK: Option<fn()> = None;
     /// `None` unless the type has a task.

@@ -123,6 +123,10 @@
 //! [`Context::all`] makes several calls concurrently. After a failed call, [`CallError::committed`] tells whether it
 //! took effect.
 //!
+//! # Finding grains by value
+//!
+//! A [`#[row]`](macro@row) method declares indexes and unique values, and [`Context::find`] searches them. See [`rows`].
+//!
 //! # Schedules, HTTP requests and events
 //!
 //! Like messages, these [`effects`] are part of the turn's commit:
@@ -236,6 +240,7 @@ pub mod log;
 mod propagate;
 mod records;
 mod reply;
+pub mod rows;
 mod saved;
 mod saving;
 #[cfg(feature = "http")]
@@ -265,7 +270,7 @@ pub use saved::{SavedState, StateError};
 pub use ::http;
 #[cfg(doc)]
 pub use attributes::{
-    callback, check, formerly, http, internal, on_close, on_join, on_leave, on_message, signal, task, topic, users,
+    callback, check, formerly, http, internal, on_close, on_join, on_leave, on_message, row, signal, task, topic, users,
 };
 /// Defines a grain type from an `impl` block of a non-generic struct or enum.
 ///
@@ -320,6 +325,7 @@ pub use attributes::{
 /// | [`#[on_join]`](macro@on_join), [`#[on_leave]`](macro@on_leave) | A user connected or disconnected |
 /// | [`#[http]`](macro@http) | The method handles HTTP requests |
 /// | [`#[on_message]`](macro@on_message), [`#[on_close]`](macro@on_close) | A WebSocket has a message, or has closed |
+/// | [`#[row]`](macro@row) | The method returns the grain's row, and declares indexes over it |
 /// | [`#[formerly]`](macro@formerly) | Calls and pending work under an earlier name reach the method |
 /// | [`#[check]`](macro@check) | The function validates the state after an upgrade |
 /// | [`#[topic]`](macro@topic), on the block | Declares a stream of events |
@@ -454,6 +460,8 @@ pub mod __private {
     pub use crate::handlers::wire::{WireRequest, WireResponse};
     pub use crate::instance::Instance;
     pub use crate::propagate::{AnyOperand, Operand, TypedCallError, Unchanged, Untyped};
+    pub use crate::rows::claim;
+    pub use crate::rows::description::{IndexDescription, IndexRule, NotRenamed, RowDescription, json_name};
     pub use crate::saved::{FromSaved, Migrated, migrate_older, migrate_one, migrate_other};
     pub use crate::saving::Passage;
     pub use crate::selection::{If, Select, check_exports, is_selected, name_line};

@@ -12,6 +12,7 @@
 mod features;
 mod readable;
 mod remote;
+mod renamed;
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, format_ident, quote};
@@ -42,6 +43,7 @@ pub(crate) fn serialize(input: &DeriveInput) -> TokenStream {
     let underived = underived(input);
     let doc = docs::text(&input.attrs);
     let features = features::checks(input, &quote!(is_serializable));
+    let renamed = renamed::constant(input);
     let implementation = match remote::of(input) {
         Some(remote) => remote::serialize(input, copy_ident, &remote, &generics),
         None => quote! {
@@ -73,6 +75,7 @@ pub(crate) fn serialize(input: &DeriveInput) -> TokenStream {
                 // `#[grain]` on an `impl` block cannot see the doc comment on the type.
                 #[doc(hidden)]
                 pub const GRANARY_DOC: &'static str = #doc;
+                #renamed
             }
         };
     }

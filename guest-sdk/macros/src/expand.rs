@@ -47,12 +47,14 @@ fn expand(options: TokenStream, block: TokenStream) -> Result<TokenStream> {
     let client = client::expand(&grain);
     let effects = effects::expand(&grain);
     let task_client = tasks::client(&grain);
+    let rows = crate::rows::clients(&grain);
     Ok(quote! {
         #block
         #implementation
         #client
         #effects
         #task_client
+        #rows
         #mistakes
     })
 }
@@ -173,6 +175,7 @@ fn acts(grain: &GrainBlock) -> TokenStream {
     let handlers = handlers::constant(&grain.methods);
     let socket_hooks = crate::sockets::constant(&grain.methods);
     let socket_state = crate::sockets::state_constant(&grain.options);
+    let row = crate::rows::constant(&grain.methods);
     let tasks = tasks::implementation(grain);
     quote! {
         #upgrade
@@ -180,6 +183,7 @@ fn acts(grain: &GrainBlock) -> TokenStream {
         #handlers
         #socket_hooks
         #socket_state
+        #row
         #describe
         #activate
         #dispatch

@@ -20,6 +20,7 @@ mod own_errors;
 mod parse;
 mod presence;
 mod propagate;
+mod rows;
 mod signature;
 mod sockets;
 mod stored_results;
@@ -129,5 +130,5 @@ macro_rules! inert_attributes {
 }
 
 inert_attributes!(
-    callback, check, formerly, http, internal, on_close, on_join, on_leave, on_message, signal, task, topic, users
+    callback, check, formerly, http, internal, on_close, on_join, on_leave, on_message, row, signal, task, topic, users
 );

@@ -11,6 +11,7 @@ use crate::formerly;
 use crate::handlers;
 use crate::options::{NAME_RULE, Options, ReadOptions, is_type_name};
 use crate::presence;
+use crate::rows;
 use crate::signature::{Activate, Method, parse_activate, parse_check, parse_method, plain};
 use crate::sockets;
 use crate::tasks;
@@ -177,6 +178,8 @@ pub(crate) struct Marks {
     /// `#[task]` and `#[signal]`.
     task_role: [Option<Attribute>; 2],
     formerly: Vec<Attribute>,
+    row: Vec<Attribute>,
+    conditional_row: Option<Attribute>,
     /// One of these inside a `#[cfg_attr]`.
     conditional: Option<Attribute>,
 }
@@ -185,6 +188,7 @@ impl Marks {
     /// Takes the marks off a function: outside of this macro they are mistakes.
     pub(crate) fn take(attrs: &mut Vec<Attribute>) -> Self {
         let formerly = attrs.extract_if(.., |attr| is_mark(attr.path(), "formerly")).collect();
+        let row = attrs.extract_if(.., |attr| is_mark(attr.path(), "row")).collect();
         let mut take = |is_it: fn(&Attribute) -> bool| {
             let place = attrs.iter().position(is_it)?;
             Some(attrs.remove(place))
@@ -209,7 +213,9 @@ impl Marks {
                 take(|attr| is_mark(attr.path(), "signal")),
             ],
             formerly,
-            conditional: take(is_conditional_mark),
+            row,
+            conditional_row: take(|attr| is_conditional_mark(attr, &["row"])),
+            conditional: take(|attr| is_conditional_mark(attr, &["read", "check", "internal", "callback"])),
         }
     }
 
@@ -221,7 +227,11 @@ impl Marks {
         options: Option<&Options>,
         earlier: &[Method],
     ) -> Result<Method> {
-        let read = self.read.as_ref().map(ReadOptions::parse).transpose()?;
+        let mut read = self.read.as_ref().map(ReadOptions::parse).transpose()?;
+        if !self.row.is_empty() {
+            rows::check_receiver(function)?;
+            read.get_or_insert_default();
+        }
         let method = parse_method(function, read, self.task_role[0].is_some(), grain)?;
         let method = restrict(method, self.internal, self.callback)?;
         let method = users::open(method, self.users)?;
@@ -229,7 +239,8 @@ impl Marks {
         let method = formerly::rename(method, &self.formerly)?;
         let method = tasks::mark(method, self.task_role, options)?;
         let method = sockets::hook(method, self.socket, options, earlier)?;
-        handlers::mark(method, self.http, options)
+        let method = handlers::mark(method, self.http, options)?;
+        rows::mark(method, &self.row, options, earlier)
     }
 
     fn check_placement(&self, function: &ImplItemFn) -> Result<()> {
@@ -240,10 +251,15 @@ impl Marks {
                  each with its own `#[cfg]`",
             ));
         }
+        if let Some(conditional) = &self.conditional_row {
+            let why = "`#[row]` cannot be conditional: write the method twice, each with its own `#[cfg]`";
+            return Err(Error::new_spanned(conditional, why));
+        }
         if matches!(role(function, self), Role::Method) {
             return Ok(());
         }
         let for_methods = [
+            (self.row.first(), "`#[row]` must be on a `pub fn` that takes `&self`"),
             (
                 self.users.as_ref(),
                 "`#[users]` must be on a `pub fn` that takes `&self` or `&mut self`",
@@ -286,13 +302,9 @@ fn is_mark(path: &Path, name: &str) -> bool {
     is_last && (path.segments.len() == 1 || path.segments[0].ident == "granary_sdk")
 }
 
-fn is_conditional_mark(attr: &Attribute) -> bool {
+fn is_conditional_mark(attr: &Attribute, names: &[&str]) -> bool {
     let parts = attr.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated);
-    let is_mark = |meta: &Meta| {
-        ["read", "check", "internal", "callback"]
-            .iter()
-            .any(|name| is_mark(meta.path(), name))
-    };
+    let is_mark = |meta: &Meta| names.iter().any(|name| is_mark(meta.path(), name));
     // The first part is the condition.
     attr.path().is_ident("cfg_attr") && parts.is_ok_and(|parts| parts.iter().skip(1).any(is_mark))
 }

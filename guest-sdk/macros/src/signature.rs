@@ -7,6 +7,7 @@ use syn::{
 use crate::docs;
 use crate::effects::Access;
 use crate::options::ReadOptions;
+use crate::rows::Index;
 use crate::tasks::{self, TaskRole};
 use crate::types::{self, bare, is_context, is_named, owned, result_parts, speaks_of_context};
 use crate::users::UserRule;
@@ -36,6 +37,8 @@ pub(crate) struct Method {
     pub(crate) is_handler: bool,
     /// `message` or `close` for a socket hook.
     pub(crate) socket: Option<&'static str>,
+    /// Set for the `#[row]` method.
+    pub(crate) indexes: Option<Vec<Index>>,
     pub(crate) takes_context: bool,
     pub(crate) params: Vec<Param>,
     pub(crate) value: Type,
@@ -127,6 +130,7 @@ pub(crate) fn parse_method(
         task_role: None,
         is_handler: false,
         socket: None,
+        indexes: None,
         takes_context,
         params,
         value,

@@ -31,5 +31,9 @@ const _: () = {
     impl<'a, T: Copy + ::granary_sdk::serde::Serialize> Pair<'a, T> {
         #[doc(hidden)]
         pub const GRANARY_DOC: &'static str = "A pair.";
+        #[doc(hidden)]
+        pub const GRANARY_RENAMED: &'static [(&'static str, &'static str)] = &[
+            ("left", "l"),
+        ];
     }
 };

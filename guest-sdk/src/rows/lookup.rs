@@ -1,0 +1,359 @@
+//! Builds a lookup, and runs it for one page or for all.
+
+use std::marker::PhantomData;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use super::{Found, Page, unwritable};
+use crate::{CallError, Context, finite};
+
+/// The most rows that the host returns in a page.
+const MAX_PAGE_ROWS: usize = 1000;
+
+/// A search in one index, for rows of type `R`. [`Context::find`] starts one.
+///
+/// | Purpose | Methods |
+/// |---|---|
+/// | The first fields | [`equals`](Self::equals), once for each |
+/// | The next field | [`prefix`](Self::prefix), or [`gt`](Self::gt), [`gte`](Self::gte), [`lt`](Self::lt), [`lte`](Self::lte) |
+/// | Options | [`descending`](Self::descending), [`limit`](Self::limit), [`cursor`](Self::cursor), [`partial`](Self::partial) |
+/// | Running it | [`first`](Self::first), [`all`](Self::all), [`rows`](Self::rows), [`page`](Self::page) |
+///
+/// ```
+#[doc = include_str!("example.txt")]
+/// let good = ctx.find::<Player>().by_team().equals("red").gte(8).all()?;
+/// assert_eq!(good[0].row.name, "bob");
+/// # Ok::<(), CallError>(())
+/// ```
+///
+/// Rows are in the order of the index's fields, and then of their grains' keys. In an index over a list, a row appears
+/// once for each element that matches.
+///
+/// During an upgrade, some rows were written by the earlier revision. Make a new field an `Option` or give it a
+/// `#[serde(default)]`, or those rows fail the lookup with `bad_reply`.
+#[derive(Debug)]
+#[must_use = "a lookup does nothing until you call `first`, `all`, `rows` or `page`"]
+pub struct Lookup<'c, R> {
+    ctx: &'c Context,
+    grain_type: String,
+    request: Request,
+    /// Why the lookup cannot be sent.
+    mistake: Option<String>,
+    row: PhantomData<fn() -> R>,
+}
+
+/// The host takes a `null` for an absent field.
+#[derive(Debug, Clone, Default, Serialize)]
+struct Request {
+    index: String,
+    equals: Vec<Box<RawValue>>,
+    prefix: Option<String>,
+    gt: Option<Box<RawValue>>,
+    gte: Option<Box<RawValue>>,
+    lt: Option<Box<RawValue>>,
+    lte: Option<Box<RawValue>>,
+    order: Option<&'static str>,
+    limit: Option<usize>,
+    cursor: Option<String>,
+    partial: bool,
+}
+
+/// The iterator of [`Lookup::rows`], which has an example. It ends after an error.
+#[derive(Debug)]
+#[must_use = "a lookup's rows are not read until you iterate"]
+pub struct Rows<'c, R> {
+    /// The lookup of the next page, if there is one.
+    next: Option<Lookup<'c, R>>,
+    page: std::vec::IntoIter<Found<R>>,
+    /// How many rows the limit allows in further pages.
+    left: Option<usize>,
+}
+
+impl<'c, R> Lookup<'c, R> {
+    pub(super) fn new(ctx: &'c Context, grain_type: &str, index: &str) -> Self {
+        Self {
+            ctx,
+            grain_type: grain_type.to_owned(),
+            request: Request {
+                index: index.to_owned(),
+                ..Request::default()
+            },
+            mistake: None,
+            row: PhantomData,
+        }
+    }
+
+    /// Requires the next field of the index to equal `value`. For a list, one of its elements must.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// let nines = ctx.find::<Player>().by_team().equals("red").equals(9).all()?;
+    /// assert_eq!(nines.len(), 1);
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn equals(mut self, value: impl Serialize) -> Self {
+        let Request {
+            prefix,
+            gt,
+            gte,
+            lt,
+            lte,
+            ..
+        } = &self.request;
+        // The value would take the field that the range was meant for.
+        if prefix.is_some() || [gt, gte, lt, lte].iter().any(|bound| bound.is_some()) {
+            self.mistake = Some("a lookup's `equals` must come before its prefix or bounds".to_owned());
+        }
+        let value = self.encode(&value);
+        self.request.equals.extend(value);
+        self
+    }
+
+    /// Requires the next field, a text, to start with `prefix`. It cannot be combined with bounds.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// let found = ctx.find::<Player>().by_name().prefix("an").all()?;
+    /// assert_eq!(found[0].row.name, "ann");
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.request.prefix = Some(prefix.into());
+        self
+    }
+
+    /// Requires the next field to be greater than `value`. A field that is `None` never is, and a `value` of `None`
+    /// sets no bound.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// assert_eq!(ctx.find::<Player>().by_team().equals("red").gt(7).all()?.len(), 1);
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn gt(mut self, value: impl Serialize) -> Self {
+        self.request.gt = self.encode(&value);
+        self
+    }
+
+    /// Requires the next field to be at least `value`. A field that is `None` never is.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// assert_eq!(ctx.find::<Player>().by_team().equals("red").gte(7).all()?.len(), 2);
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn gte(mut self, value: impl Serialize) -> Self {
+        self.request.gte = self.encode(&value);
+        self
+    }
+
+    /// Requires the next field to be less than `value`. A field that is `None` never is.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// assert_eq!(ctx.find::<Player>().by_team().equals("red").lt(9).all()?.len(), 1);
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn lt(mut self, value: impl Serialize) -> Self {
+        self.request.lt = self.encode(&value);
+        self
+    }
+
+    /// Requires the next field to be at most `value`. A field that is `None` never is.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// assert_eq!(ctx.find::<Player>().by_team().equals("red").gte(7).lte(9).all()?.len(), 2);
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn lte(mut self, value: impl Serialize) -> Self {
+        self.request.lte = self.encode(&value);
+        self
+    }
+
+    /// Reverses the order.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// let best = ctx.find::<Player>().by_team().equals("red").descending().first()?;
+    /// assert_eq!(best.unwrap().row.score, 9);
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn descending(mut self) -> Self {
+        self.request.order = Some("desc");
+        self
+    }
+
+    /// Returns at most this many rows. For a [`page`](Self::page), the limit is from 1 to 1,000, and 100 by default.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// assert_eq!(ctx.find::<Player>().by_name().limit(1).all()?.len(), 1);
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn limit(mut self, rows: usize) -> Self {
+        self.request.limit = Some(rows);
+        self
+    }
+
+    /// Continues after the page that returned `cursor`, or starts at the beginning for `None`. Apart from its limit, the
+    /// lookup must be the same. [`page`](Self::page) has an example.
+    pub fn cursor(mut self, cursor: impl Into<Option<String>>) -> Self {
+        self.request.cursor = cursor.into();
+        self
+    }
+
+    /// Returns the rows that are available instead of failing with `incomplete`. Only a [`page`](Self::page) tells
+    /// whether any may be missing.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// let page = ctx.find::<Player>().by_name().partial().page()?;
+    /// for missing in &page.missing {
+    ///     log::warn!("some players may be missing: {}", missing.detail);
+    /// }
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn partial(mut self) -> Self {
+        self.request.partial = true;
+        self
+    }
+
+    /// Decodes the rows as another type, such as one with only the fields that an end user sees in a test.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// use granary_sdk::serde_json::Value;
+    ///
+    /// let rows = ctx.find::<Player>().by_name().decode::<Value>().all()?;
+    /// assert_eq!(rows[0].row["name"], "ann");
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn decode<T>(self) -> Lookup<'c, T> {
+        Lookup {
+            ctx: self.ctx,
+            grain_type: self.grain_type,
+            request: self.request,
+            mistake: self.mistake,
+            row: PhantomData,
+        }
+    }
+
+    /// Refuses NaN in every edition, because it would become `null` and so lift a bound.
+    fn encode(&mut self, value: &impl Serialize) -> Option<Box<RawValue>> {
+        let json = finite::check(value).and_then(|()| serde_json::value::to_raw_value(value));
+        json.map_err(|error| self.mistake = Some(unwritable(&error))).ok()
+    }
+}
+
+impl<'c, R: DeserializeOwned> Lookup<'c, R> {
+    /// Returns the first row. With a value for each field of a unique index, that is the grain which has them.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// let ann = ctx.find::<Player>().by_name().equals("ann").first()?.unwrap();
+    /// assert_eq!((ann.key.as_str(), ann.row.score), ("1", 7));
+    /// # Ok::<(), CallError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`page`](Self::page).
+    pub fn first(self) -> Result<Option<Found<R>>, CallError> {
+        self.limit(1).rows().next().transpose()
+    }
+
+    /// Returns the rows of all pages, up to the [`limit`](Self::limit). They must fit into the grain's memory.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// assert_eq!(ctx.find::<Player>().by_team().equals("red").all()?.len(), 2);
+    /// # Ok::<(), CallError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`page`](Self::page).
+    pub fn all(self) -> Result<Vec<Found<R>>, CallError> {
+        self.rows().collect()
+    }
+
+    /// Iterates over the rows of all pages, up to the [`limit`](Self::limit), and reads each page when it is needed. A
+    /// row whose indexed values change meanwhile may be missed or repeated.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// let mut total = 0;
+    /// for found in ctx.find::<Player>().by_team().equals("red").rows() {
+    ///     total += found?.row.score;
+    /// }
+    /// assert_eq!(total, 16);
+    /// # Ok::<(), CallError>(())
+    /// ```
+    pub fn rows(self) -> Rows<'c, R> {
+        Rows {
+            left: self.request.limit,
+            next: Some(self),
+            page: Vec::new().into_iter(),
+        }
+    }
+
+    /// Returns one page. A method can return it to its caller, who passes the cursor back.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// use granary_sdk::rows::Page;
+    ///
+    /// fn players(ctx: &Context, cursor: Option<String>) -> Result<Page<Player>, CallError> {
+    ///     ctx.find::<Player>().by_name().limit(1).cursor(cursor).page()
+    /// }
+    ///
+    /// let first = players(ctx, None)?;
+    /// assert_eq!(players(ctx, first.cursor)?.rows[0].row.name, "bob");
+    /// # Ok::<(), CallError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// `incomplete` if rows may be missing, which is worth a retry. `bad_arguments` if a value does not fit its field,
+    /// `bad_cursor`, `unknown_index`, `bad_reply` if a row is no `R`, or any other failure of a call.
+    pub fn page(&self) -> Result<Page<R>, CallError> {
+        let reply = match &self.mistake {
+            Some(mistake) => Err(CallError::bad_arguments(mistake.clone())),
+            None => self.ctx.call_rows(&self.grain_type, "find", &self.request),
+        };
+        // A lookup changes nothing, so its success must not make an earlier failure look handled.
+        let page = reply.and_then(|json| Page::decode(&json));
+        page.or_else(|error| self.ctx.causes.call(Err(error)))
+    }
+}
+
+impl<R> Clone for Lookup<'_, R> {
+    fn clone(&self) -> Self {
+        Self {
+            grain_type: self.grain_type.clone(),
+            request: self.request.clone(),
+            mistake: self.mistake.clone(),
+            ..*self
+        }
+    }
+}
+
+impl<R: DeserializeOwned> Iterator for Rows<'_, R> {
+    type Item = Result<Found<R>, CallError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        // An empty page is not the end if it has a cursor.
+        while self.page.len() == 0 {
+            let mut lookup = self.next.take().filter(|_| self.left != Some(0))?;
+            lookup.request.limit = self.left.map(|left| left.min(MAX_PAGE_ROWS));
+            let page = match lookup.page() {
+                Ok(page) => page,
+                Err(error) => return Some(Err(error)),
+            };
+            self.left = self.left.map(|left| left.saturating_sub(page.rows.len()));
+            self.next = page.cursor.map(|cursor| lookup.cursor(cursor));
+            self.page = page.rows.into_iter();
+        }
+        self.page.next().map(Ok)
+    }
+}

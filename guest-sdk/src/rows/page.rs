@@ -1,0 +1,77 @@
+//! What a lookup returns, and how its rows are decoded.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::CallError;
+
+/// One page of a lookup. [`Lookup::page`](super::Lookup::page) has an example.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(description = "One page of a lookup.")]
+#[non_exhaustive]
+pub struct Page<R> {
+    /// The rows, in the order of the index.
+    pub rows: Vec<Found<R>>,
+    /// Continues the lookup. Only the last page has none: any other may be short, or empty.
+    pub cursor: Option<String>,
+    /// Whether nothing is missing.
+    pub complete: bool,
+    /// Why the page is not complete.
+    pub missing: Vec<Missing>,
+}
+
+/// A grain that a lookup has found. [`Lookup::first`](super::Lookup::first) has an example.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(description = "A grain that a lookup has found.")]
+pub struct Found<R> {
+    /// The grain's key.
+    pub key: String,
+    /// The grain's row.
+    pub row: R,
+}
+
+/// Why a page is not complete. [`Lookup::partial`](super::Lookup::partial) has an example.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(description = "Why a page is not complete.")]
+#[non_exhaustive]
+pub struct Missing {
+    /// `hosts`, `building`, `grains`, `unconfirmed` or `duplicates`.
+    pub reason: String,
+    /// Human-readable explanation.
+    pub detail: String,
+    /// Up to ten of the grains concerned.
+    #[serde(default)]
+    pub keys: Vec<String>,
+}
+
+impl<R: DeserializeOwned> Page<R> {
+    pub(super) fn decode(json: &[u8]) -> Result<Self, CallError> {
+        let page: Page<Box<RawValue>> = serde_json::from_slice(json)
+            .map_err(|error| <CallError>::bad_reply(format!("the host's result of `find` is invalid: {error}")))?;
+        let rows = page.rows.into_iter().map(|Found { key, row }| match decode_row(&row) {
+            Ok(row) => Ok(Found { key, row }),
+            Err(error) => Err(CallError::bad_reply(format!(
+                "the row of `{key}` does not match the type this grain was compiled with: {error}"
+            ))),
+        });
+        Ok(Self {
+            rows: rows.collect::<Result<_, CallError>>()?,
+            cursor: page.cursor,
+            complete: page.complete,
+            missing: page.missing,
+        })
+    }
+}
+
+/// The host adds a property that `skip_serializing_if` has left out as `null`, which a `Vec` with a default refuses.
+fn decode_row<R: DeserializeOwned>(row: &RawValue) -> serde_json::Result<R> {
+    serde_json::from_str(row.get()).or_else(|error| {
+        let mut properties: BTreeMap<String, &RawValue> = serde_json::from_str(row.get())?;
+        properties.retain(|_, value| value.get() != "null");
+        serde_json::from_str(&serde_json::to_string(&properties)?).map_err(|_| error)
+    })
+}
