@@ -1,11 +1,17 @@
+import { type ChangeBatch, type ChangesOptions, changes } from './changes.js';
 import type { ConnectionOptions, Status } from './connection.js';
 import { type AnyGrains, Grain, type GrainType } from './grain.js';
+import { Index } from './lookups.js';
 import { Router } from './router.js';
+import type { Caller, IndexNames, IndexOf, RowOf, RowTypes } from './rows.js';
 
 export type ClientOptions = ConnectionOptions;
 
-/** A connection to a cluster, for one user or service. `Grains` is the interface that `granary-types` generates. */
-export class Client<Grains extends Record<keyof Grains, GrainType> = AnyGrains> {
+/**
+ * A connection to a cluster, for one user or service. `Grains` is the interface that `granary-types` generates. With
+ * `Who` as `'user'`, lookups have the types of what the indexes' rules show to end users.
+ */
+export class Client<Grains extends Record<keyof Grains, GrainType> = AnyGrains, Who extends Caller = 'service'> {
   readonly #router: Router;
 
   /** Connects in the background. Calls and streams can be started at once. */
@@ -20,6 +26,22 @@ export class Client<Grains extends Record<keyof Grains, GrainType> = AnyGrains> 
   /** A handle for a grain. Creating it sends nothing. */
   grain<Type extends keyof Grains & string>(type: Type, key: string): Grain<Grains[Type]> {
     return new Grain(this.#router, { type, key });
+  }
+
+  /** A handle for one of a type's indexes. Creating it sends nothing. */
+  index<Type extends keyof Grains & RowTypes<Grains>, Name extends IndexNames<Grains[Type], Who>>(
+    type: Type,
+    name: Name,
+  ): Index<IndexOf<Grains[Type], Name, Who>> {
+    return new Index(this.#router.main, type, name);
+  }
+
+  /** Yields a type's changed rows in batches, without end and through failovers. Only for services. */
+  changes<Type extends keyof Grains & RowTypes<Grains>>(
+    type: Who extends 'user' ? never : Type,
+    options: ChangesOptions = {},
+  ): AsyncGenerator<ChangeBatch<RowOf<Grains[Type]>>, never> {
+    return changes(this.#router.main, type, options);
   }
 
   /** Ends all streams, and rejects pending calls with `closed`. */

@@ -1,6 +1,27 @@
 /** Whether a failed call's effect on its grain persists. */
 export type Committed = 'yes' | 'no' | 'unknown';
 
+/** The client's own codes, those of rows and indexes, and any other of the host's. */
+export type ErrorCode =
+  | 'aborted'
+  | 'closed'
+  | 'disconnected'
+  | 'gap'
+  | 'unsupported'
+  | 'bad_row'
+  | 'duplicate'
+  | 'incomplete'
+  | 'unknown_index'
+  | (string & {});
+
+/** Why a page or an index is incomplete. */
+export interface Missing {
+  reason: 'hosts' | 'building' | 'grains' | 'unconfirmed' | 'duplicates' | (string & {});
+  detail: string;
+  /** Up to ten of the grains concerned. End users get none. */
+  keys?: string[];
+}
+
 /** The fields of a problem document that the client uses. */
 export interface Problem {
   code: string;
@@ -14,14 +35,16 @@ export interface Problem {
 /** Why a call, a stream or a connection failed. */
 export class GranaryError extends Error {
   override readonly name = 'GranaryError';
-  /** One of the host's error codes, or the client's own `disconnected`, `closed`, `aborted` or `gap`. */
-  readonly code: string;
+  /** One of the host's error codes, or the client's own `disconnected`, `closed`, `aborted`, `gap` or `unsupported`. */
+  readonly code: ErrorCode;
   /** Covers all attempts of a call. */
   readonly committed: Committed;
   readonly retryable: boolean;
   readonly requestId: string | undefined;
-  /** The method's own error value, if `code` is `guest_error`. */
+  /** The method's own error value, if `code` is `guest_error`. For `duplicate`, `{ index, holder? }`. */
   readonly error: unknown;
+  /** Why rows may be missing, if `code` is `incomplete`. */
+  readonly missing: Missing[] | undefined;
   /** Repeat the call with this key to resolve `committed: 'unknown'`. */
   readonly idempotencyKey: string | undefined;
   /** The ID of the task that has failed, or that the client has stopped waiting for. */
@@ -34,6 +57,7 @@ export class GranaryError extends Error {
     this.retryable = problem.retryable ?? false;
     this.requestId = problem.request_id;
     this.error = problem.error;
+    this.missing = problem.code === 'incomplete' ? (problem.error as { missing?: Missing[] })?.missing : undefined;
     this.idempotencyKey = idempotencyKey;
     this.task = task;
   }

@@ -1,6 +1,6 @@
 // The typed handle of one grain.
 
-import { Call, type CallOptions, type Target } from './calls.js';
+import { Call, type CallOptions, encode, type Target } from './calls.js';
 import { GranaryError } from './error.js';
 import { CallQueue } from './queue.js';
 import type { Router } from './router.js';
@@ -119,7 +119,7 @@ export class Grain<T extends GrainType> {
     args: Part<T, M, 'args'>,
     handlers: WatchHandlers<Part<T, M, 'result'>>,
   ): Stream {
-    return new Watch(this.#router.main, this.#target, method, args, handlers);
+    return new Watch(this.#router.main, encode({ op: 'watch', ...this.#target, method, args }), handlers);
   }
 
   /** Subscribes to a topic. After a reconnection it resumes behind the last event. */

@@ -96,14 +96,30 @@ abstract class Reopening implements Operation, Stream {
 }
 
 export class Watch<Value> extends Reopening {
+  readonly #connection: Connection;
   readonly #request: string;
   readonly #handlers: WatchHandlers<Value>;
+  readonly #feature: string | undefined;
 
-  constructor(connection: Connection, target: Target, method: string, args: unknown, handlers: WatchHandlers<Value>) {
+  /** `feature` is the addition to the protocol that the request needs. */
+  constructor(connection: Connection, request: string, handlers: WatchHandlers<Value>, feature?: string) {
     super(connection, handlers);
-    this.#request = encode({ op: 'watch', ...target, method, args });
+    this.#connection = connection;
+    this.#request = request;
     this.#handlers = handlers;
+    this.#feature = feature;
     connection.add(this);
+  }
+
+  override start(): void {
+    if (this.#feature === undefined || this.#connection.hostFeatures.includes(this.#feature)) {
+      super.start();
+      return;
+    }
+    const host = this.#connection.httpUrl(this.#connection.hostIndex);
+    const detail = `the host at ${host} lacks the feature \`${this.#feature}\`, which this watch needs: upgrade it`;
+    // No handler runs before the caller has the stream.
+    queueMicrotask(() => this.fail({ code: 'unsupported', detail }));
   }
 
   protected request(): string {

@@ -39,6 +39,103 @@ const CART = {
   ],
   topics: [{ name: 'added', event: item }],
 };
+const text = { type: 'string' };
+const ticketRow = {
+  title: 'TicketRow',
+  type: ['object', 'null'],
+  properties: {
+    owner: text,
+    number: integer,
+    opened: { anyOf: [{ $ref: '#/$defs/Time' }, { type: 'null' }] },
+    tags: { type: 'array', items: text },
+    email: text,
+  },
+  required: ['owner', 'number', 'opened', 'tags'],
+  $defs: { Time: { type: 'string', format: 'date-time' } },
+};
+const TICKET = {
+  name: 'ticket',
+  methods: [{ name: 'row', kind: 'read', visibility: 'internal', result: ticketRow }],
+  row: {
+    method: 'row',
+    indexes: [
+      {
+        name: 'byOwner',
+        fields: ['owner', 'opened'],
+        users: { match: { owner: 'sub' }, fields: ['number', 'opened'] },
+      },
+      { name: 'byTag', fields: ['tags', 'number'], users: { fields: ['tags', 'number'] } },
+      { name: 'byEmail', fields: ['email'], unique: true },
+    ],
+  },
+};
+
+const LOOKUPS = `
+import { Client, type GranaryError, type Page, type RowOf } from 'granary-client';
+import type { Grains } from './grains.js';
+
+const client = new Client<Grains>({ url: '' });
+const byOwner = client.index('ticket', 'byOwner');
+const byTag = client.index('ticket', 'byTag');
+const byEmail = client.index('ticket', 'byEmail');
+const page: Page<RowOf<Grains['ticket']>> = await byOwner.find();
+const email: string | null = page.rows[0].row.email;
+await byOwner.find({ equals: ['ann'], gte: new Date(), lt: '2030-01-01T00:00:00Z', cursor: page.cursor });
+await byOwner.find({ equals: ['ann', null], order: 'desc' }, { retry: false });
+await byOwner.find({ prefix: 'a' }).catch((error: GranaryError) => error.missing?.[0].reason);
+for await (const { row } of byTag.all({ equals: ['red'], gt: 5n, lte: 7 })) row.tags[0].length;
+for await (const { missing } of byTag.pages({ partial: true })) missing.length;
+(await byEmail.one([email ?? '']))?.row.owner.length;
+byEmail.watch({ equals: [null] }, { onValue: ({ rows }) => rows[0].row.number.toFixed() });
+for await (const { changes } of client.changes('ticket')) changes[0].row?.owner.length;
+const untyped = new Client({ url: '' });
+(await untyped.index('any', 'index').find({ equals: [1], gt: 'a' })).rows[0].row.field;
+untyped.index('any', 'index').one(['a']);
+untyped.changes('any');
+// @ts-expect-error the type has no row
+client.index('shop-cart', 'byOwner');
+// @ts-expect-error the type has no row
+client.changes('shop-cart');
+// @ts-expect-error there is no such index
+client.index('ticket', 'byColour');
+// @ts-expect-error an optional property may be null
+page.rows[0].row.email.length;
+// @ts-expect-error the value has the wrong type
+byOwner.find({ equals: [1] });
+// @ts-expect-error there are too many values
+byEmail.find({ equals: ['a', 'b'] });
+// @ts-expect-error the bound is for the second field
+byTag.find({ equals: ['red'], gt: 'a' });
+// @ts-expect-error no field is left for a bound
+byEmail.find({ equals: ['a'], gt: 'a' });
+// @ts-expect-error the field is not a text
+byOwner.find({ equals: ['ann'], prefix: '2026' });
+// @ts-expect-error a prefix excludes bounds
+byOwner.find({ prefix: 'a', lt: 'b' });
+// @ts-expect-error the field is not a date
+byOwner.find({ gt: new Date() });
+// @ts-expect-error rows cannot say what is missing
+byOwner.all({ partial: true });
+// @ts-expect-error the index is not unique
+byTag.one(['red', 1]);
+// @ts-expect-error null is not unique
+byEmail.one([null]);
+
+const user = new Client<Grains, 'user'>({ url: '' });
+const { row } = (await user.index('ticket', 'byOwner').find({ equals: ['ann'] })).rows[0];
+row.number.toFixed();
+user.index('ticket', 'byTag').find();
+// @ts-expect-error the rule hides the field
+row.owner;
+// @ts-expect-error the rule requires the owner
+user.index('ticket', 'byOwner').find();
+// @ts-expect-error the rule requires the owner
+user.index('ticket', 'byOwner').find({ prefix: 'a' });
+// @ts-expect-error the index has no rule
+user.index('ticket', 'byEmail');
+// @ts-expect-error the feed is for services
+user.changes('ticket');
+`;
 
 const PROGRAM = `
 import { Client } from 'granary-client';
@@ -85,11 +182,12 @@ test('the tarball installs without dependencies, loads, and is typed by generate
   const bin = spawnSync(join(cwd, 'node_modules/.bin/granary-types'), { encoding: 'utf8' });
   assert.match(bin.stderr, /npm install --save-dev json-schema-to-typescript/);
 
-  const types = await generate([CART, { name: 'empty', methods: [] }]);
+  const types = await generate([CART, TICKET, { name: 'empty', methods: [] }]);
   assert.doesNotMatch(types, /Item1|not code/);
   writeFileSync(join(cwd, 'grains.ts'), types);
   writeFileSync(join(cwd, 'main.ts'), PROGRAM);
-  const flags = ['--strict', '--noEmit', '--module', 'nodenext', '--target', 'es2022', 'main.ts'];
+  writeFileSync(join(cwd, 'lookups.ts'), LOOKUPS);
+  const flags = ['--strict', '--noEmit', '--module', 'nodenext', '--target', 'es2022', 'main.ts', 'lookups.ts'];
   const tsc = spawnSync(join(client, 'node_modules/.bin/tsc'), flags, { cwd, encoding: 'utf8' });
   assert.equal(tsc.status, 0, `${tsc.stdout}\n${types}`);
 });

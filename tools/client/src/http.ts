@@ -1,0 +1,120 @@
+// A request over HTTP that is safe to repeat: sent to one host after another until it has an outcome or its time is up.
+
+import type { Connection, Operation } from './connection.js';
+import { ABORTED, disconnected, type Problem, parseProblem } from './error.js';
+import { after, backoffMs } from './timers.js';
+
+export interface HttpRequest {
+  method: 'GET' | 'POST';
+  path: string;
+  headers?: Record<string, string>;
+  body?: string;
+  /** What is requested, for error messages. */
+  subject: string;
+  /** Whether the response only says to ask again. */
+  isPending?: (response: Response) => boolean;
+  /** Whether an error is the outcome even if its code is retryable. */
+  isFinal?: (response: Response) => boolean;
+}
+
+export interface Limits {
+  timeoutMs: number;
+  signal?: AbortSignal;
+  /** `false` makes one attempt. */
+  retry?: boolean;
+  /** A pause before the first attempt. */
+  delayMs?: number;
+}
+
+/** `gaveUp` tells the client's own timeout, signal or closing from a host's response. */
+export type HttpOutcome = { value: unknown } | { problem: Problem; gaveUp?: true };
+
+export const DEFAULT_TIMEOUT_MS = 60_000;
+/** How long a host may hold a request. Below the idle timeouts of common proxies. */
+export const POLL_TIMEOUT = '25s';
+/** An empty response that comes sooner gets a backoff, so that a host which does not wait is not polled in a busy loop. */
+export const SHORTEST_POLL_MS = 1000;
+/** A host that has vanished without closing the connection would otherwise be awaited forever. */
+const SILENCE_TIMEOUT_MS = 35_000;
+
+export async function send(connection: Connection, request: HttpRequest, limits: Limits): Promise<HttpOutcome> {
+  const { timeoutMs, signal, retry = true, delayMs } = limits;
+  const ending = new AbortController();
+  let last: Problem | undefined;
+  let incomplete: Problem | undefined;
+  const fail = (problem: Problem) => ending.abort(problem);
+  const onAbort = () => fail(ABORTED);
+  const onTimeout = () => {
+    const cause = last ? `; last error: ${last.detail ?? last.code}` : '';
+    // `incomplete` says what is missing. Later attempts may only have failed to reach the hosts that it is about.
+    fail(incomplete ?? { code: 'deadline', detail: `gave up waiting for ${request.subject}${cause}`, retryable: true });
+  };
+  // Only so that closing the client ends the wait.
+  const operation: Operation = { start() {}, receive() {}, interrupt() {}, fail };
+  const deadline = timeoutMs === Infinity ? undefined : after(timeoutMs, onTimeout);
+  connection.add(operation);
+  if (signal?.aborted) onAbort();
+  signal?.addEventListener('abort', onAbort);
+  try {
+    if (delayMs) await pause(delayMs, ending.signal);
+    for (let failures = 0, host = connection.hostIndex; !ending.signal.aborted; ) {
+      const began = Date.now();
+      const reply = await attempt(connection, host, request, ending.signal);
+      if (reply && !('retry' in reply)) return reply;
+      if (reply && !retry && !ending.signal.aborted) return { problem: reply.retry };
+      last = reply?.retry;
+      if (last?.code === 'incomplete') incomplete = last;
+      if (last) host++;
+      if (Date.now() - began >= SHORTEST_POLL_MS && !last) failures = 0;
+      else await pause(backoffMs(failures++), ending.signal);
+    }
+    return { problem: ending.signal.reason, gaveUp: true };
+  } finally {
+    clearTimeout(deadline);
+    signal?.removeEventListener('abort', onAbort);
+    connection.remove(operation, undefined);
+  }
+}
+
+/** `undefined` while the outcome is pending. */
+async function attempt(
+  connection: Connection,
+  host: number,
+  { method, path, body, subject, isPending, isFinal, ...request }: HttpRequest,
+  ending: AbortSignal,
+): Promise<HttpOutcome | { retry: Problem } | undefined> {
+  const current = new AbortController();
+  const abort = () => current.abort();
+  const silence = after(SILENCE_TIMEOUT_MS, abort);
+  ending.addEventListener('abort', abort);
+  try {
+    const headers = { ...(await connection.credentials(current.signal)), ...request.headers };
+    const url = connection.httpUrl(host) + path;
+    const response = await fetch(url, { method, headers, body, signal: current.signal });
+    const text = await response.text();
+    if (response.ok) return isPending?.(response) ? undefined : { value: JSON.parse(text) };
+    const problem = parseProblem(text);
+    if (!problem) {
+      const other = disconnected(`${url} answered with the status ${response.status}`);
+      return response.status >= 500 || response.status === 429 ? { retry: other } : { problem: other };
+    }
+    return isFinal?.(response) || !connection.canRetry(problem) ? { problem } : { retry: problem };
+  } catch (error) {
+    return { retry: disconnected(`the request for ${subject} failed: ${error}`) };
+  } finally {
+    clearTimeout(silence);
+    ending.removeEventListener('abort', abort);
+  }
+}
+
+function pause(ms: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const end = () => {
+      clearTimeout(timer);
+      signal.removeEventListener('abort', end);
+      resolve();
+    };
+    const timer = after(signal.aborted ? 0 : ms, end);
+    signal.addEventListener('abort', end);
+  });
+}
