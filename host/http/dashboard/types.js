@@ -1,8 +1,9 @@
-// The deployed types; and one of them with its methods, revisions, stuck grains and keys.
+// The deployed types; and one of them with its methods, revisions, stuck grains, keys and indexes.
 
 import { ask } from './api.js';
 import { element, facts, grainLink, grainPath, section, show, table } from './dom.js';
 import * as format from './format.js';
+import { indexes } from './indexes.js';
 import { keep, tell } from './live.js';
 import { markdown } from './markdown.js';
 
@@ -50,6 +51,7 @@ function signature(method) {
 function one(place, signal, type) {
   const about = place.appendChild(element('div'));
   place.append(keys(signal, type));
+  const updateIndexes = indexes(place.appendChild(element('div')), signal, type);
   const rest = place.appendChild(element('div'));
   keep(PAUSE, signal, async () => {
     const [module, progress] = await Promise.all([
@@ -77,6 +79,7 @@ function one(place, signal, type) {
         table('Stuck grains', ['Grain', '#Revision', 'Code', 'Reason'], stuck)),
       section('Methods', table('Methods', ['Method', 'Kind', 'Description'], methods)),
       section('Revisions', table('Revisions', ['Revision', 'State', 'Deployed (UTC)', 'BLAKE3'], revisions)));
+    await updateIndexes(module.revision);
   });
 }
 

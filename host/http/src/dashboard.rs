@@ -46,6 +46,8 @@ static FILES: &[File] = &files! {
     "schema-form.js"
     "overview.js"
     "types.js"
+    "indexes.js"
+    "lookup.js"
     "busiest.js"
     "grain.js"
     "history.js"
