@@ -5,6 +5,7 @@
 
 mod components;
 mod query;
+mod rows;
 mod schema;
 mod streams;
 
@@ -57,6 +58,7 @@ pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
                 streams::events(kind, topic, &event),
             );
         }
+        paths.extend(rows::paths(kind, &deployed.contract, &mut schemas));
     }
     let tags = types.iter().map(|deployed| {
         let description = &deployed.contract.description;

@@ -125,7 +125,7 @@ fn problem_document() -> Value {
             "request_id": { "type": "string" },
             "committed": { "type": "string", "enum": ["yes", "no", "unknown"], "description": "Whether the call took effect" },
             "retryable": { "type": "boolean", "description": "Whether the same request may succeed later" },
-            "error": { "description": "For `guest_error`, the error that the method returned" },
+            "error": { "description": "For `guest_error`, the error that the method returned. `duplicate` and `incomplete` have details here" },
         },
         "required": ["type", "title", "status", "code", "detail", "request_id", "committed", "retryable"],
     })
@@ -154,7 +154,8 @@ pub(super) fn keys(kind: &str) -> Value {
     } })
 }
 
-fn query(name: &str, schema: Value) -> Value {
+/// An optional parameter in the query string.
+pub(super) fn query(name: &str, schema: Value) -> Value {
     json!({ "name": name, "in": "query", "schema": schema })
 }
 
@@ -187,7 +188,8 @@ pub(super) fn grain(kind: &str) -> Value {
     })
 }
 
-fn answer(description: &str, schema: &Value) -> Value {
+/// A response that no turn has made.
+pub(super) fn answer(description: &str, schema: &Value) -> Value {
     json!({
         "description": description,
         "headers": named(&OF_ALL),

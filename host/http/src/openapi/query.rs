@@ -40,7 +40,7 @@ pub(super) fn parameter(param: &Param, placed: &Value) -> Value {
 }
 
 /// A query says `null` by leaving the parameter out.
-fn without_null(schema: &Value) -> Value {
+pub(super) fn without_null(schema: &Value) -> Value {
     let mut schema = schema.clone();
     let is_null = |one: &Value| one.is_null() || one == "null" || one["type"] == "null";
     if let Some([only, null]) = schema["anyOf"].as_array().map(Vec::as_slice)

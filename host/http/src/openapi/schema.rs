@@ -61,6 +61,14 @@ impl Schemas {
     }
 }
 
+/// A part of the schema that was placed under `name`, as it stands elsewhere in the document.
+pub(super) fn part(name: &str, schema: &Value) -> Value {
+    let mut schema = schema.clone();
+    adapt(&mut schema, name);
+    remove_titles(&mut schema);
+    schema
+}
+
 /// A definition's name among the components, which allow only letters, digits, `.`, `-` and `_`.
 fn definition_name(schema: &str, key: &str) -> String {
     let escaped = key
