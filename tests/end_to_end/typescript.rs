@@ -103,6 +103,53 @@ fn a_new_project_is_served_and_keeps_its_state_through_an_edit_and_a_kill() {
     assert_eq!(client.call("http-probe/a/increment", "[]").integer(), 2, "the closure");
 }
 
+#[test]
+fn a_project_with_rows_is_looked_up_and_keeps_its_values_unique() {
+    if !has_tools("typescript::a_project_with_rows") {
+        return;
+    }
+    let folder = TempDir::new().unwrap();
+    let project = new(folder.path(), &["tickets", "--lang", "typescript"]);
+    link_packages(&project, "project", &["package.json"]);
+    fs::copy(sdk().join("test/guests/tickets.ts"), project.join("src/index.ts")).unwrap();
+    let (_dev, _, mut client) = serve(&project);
+    for (key, second) in [("a", 3), ("b", 1), ("c", 2)] {
+        let opened = format!("1970-01-01T00:00:0{second}Z");
+        let serial = u64::MAX - second;
+        let fields = json!([{"opened": opened, "email": key, "tags": ["red", key], "serial": serial}]);
+        let reply = client.call(&format!("ticket/{key}/set"), &fields.to_string());
+        reply.expect(200);
+    }
+    for (index, lookup, keys) in [
+        ("byOwner", json!({"equals": ["ann"], "order": "desc"}), ["a", "c", "b"]),
+        ("byTag", json!({"equals": ["red"]}), ["a", "b", "c"]),
+        ("bySerial", json!({"lt": u64::MAX}), ["a", "c", "b"]),
+        ("byStatus", json!({"equals": ["open", null]}), ["a", "b", "c"]),
+    ] {
+        let found = client.call("desk/main/keys", &json!([index, [lookup, {"limit": 1}]]).to_string());
+        assert_eq!(found.value()[0], json!(keys), "{index}");
+    }
+    let kinds = client.call("desk/main/kinds", r#"["a"]"#).value();
+    assert_eq!([&kinds["opened"], &kinds["tags"]], ["Date", "Set"]);
+    let seen = client.call("ticket/z/survey", r#"["ann"]"#).value();
+    assert_eq!(seen, json!(["b 1000", "c 2000", "a 3000"]), "in a task");
+
+    let taken = r#"[{"email": "a"}]"#;
+    client.call("ticket/b/set", taken).problem(409, "duplicate");
+    assert_eq!(client.call("ticket/b/tryEmail", r#"["a"]"#).value(), false);
+    assert_eq!(client.call("ticket/d/enrol", r#"["a", true]"#).value(), false);
+    let reply = client.call("ticket/d/enrol", r#"["a", false]"#);
+    reply.problem(409, "duplicate");
+    for mischief in ["throw", "call", "send", "job", "type"] {
+        let reply = client.call("ticket/b/misbehave", &json!([mischief]).to_string());
+        reply.problem(500, "bad_row");
+    }
+    client.call("ticket/a/remove", "[]").expect(200);
+    client.call("ticket/b/set", taken).expect(200);
+    let page = client.fetch("/v1/find/ticket/byEmail?equals=a").value();
+    assert_eq!(page["rows"][0]["key"], "b");
+}
+
 /// The engine's limit must come before that of the host's native stack.
 fn recursion_is_caught(client: &mut Client) {
     let kinds = fs::read(sdk().join("test/guests/recursions.json")).unwrap();

@@ -43,11 +43,16 @@ export function findGrainClasses(origins: Origins, script: string): GrainClass[]
   return [...found.values()];
 }
 
-function optionsOf(decorator: Node | undefined): GrainClass['options'] {
+export function optionsOf(decorator: Node | undefined): GrainClass['options'] {
   const [given] = decorator && isCallExpression(decorator) ? decorator.arguments : [];
-  if (given && !isObjectLiteralExpression(given)) return undefined;
+  return given ? propertiesOfLiteral(given) : new Map();
+}
+
+/** The values in an object literal by name, or `undefined` if only running the script would tell the names. */
+export function propertiesOfLiteral(given: Node | undefined): Map<string, Node> | undefined {
+  if (!given || !isObjectLiteralExpression(given)) return undefined;
   const options = new Map<string, Node>();
-  for (const property of given?.properties ?? []) {
+  for (const property of given.properties) {
     const name = (property as { name?: { text?: string } }).name?.text;
     if (name === undefined) return undefined;
     options.set(name, isPropertyAssignment(property) ? property.initializer : property);

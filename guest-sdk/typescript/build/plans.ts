@@ -10,6 +10,7 @@ import { symbolOfClass } from './private-packages.ts';
 import type { Declarations } from './signatures.ts';
 import { applyEdits } from './sources.ts';
 import { StateReader } from './state.ts';
+import { LOOKUPS } from './statements.ts';
 import { findSerializable, findUncarried } from './uncarried.ts';
 
 export interface ModulePlan {
@@ -36,7 +37,7 @@ export function planModules(declarations: Declarations, edition: number): Module
     const isolated = isolation.isolate(grain, ({ symbol }) =>
       [...reader.sources.values()].some((source) => source.symbol === symbol),
     );
-    const callees = [...grains].flatMap(([other, { methods }]) => calleeOf(other, methods, other === grain, isolated));
+    const callees = [...grains].flatMap(([other, its]) => calleeOf(other, its, other === grain, isolated));
     const stubs = [...isolated.stubs.keys()].map(({ node }) => classKey(node));
     const classFields = Object.fromEntries(
       Object.entries(declarations.classFields).filter(([key]) => !stubs.includes(key)),
@@ -58,17 +59,19 @@ export function planModules(declarations: Declarations, edition: number): Module
   });
 }
 
-function calleeOf(grain: GrainClass, all: Signatures['methods'], isOwn: boolean, isolated: Isolated): Callee[] {
-  const methods = all
+function calleeOf(grain: GrainClass, signatures: Signatures, isOwn: boolean, isolated: Isolated): Callee[] {
+  const methods = signatures.methods
     .filter(({ name }) => isOwn || isolated.mayCall(name))
     .map(({ name, params, result }) => ({
       name,
       params: params.map((param) => param.name),
       result: withoutDocs(result),
     }));
+  const result = signatures.methods.find(({ name }) => name === signatures.rowMethod)?.result;
+  const row = result && (isOwn || LOOKUPS.some(isolated.mayCall)) ? withoutDocs(result) : undefined;
   const name = isolated.stubs.get(grain);
-  if (name === undefined) return [{ exported: grain.exported, methods }];
-  return methods.length > 0 ? [{ name, methods }] : [];
+  if (name === undefined) return [{ exported: grain.exported, methods, row }];
+  return methods.length > 0 || row ? [{ name, methods, row }] : [];
 }
 
 /** A property with one of these names has a schema as its value. */

@@ -20,6 +20,7 @@ import { findGrainClasses, type GrainClass } from './classes.ts';
 import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
 import { HiddenFields } from './private.ts';
+import { checkLookups, flawOfRowMethod, rowDecoratorOf } from './rows.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
 import { flawOfHook, hooksOf, statesOfHook } from './socket-hooks.ts';
 import { isScriptFile, modifiersOf, Origins, STANDARD_LIBRARY } from './sources.ts';
@@ -76,6 +77,7 @@ export function readSignatures(api: API, script: string, sdk: string, edition: n
   const grains = new Map(
     found.map((grain) => [grain, { exported: grain.exported, ...readClass(types, grain.symbol) }]),
   );
+  checkLookups(origins, files, grains);
   const scripts = program.getSourceFileNames().filter((file) => origins.ofFile(file) === 'script');
   const code = scripts.flatMap((file) => program.getSourceFile(file) ?? []).filter((file) => !file.isDeclarationFile);
   return { program, origins, files: code, grains, classFields: readClassFields(checker, files), hidden };
@@ -114,6 +116,9 @@ function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'>
   const lost = unreachable.find((member) => hooksOf(types.origins, member).length > 0);
   if (lost)
     throw problem(lost, "a socket's hook must be a public method of the instance; clients still cannot call it");
+  const hidden = unreachable.find((member) => rowDecoratorOf(types.origins, member));
+  if (hidden) throw problem(hidden, '`@row` needs a public method of the instance');
+  const rowMethod = readRowMethod(types, members);
   const methods = members.filter(isCallable).map((method) => readMethod(types, method));
   if (methods.length === 0) throw new Error(`the class \`${symbol.name}\` has no public methods`);
   checkSignals(types.origins, members);
@@ -123,6 +128,7 @@ function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'>
     fields: fieldsOf(instance),
     methods,
     socketState: readSocketState(types, members),
+    rowMethod,
     topics: statics.flatMap((member) => {
       const type = checker.getTypeOfSymbol(member);
       if (!type.isTypeReference() || type.getSymbol()?.name !== 'Topic') return [];
@@ -130,6 +136,15 @@ function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'>
       return [{ name: member.name, event: schemaOf(types, event, 'output', member, 'the event') }];
     }),
   };
+}
+
+function readRowMethod({ origins }: Types, members: readonly TsSymbol[]): string | undefined {
+  const [method, other] = members.filter((member) => rowDecoratorOf(origins, member));
+  if (!method) return undefined;
+  if (other) throw problem(other, `a type has only one row, and \`${method.name}\` already has \`@row\``);
+  const flaw = flawOfRowMethod(origins, method, members);
+  if (flaw) throw problem(method, flaw);
+  return method.name;
 }
 
 function readSocketState(types: Types, members: readonly TsSymbol[]): Schema | undefined {

@@ -12,6 +12,9 @@ import {
 import type { Checker } from 'typescript/sync';
 
 const NEED_A_METHOD = ['grain', 'send', 'schedule', 'fetch', 'forward'];
+/** The functions of `ctx` that return rows. */
+export const LOOKUPS = ['find', 'findOne', 'findAll'];
+const TAKE_A_CLASS = [...NEED_A_METHOD, ...LOOKUPS, 'claim'];
 
 export function checkStatements(checker: Checker, file: SourceFile): void {
   const visit = (node: Node): void => {
@@ -29,14 +32,16 @@ export function checkStatements(checker: Checker, file: SourceFile): void {
 }
 
 function unfinishedCall(checker: Checker, node: Node): string | undefined {
-  return isAwaitExpression(node) ? unfinishedCall(checker, node.expression) : addressingFunction(checker, node);
+  if (isAwaitExpression(node)) return unfinishedCall(checker, node.expression);
+  const name = addressingFunction(checker, node);
+  return name && NEED_A_METHOD.includes(name) ? name : undefined;
 }
 
 /** The name of the function, if this calls one of those of `ctx` that take a grain's class. */
 export function addressingFunction(checker: Checker, node: Node): string | undefined {
   if (!isCallExpression(node) || !isPropertyAccessExpression(node.expression)) return undefined;
   const { expression: receiver, name } = node.expression;
-  if (!NEED_A_METHOD.includes(name.text)) return undefined;
+  if (!TAKE_A_CLASS.includes(name.text)) return undefined;
   // By its type, since `ctx` may be imported under another name, and the project may have a `ctx` of its own.
   const type = checker.getTypeAtLocation(receiver);
   return type.getProperty('cancelSchedule') && type.getProperty('deleteSelf') ? name.text : undefined;

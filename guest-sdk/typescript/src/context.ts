@@ -6,11 +6,22 @@ import { project } from './edition.ts';
 import { accepted } from './errors.ts';
 import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
 import { forwardingResponse } from './forward.ts';
+import {
+  type Found,
+  type IndexValue,
+  type Lookup,
+  onlyRow,
+  type Page,
+  type RowOf,
+  type Scan,
+  scan,
+} from './lookups.ts';
 import { writeArguments } from './output.ts';
 import { call, parameterNames } from './runtime/calls.ts';
 import { decodeArguments } from './runtime/description.ts';
 import { host } from './runtime/host.ts';
-import { currentTask, isLeftoverCode, requireTask, runAs, step } from './runtime/tasks.ts';
+import { claimValues, findPage } from './runtime/rows.ts';
+import { currentTask, isInRow, isLeftoverCode, requireTask, runAs, step } from './runtime/tasks.ts';
 import { isRunningForOther } from './runtime/waiters.ts';
 import { awaitCall, awaitCondition, awaitPost, awaitResponse, awaitSignal, awaitTime } from './runtime/waits.ts';
 import {
@@ -200,6 +211,7 @@ export const ctx = {
 
   /** Who made the call or sent the message. */
   get caller(): Caller {
+    if (isInRow()) throw new TypeError('a row cannot depend on the caller: keep what it needs in a field');
     const task = currentTask();
     if (task?.caller !== undefined && task !== step.task && step.task) return parseCaller(task.caller);
     if (isLeftoverCode() || isRunningForOther()) {
@@ -235,6 +247,37 @@ export const ctx = {
     return methodsOf(type, (method, args) =>
       (currentTask() ? awaitCall : call)(typeName(type as Class), key, method, args),
     );
+  },
+
+  /**
+   * One page of the grains whose rows match, in the index's order. It has this grain's committed row, and ignores the
+   * index's rule for users. In a task it does not end the step. A failure is a `CallError`, such as `incomplete`.
+   */
+  find<T, Row = RowOf<T>>(type: Class<T> | string, index: string, lookup: Lookup = {}): Promise<Page<Row>> {
+    return findPage(typeName(type as Class), index, lookup);
+  },
+
+  /** The grain that has these values, one for each field of a unique index. If several have them, it fails with `duplicate`. */
+  findOne<T, Row = RowOf<T>>(
+    type: Class<T> | string,
+    index: string,
+    ...values: NonNullable<IndexValue>[]
+  ): Promise<Found<Row> | undefined> {
+    return onlyRow((lookup) => findPage<Row>(typeName(type as Class), index, lookup), index, values);
+  },
+
+  /** Like `find`, but for `for await`, which gets the rows of all pages. A row that changes meanwhile may be missed or repeated. */
+  findAll<T, Row = RowOf<T>>(type: Class<T> | string, index: string, options: Scan = {}): AsyncGenerator<Found<Row>> {
+    return scan((lookup) => findPage<Row>(typeName(type as Class), index, lookup), options);
+  },
+
+  /**
+   * Reserves values of this type's unique index until the turn or step ends. The grain keeps them if its row has them then.
+   * Throws a `CallError` with the code `duplicate` if another grain has them.
+   */
+  claim<T>(type: Class<T>, index: string, ...values: IndexValue[]): void {
+    requireOwnClass(type, "a grain can only claim values of its own type's indexes");
+    claimValues(typeName(running.type ?? (type as Class)), index, values);
   },
 
   /** Sends a message, which commits with this turn and takes effect exactly once. `after` delays it. */

@@ -44,6 +44,29 @@ export interface UserRule {
   visitors?: boolean;
 }
 
+/** Opens an index to end users. */
+export interface IndexRule<Field extends string = string> {
+  /** Maps the index's first fields to claims, which a user's `equals` must repeat. Without it, every user sees every row. */
+  match?: { [F in Field]?: string };
+  /** The properties that users see, among them each of the index's fields that `match` does not name. */
+  fields: readonly Field[];
+  /** Also admits visitors. */
+  visitors?: boolean;
+}
+
+export interface IndexOptions<Field extends string = string> {
+  /** One to eight properties of the row, in the order of sorting. One may be an array or a set. */
+  fields: readonly Field[];
+  /** No two grains may have the same values, unless one of those is `null` or `undefined`. */
+  unique?: boolean;
+  users?: IndexRule<Field>;
+}
+
+export interface RowOptions<Field extends string = string> {
+  /** By name. An array is short for `{ fields }`. */
+  indexes?: Record<string, readonly Field[] | IndexOptions<Field>>;
+}
+
 /** The optional argument of a rule's hook. */
 export type Action = { call: string } | { subscribe: string };
 
@@ -60,6 +83,7 @@ export interface MethodOptions {
   task?: true;
   signal?: true;
   http?: true;
+  row?: RowOptions;
 }
 
 /** Fits both standard and experimental decorators. */
@@ -108,6 +132,34 @@ function optional<T>(options: (given: Partial<T>) => MethodOptions): Decorator &
 
 /** Marks a read-only method, which commits nothing and allows `GET`. With `staleMs`, replies are cached that long. */
 export const read = optional<{ staleMs: number }>(({ staleMs }) => ({ kind: 'read', stale_ms: staleMs }));
+
+/** Any name passes for a result that is no row, since the build has a better message for that. */
+type FieldOf<Result> = [NonNullable<Result>] extends [object]
+  ? [Result] extends [PromiseLike<unknown> | readonly unknown[]]
+    ? string
+    : keyof NonNullable<Result> & string
+  : string;
+
+type RowDecorator<Result> = (
+  target: object,
+  name: unknown,
+  descriptor?: { value?: (...args: never[]) => Result },
+) => void;
+
+/**
+ * Marks the read method that returns the grain's row: an object, or `null` or `undefined` for none. The host calls it at
+ * the end of every turn that commits, so it must be synchronous and depend only on the state. Name it `row`, and
+ * `ctx.find` knows the type of the rows. Needs edition 2.
+ *
+ * ```ts
+ * @row({ indexes: { byOwner: ['owner', 'opened'], byEmail: { fields: ['email'], unique: true } } })
+ * row() {
+ *   return { owner: this.owner, opened: this.opened, email: this.email };
+ * }
+ * ```
+ */
+export const row = optional<RowOptions>((options) => ({ kind: 'read', row: options })) as Decorator &
+  (<Result>(options: RowOptions<FieldOf<NoInfer<Result>>>) => RowDecorator<Result>);
 
 /** Opens the method to end users: to all, or to those who meet a rule. */
 export const users = optional<UserRule>((rule) => ({ users: rule }));

@@ -6,9 +6,9 @@ import { withoutPrivate } from './private.ts';
 
 /** The codes of calls whose turn did not run or was rolled back. */
 const WITHOUT_EFFECT =
-  `bad_arguments chain_too_deep deadlock disk_reserve forbidden idempotency_full idempotency_mismatch
-  internal_method mailbox_full memory_limit no_quorum not_implemented overloaded quota read_only_verb trap turn_timeout
-  unauthenticated unknown_method unknown_type`.split(/\s+/);
+  `bad_arguments bad_cursor bad_row chain_too_deep deadlock disk_reserve duplicate forbidden idempotency_full
+  idempotency_mismatch incomplete internal_method mailbox_full memory_limit no_quorum not_implemented overloaded quota
+  read_only_verb trap turn_timeout unauthenticated unknown_index unknown_method unknown_type`.split(/\s+/);
 const PROPAGATED = 'a call made by the method failed: ';
 export const ROLLED_BACK = 'the callee was rolled back: ';
 
@@ -60,7 +60,7 @@ export class CallError extends Error {
   override name = 'CallError';
 
   constructor(
-    /** As in HTTP responses: `guest_error`, `deadlock`, `deadline`, `trap` and so on. */
+    /** As in HTTP responses: `guest_error`, `deadlock`, `deadline`, `trap`, `duplicate` and so on. */
     readonly code: string,
     message: string,
     /** The value of the callee's application error. */

@@ -20,12 +20,16 @@ export {
   type GrainOptions,
   grain,
   http,
+  type IndexOptions,
+  type IndexRule,
   internal,
   onClose,
   onJoin,
   onLeave,
   onMessage,
+  type RowOptions,
   read,
+  row,
   signal,
   task,
   type UserRule,
@@ -34,6 +38,7 @@ export {
 export type { Duration } from './durations.ts';
 export { CallError, CancelledError, EffectError, GrainError, TimeoutError } from './errors.ts';
 export { type FetchOptions, FetchResult } from './fetch.ts';
+export type { Found, IndexValue, Lookup, Missing, Page, RowOf, Scan } from './lookups.ts';
 export { secret } from './secret.ts';
 export { type AcceptOptions, type BroadcastOptions, Socket, type SocketData } from './sockets.ts';
 export { signInCookie, signOutCookie, type TokenOptions } from './tokens.ts';

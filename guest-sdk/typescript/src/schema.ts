@@ -41,6 +41,8 @@ export interface Signatures {
   topics: { name: string; event: Schema }[];
   /** The `State` of its hooks' `Socket<State>`. */
   socketState?: Schema | undefined;
+  /** The method with `@row`. */
+  rowMethod?: string | undefined;
   /** For the test host only: see src/testing/lines.ts. */
   firstLines?: Record<string, number>;
 }

@@ -8,6 +8,7 @@ import { type Decoder, hasBigint, isPlain, Mismatch, type Signatures } from '../
 import { Topic } from '../topic.ts';
 import { nativeDecoder } from './decoders.ts';
 import { host } from './host.ts';
+import { describeRow } from './row-description.ts';
 
 const METHOD_NAME = /^[\w.-]+$/;
 
@@ -19,6 +20,7 @@ export interface Method {
   parse(args: string): unknown;
   hasPlainResult: boolean;
   isRead: boolean;
+  isRow: boolean;
   /** For an HTTP handler: turns what it has returned into its result. */
   respond?(returned: unknown, request: unknown): Promise<unknown>;
 }
@@ -36,8 +38,9 @@ export function prepareMethods(type: Class, { methods }: Signatures): Map<string
     }
     const parse = params.some(({ schema }) => hasBigint(schema)) ? host.parseExactly : JSON.parse;
     const names = params.map((param) => param.name);
-    const isRead = methodOptions.get(type.prototype[name])?.kind === 'read';
-    return [name, { name, params: names, decoders, parse, hasPlainResult: isPlain(result), isRead }];
+    const { kind, row } = methodOptions.get(type.prototype[name]) ?? {};
+    const [isRead, isRow] = [kind === 'read', row !== undefined];
+    return [name, { name, params: names, decoders, parse, hasPlainResult: isPlain(result), isRead, isRow }];
   });
   return new Map(prepared);
 }
@@ -58,7 +61,7 @@ export function decodeArguments({ name, params, decoders, parse }: Method, json:
 }
 
 /** The JSON of docs/reference/describe.md. Also gives the topics their names. */
-export function describe(type: Class, { doc, methods, topics, socketState }: Signatures): string {
+export function describe(type: Class, { doc, methods, topics, socketState, rowMethod }: Signatures): string {
   const options = grainOptions.get(type) ?? {};
   if (options.retryFor !== undefined && project.edition < 2) {
     throw new TypeError(`\`retryFor\` of \`${typeName(type)}\` needs \`edition = 2\` in grain.toml`);
@@ -69,6 +72,7 @@ export function describe(type: Class, { doc, methods, topics, socketState }: Sig
     topic.name = name;
     return [{ name, event, users: describeRule(topic.users, type, name) }];
   });
+  const row = describeRow(type, methods, rowMethod);
   checkFormerNames(type, methods);
   checkTasks(type, methods);
   checkHandlers(type, methods);
@@ -82,7 +86,7 @@ export function describe(type: Class, { doc, methods, topics, socketState }: Sig
     stateless: options.stateless,
     version: options.version ?? 1,
     methods: methods.map((method) => {
-      const { isCallback, ...decorated } = methodOptions.get(type.prototype[method.name]) ?? {};
+      const { isCallback, row, ...decorated } = methodOptions.get(type.prototype[method.name]) ?? {};
       if (decorated.users) decorated.users = describeRule(decorated.users, type, method.name);
       return { ...method, kind: 'write', ...decorated };
     }),
@@ -93,6 +97,7 @@ export function describe(type: Class, { doc, methods, topics, socketState }: Sig
     task_retention: options.taskRetention,
     task_drain: options.taskDrain,
     socket_state: socketState,
+    row,
   };
   return JSON.stringify(description, (key, value) => (key === 'x-js' && typeof value === 'string' ? undefined : value));
 }

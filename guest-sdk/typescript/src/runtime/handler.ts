@@ -24,6 +24,7 @@ import { catchUp } from './leftovers.ts';
 import { loadState } from './load.ts';
 import { Refusal } from './reader.ts';
 import { abortIfRejected, trackRejection } from './rejections.ts';
+import { declareRow, evaluateRow } from './rows.ts';
 import { saveState } from './save.ts';
 import { warnOfSecretReads } from './secret-reads.ts';
 import { prepareSocketHook } from './socket-hooks.ts';
@@ -47,6 +48,8 @@ export interface Setup {
 /** A type that the bundle exports, or one of which it has only a stub. */
 export type Callee = ({ exported: string } | { name: string }) & {
   methods: { name: string; params: string[]; result: Schema }[];
+  /** The result of its row method, if this module may look rows up. */
+  row?: Schema | undefined;
 };
 
 let type: new () => Grain;
@@ -76,6 +79,7 @@ export function start(exported: Record<string, Class>): void {
   host.setup = '';
   for (const callee of callees) {
     const owner = 'name' in callee ? callee.name : typeName(exported[callee.exported] as Class);
+    if (callee.row) declareRow(owner, callee.row);
     for (const { name, params, result } of callee.methods) {
       resultDecoders.set(`${owner}/${name}`, nativeDecoder(result));
       parameterNames.set(`${owner}/${name}`, params);
@@ -108,6 +112,7 @@ function call(name: string, json: string): string | Fault {
     if (!method && hasTasks && name === '#task') return stepOrPoll(instance, json);
     // Only now, because a host measures a new grain by calling a method that does not exist.
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
+    if (method.isRow) return evaluateRow(instance, method);
     if (hasTasks && !method.isRead) catchUp();
     const returned = instance[name]?.(...args);
     const result = settle(method.respond ? method.respond(returned, args[0]) : returned);

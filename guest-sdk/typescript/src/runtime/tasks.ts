@@ -55,6 +55,9 @@ export const tasks = new Map<number, Task>();
 /** The task whose step this turn is. Unset while a condition runs. */
 export const step: { task?: Task | undefined } = {};
 
+/** Owns the code of the row method, which tells the promise jobs that it queues from those of other code. */
+export const ROW_OWNER = -2;
+
 /** By the errors that `interrupt` has given to waits. */
 const interruptions = new WeakMap<CancelledError, { task: Task; isAwaited: boolean }>();
 
@@ -261,6 +264,10 @@ export function isLeftoverCode(): boolean {
   return owner !== 0 && !tasks.has(unshielded(owner));
 }
 
+export function isInRow(): boolean {
+  return host.owner() === ROW_OWNER;
+}
+
 /** The task's own number, also for the owner of its shielded code. */
 export function unshielded(owner: number): number {
   return owner - (owner % 2);
@@ -273,6 +280,7 @@ export function isShielded(): boolean {
 /** Outside a step, code that has outlived its task cannot wait at all. */
 export function refuseIfLeftover(what: string): void {
   if (!isLeftoverCode()) return;
+  if (isInRow()) throw new TypeError(`a row method cannot wait (${what}): it may only read the state`);
   warnOfRefusal(what);
   throw endedError();
 }

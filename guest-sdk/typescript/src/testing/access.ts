@@ -119,7 +119,7 @@ export class Access {
 }
 
 /** A claim by its name, or else by a path with dots. Names may have dots themselves, as URLs do. */
-function findClaim(claims: unknown, path: string): unknown {
+export function findClaim(claims: unknown, path: string): unknown {
   if (typeof claims !== 'object' || claims === null || Array.isArray(claims)) return undefined;
   const members = Object.entries(claims);
   const below = members.filter(([name]) => path.startsWith(`${name}.`));

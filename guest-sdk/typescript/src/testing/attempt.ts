@@ -8,8 +8,10 @@ import type { Call, Failure } from './world.ts';
 export const PROPAGATED = 'a call made by the method failed: ';
 
 /** The codes that a host calls retryable, and the failures of a callee that a later attempt may not have. */
-const TRANSIENT = `deadline deadlock disk_reserve idempotency_full idempotency_in_progress mailbox_full moved no_quorum
-  outbox_full overloaded quota slow_client internal memory_limit trap turn_timeout upgrade_failed`.split(/\s+/);
+const TRANSIENT = `deadline deadlock disk_reserve idempotency_full idempotency_in_progress incomplete mailbox_full moved
+  no_quorum outbox_full overloaded quota slow_client internal memory_limit trap turn_timeout upgrade_failed`.split(
+  /\s+/,
+);
 
 /** Why a turn was rolled back. `trap` is one that did not directly follow a transient failure. */
 export type Verdict = 'transient' | 'final' | 'trap' | 'partly_applied';
@@ -150,6 +152,11 @@ export class Attempt {
   afterTrap(failure: Failure): Failure {
     if (this.isStrict) this.#noteHandled(undefined);
     return this.#stop ?? { ...failure, verdict: this.#isLastTransient ? 'transient' : 'trap' };
+  }
+
+  /** For `duplicate` and `bad_row`. A row method that fails counts like a method that does. */
+  afterRefusedRow(failure: Failure): Failure {
+    return { ...failure, verdict: failure.code === 'bad_row' ? 'trap' : 'final' };
   }
 
   afterCrash(): void {

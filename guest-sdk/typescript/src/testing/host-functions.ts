@@ -17,6 +17,8 @@ export class Refusal extends Error {
   constructor(
     readonly code: string,
     message: string,
+    /** The failure's details as JSON. */
+    readonly error?: string,
   ) {
     super(message);
   }

@@ -8,7 +8,9 @@ import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
 import type { WireRequest } from '../handler-protocol.ts';
 import { stringify } from '../json.ts';
+import { encodeLookup, type Found, type IndexValue, type Lookup, onlyRow, type Page, type RowOf } from '../lookups.ts';
 import { writeArguments } from '../output.ts';
+import { rowDecoder } from '../row-schema.ts';
 import { decoder, type Schema } from '../schema.ts';
 import { newVisitor } from './access.ts';
 import { CallRecord, nameOf } from './attempt.ts';
@@ -20,7 +22,7 @@ import { type BodyWriter, type PendingRequest, pendingRequest } from './requests
 import { connect, HandshakeError, type TestSocket } from './socket-client.ts';
 import type { Task, TaskStatus } from './task.ts';
 import { signWebhook, type TestWebhook, type WebhookScheme } from './webhooks.ts';
-import { type Call, type Failure, type Grain, World } from './world.ts';
+import { type Call, type Failure, type Grain, type Revision, World } from './world.ts';
 
 export type { BodyWriter, FailedDelivery, InjectedFault, PendingRequest, TaskStatus, TestSocket, TestWebhook };
 export { HandshakeError };
@@ -116,6 +118,35 @@ export class TestHost {
       );
       return connect(this.#world, request, protocols, (it) => this.#serve(type, key, method, it, options));
     });
+  }
+
+  /** A page of rows, as a service gets it, or an end user through the index's rule. A failure is a `CallError`. */
+  async find<T, Row = RowOf<T>>(
+    type: GrainType<T>,
+    index: string,
+    lookup: Lookup = {},
+    options: Omit<ClientOptions, 'idempotencyKey'> = {},
+  ): Promise<Page<Row>> {
+    const name = typeName(type as GrainType);
+    const reply = this.#world.rows.find(name, encodeLookup(index, lookup), this.#userOf(options, undefined));
+    const page = decodeReply(undefined, reply) as Page<Row>;
+    const { methods, rowMethod } = (this.#world.revisions.get(name) as Revision).signatures;
+    const decodeRow = rowDecoder(methods.find((method) => method.name === rowMethod)?.result ?? {});
+    return { ...page, rows: page.rows.map(({ key, row }) => ({ key, row: decodeRow(row) as Row })) };
+  }
+
+  /** Like `ctx.findOne`. */
+  findOne<T, Row = RowOf<T>>(
+    type: GrainType<T>,
+    index: string,
+    ...values: NonNullable<IndexValue>[]
+  ): Promise<Found<Row> | undefined> {
+    return onlyRow((lookup) => this.find<T, Row>(type, index, lookup), index, values);
+  }
+
+  /** Makes the next lookup of a type's rows `incomplete`, as if too few replicas had responded. With `partial` it has no rows. */
+  failNextLookup(type: GrainType): void {
+    this.#world.rows.unreachable.add(typeName(type));
   }
 
   /** A new visitor, for the option `user`. */

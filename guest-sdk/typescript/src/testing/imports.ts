@@ -1,6 +1,7 @@
 // The test host's side of the imports in `wit/`.
 
 import { randomBytes } from 'node:crypto';
+import { ROWS } from '../lookups.ts';
 import { type CallRecord, nameOf } from './attempt.ts';
 import { operate } from './crypto.ts';
 import { Crash } from './faults.ts';
@@ -112,6 +113,7 @@ function invoke(calls: Call[], world: World, turn?: Turn): (string | Failure)[] 
   const { type, key } = turn.grain;
   const run = (call: Call, record?: CallRecord) => {
     if (turn.callsBeforeCrash-- <= 0) throw new Crash();
+    if (call.type === ROWS) return world.rows.answer(call, turn);
     const { task, kind } = world.method(call) ?? {};
     if (task || (turn.isStep && kind === 'write')) {
       const message = `only a task can wait for ${nameOf(call)} here: use \`@task\`, or \`ctx.send\``;

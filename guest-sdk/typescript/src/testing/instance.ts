@@ -1,5 +1,7 @@
 // The engine in Node.js, for the build and the test host: the canonical ABI from the host's side.
 
+import type { RowDescription } from '../row-schema.ts';
+
 const HANDLER = 'granary:grain/handler@0.1.0#';
 const BAD_DESCRIPTOR = 8;
 /** Refuses invalid text, as a host does. */
@@ -23,6 +25,7 @@ export interface Description {
   task_retention?: string;
   task_drain?: string;
   socket_state?: unknown;
+  row?: RowDescription;
   durability: string;
   methods: {
     name: string;

@@ -10,9 +10,11 @@ import { Deliveries, type Delivery, routeOf } from './deliveries.ts';
 import { CRASHED, Crash, type InjectedFault, REPLY_LOST, refusal, TRAPPED } from './faults.ts';
 import type { WebhookEntry } from './host-functions.ts';
 import { answerImport } from './imports.ts';
+import type { Row } from './indexes.ts';
 import { type Description, type Fault, Instance, Trap } from './instance.ts';
 import { withAbsoluteLines } from './lines.ts';
 import { type Link, Loops } from './loops.ts';
+import { Rows } from './rows.ts';
 import { type SocketEntry, Sockets } from './sockets.ts';
 import { Tasks } from './tasks.ts';
 
@@ -88,6 +90,8 @@ export interface Grain {
   /** The instance that has `memory` as its own, if any. */
   instance?: Instance;
   effects: Effects;
+  /** What its row method returned in the last commit. */
+  row?: Row | undefined;
   /** The turn that is running. */
   turn?: Turn;
   /** For its next call. */
@@ -108,6 +112,8 @@ export interface Turn {
   isStep?: boolean;
   /** The ID of the task whose step it is. */
   task?: string | undefined;
+  /** The unique values that it has reserved. */
+  claims?: Set<string>;
 }
 
 export class World {
@@ -123,6 +129,7 @@ export class World {
   tasks = new Tasks(this);
   sockets = new Sockets(this);
   access = new Access(this);
+  rows = new Rows(this);
   /** In the order in which they are due. */
   #messages: Turn['messages'] = [];
   /** By length, the buffers that turns no longer need for a rollback. Allocating one takes longer than most turns. */
@@ -238,6 +245,8 @@ export class World {
       const undone = attempt?.afterReturn(typeof reply === 'string' ? undefined : reply, hasRun);
       if (undone || !hasRun) return undone ?? reply;
       if (isWrite) this.tasks.poll(turn, instance);
+      const unfit = isWrite ? this.rows.endTurn(turn, instance) : undefined;
+      if (unfit) return attempt?.afterRefusedRow(unfit) ?? unfit;
       // A host also keeps what a read has changed, until it loses the memory.
       if (isWrite || grain.memory) this.#keepInstance(grain, instance);
       if (typeof reply === 'string') recipient?.signal(call, reply);
@@ -280,6 +289,8 @@ export class World {
       if (fault === 'trap') throw new Trap(TRAPPED);
       if (fault) return CRASHED;
       if (typeof result !== 'string') return failureOf(result);
+      const unfit = this.rows.endTurn(turn, instance);
+      if (unfit) return unfit;
       this.#keepInstance(grain, instance);
       this.#commit(turn);
       return result;
@@ -301,6 +312,8 @@ export class World {
     const instance = this.instantiate(revision.module);
     succeeded(instance.handle('load', grain.key, requestId, version ?? revision.description.version, state));
     succeeded(instance.handle('check', grain.key, requestId));
+    const unfit = this.rows.replace(grain, revision, instance, { kind: 'service', name: null });
+    if (unfit) throw new Error(`${unfit.code}: ${unfit.message}`);
     Object.assign(grain, { revision, memory: instance.bytes, instance: undefined });
   }
 
@@ -311,6 +324,7 @@ export class World {
 
   delete(grain: Grain): void {
     Object.assign(grain, { instance: undefined, memory: undefined, revision: this.revisions.get(grain.type) });
+    grain.row = undefined;
     grain.effects.schedules.clear();
     grain.effects.fetches.clear();
     this.sockets.afterDeletion(grain);
