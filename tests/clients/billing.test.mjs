@@ -8,6 +8,7 @@ import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import Stripe from 'stripe';
 
+import { until } from '../dashboard/hosts.mjs';
 import { App, freePort } from './app.mjs';
 
 const PROJECT = join(import.meta.dirname, '../../examples/billing');
@@ -28,6 +29,7 @@ before(async () => {
     `origin allow login ${issuer} --private`,
     'mount /stripe billing stripe',
     'mount /payments.csv billing download',
+    'mount /invoices.csv billing invoices',
     'mount /login login/main begin',
     'mount /login/callback login/main finish',
   ]) {
@@ -50,14 +52,14 @@ async function startProvider() {
   throw new Error('the provider has exited');
 }
 
-function payment(user, id, description = null) {
+function payment(user, id, description = null, invoice = undefined) {
   const object = {
     id: `pi_${id}`,
     created: 0,
     amount_received: 1250,
     currency: 'eur',
     description,
-    metadata: { user },
+    metadata: { user, invoice },
   };
   return { id: `evt_${id}`, type: 'payment_intent.succeeded', data: { object } };
 }
@@ -107,8 +109,8 @@ class Browser {
     return await this.follow(url);
   }
 
-  async download() {
-    const response = await this.request(`${app.url}/payments.csv`);
+  async download(name = 'payments.csv') {
+    const response = await this.request(`${app.url}/${name}`);
     assert.equal(response.status, 200);
     assert.equal(response.headers.get('content-type'), 'text/csv; charset=utf-8');
     return await response.text();
@@ -190,4 +192,73 @@ test("a callback needs its own browser's state and verifier, and works once", as
   await isRefused(`${state}.${verifier}`, denied);
   await browser.follow(callback);
   await isRefused(`${state}.${verifier}`);
+});
+
+const setEmail = (user, email) => app.host.call(`account/${user}`, 'setEmail', [email]);
+
+async function issue(number, email, amount, due) {
+  assert.equal(await app.host.call(`invoice/${number}`, 'issue', [email, amount, due]), null);
+}
+
+test('of the accounts that want an e-mail address one gets it, until it takes another', async () => {
+  const users = ['hal', 'ida', 'jon', 'kim'];
+  const replies = await Promise.all(
+    users.map((user, n) => setEmail(user, n % 2 ? 'Us@example.com' : 'us@example.com')),
+  );
+  const refusals = replies.filter((reply) => reply !== null).map(({ status, error }) => [status, error]);
+  assert.deepEqual(refusals, Array(3).fill([409, 'another account has this e-mail address']));
+  const [holder, other] = [users[replies.indexOf(null)], users[replies.findIndex(Boolean)]];
+  await app.crash();
+  assert.equal((await setEmail(other, 'us@example.com')).status, 409);
+  assert.equal(await setEmail(holder, 'me@example.com'), null);
+  assert.equal(await setEmail(other, 'us@example.com'), null);
+});
+
+test("a user gets their own invoices from the handler and from the index, and nobody else's", async () => {
+  for (const user of ['lea', 'max']) assert.equal(await setEmail(user, `${user}@example.com`), null);
+  await issue('l-1', 'Lea@example.com', 100, '2999-02-01T00:00:00Z');
+  await issue('l-2', 'lea@example.com', 200, '2999-01-01T00:00:00Z');
+  await issue('m-1', 'max@example.com', 300, '2999-01-01T00:00:00Z');
+  const unknown = await app.host.call('invoice/n-1', 'issue', ['nobody@example.com', 1, '2999-01-01T00:00:00Z']);
+  assert.equal(unknown.status, 404);
+  await app.crash();
+
+  const browser = await signIn('lea');
+  assert.deepEqual((await browser.download('invoices.csv')).split('\r\n'), [
+    'number,due,amount,currency,status',
+    'l-1,2999-02-01T00:00:00.000Z,100,eur,open',
+    'l-2,2999-01-01T00:00:00.000Z,200,eur,open',
+    '',
+  ]);
+  const headers = { authorization: `Bearer ${browser.cookies.get('granary-token')}` };
+  const find = (path) => fetch(`${app.url}/v1/find/${path}`, { headers });
+  const { rows } = await (await find('invoice/mine?equals=lea&limit=1')).json();
+  assert.deepEqual(rows, [{ key: 'l-2', row: { due: '2999-01-01T00:00:00.000Z', amount: 200, status: 'open' } }]);
+  for (const path of ['invoice/mine?equals=max', 'invoice/mine', 'account/byEmail?equals=max@example.com']) {
+    assert.equal((await find(path)).status, 403, path);
+  }
+});
+
+test('accounts that are past due are listed by amount, until they pay', async () => {
+  for (const user of ['ned', 'oda', 'pia']) assert.equal(await setEmail(user, `${user}@example.com`), null);
+  await issue('ned-1', 'ned@example.com', 1250, '2020-01-01T00:00:00Z');
+  await issue('ned-2', 'ned@example.com', 900, '2020-01-01T00:00:00Z');
+  await issue('oda-1', 'oda@example.com', 2000, '2020-01-01T00:00:00Z');
+  await issue('pia-1', 'pia@example.com', 5000, '2999-01-01T00:00:00Z');
+  const listed = async () => (await app.host.call('billing/main', 'debtors')).map((it) => `${it.email} ${it.pastDue}`);
+  await until(async () => `${await listed()}` === 'ned@example.com 2150,oda@example.com 2000');
+
+  // Too little, another user's invoice, and then the right one twice.
+  const payments = [
+    ['oda', 'oda-1'],
+    ['pia', 'ned-2'],
+    ['ned', 'ned-1'],
+    ['ned', 'ned-1'],
+  ];
+  for (const [id, [user, invoice]] of payments.entries()) {
+    assert.equal((await deliver(payment(user, `for-${id}`, null, invoice))).status, 200);
+  }
+  await until(async () => `${await listed()}` === 'oda@example.com 2000,ned@example.com 900');
+  const statuses = (await app.host.get('/v1/find/invoice/mine?equals=ned')).rows.map(({ row }) => row.status);
+  assert.deepEqual(statuses, ['paid', 'past_due']);
 });

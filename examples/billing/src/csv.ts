@@ -1,5 +1,16 @@
+/** A download with this file name. */
+export function csvResponse(name: string, rows: (string | number)[][]): Response {
+  return new Response(toCsv(rows), {
+    headers: {
+      'content-type': 'text/csv; charset=utf-8',
+      'content-disposition': `attachment; filename="${name}"`,
+      'cache-control': 'no-store',
+    },
+  });
+}
+
 /** Formats rows as in RFC 4180. */
-export function toCsv(rows: (string | number)[][]): string {
+function toCsv(rows: (string | number)[][]): string {
   return rows.map((row) => `${row.map(toField).join(',')}\r\n`).join('');
 }
 
