@@ -125,7 +125,8 @@
 //!
 //! # Finding grains by value
 //!
-//! A [`#[row]`](macro@row) method declares indexes and unique values, and [`Context::find`] searches them. See [`rows`].
+//! A [`#[row]`](macro@row) method declares indexes and unique values, and [`Context::find`] searches them. See
+//! [`rows`].
 //!
 //! # Schedules, HTTP requests and events
 //!

@@ -1,8 +1,8 @@
 //! Finding grains by value, and values that only one grain may have.
 //!
-//! A type's [`#[row]`](macro@crate::row) method returns a summary of a grain, its **row**, and declares **indexes** over
-//! the row's fields. The host stores the row with every commit. A [`Lookup`] reads those rows, so it needs no turn of
-//! the grains that it finds.
+//! A type's [`#[row]`](macro@crate::row) method returns a summary of a grain, its **row**, and declares **indexes**
+//! over the row's fields. The host stores the row with every commit. A [`Lookup`] reads those rows, so it needs no turn
+//! of the grains that it finds.
 //!
 //! ```
 //! use granary_sdk::prelude::*;
@@ -52,9 +52,9 @@
 //! # Unique values
 //!
 //! If a turn leaves a row with a value of a `unique` index that another grain has, the turn is rolled back and its
-//! caller gets `duplicate`. Calls that the turn has made stay committed. To learn of the conflict before such a call, or
-//! to return an error of your own, use [`Context::claim`]. Values that include a `None` are exempt, and deleting a grain
-//! frees its values.
+//! caller gets `duplicate`. Calls that the turn has made stay committed. To learn of the conflict before such a call,
+//! or to return an error of your own, use [`Context::claim`]. Values that include a `None` are exempt, and deleting a
+//! grain frees its values.
 
 #[allow(missing_docs, reason = "exported only through `__private`")]
 pub(crate) mod description;

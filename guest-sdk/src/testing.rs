@@ -16,8 +16,8 @@
 //! ```
 //!
 //! As on a real host, arguments and replies are encoded as JSON, a grain is initialized by its first call, a call cycle
-//! fails with `deadlock`, and a panic rolls back the turn. The test host enforces the limits on call depth and effects,
-//! but no memory limit or deadline, and it persists nothing. Use the `granary-testkit` crate to test those.
+//! fails with `deadlock`, and a panic rolls back the turn. The test host enforces the limits on call depth, effects and
+//! rows, but no memory limit or deadline, and it persists nothing. Use the `granary-testkit` crate to test those.
 //!
 //! | To | Use |
 //! |---|---|
@@ -32,6 +32,7 @@
 //! | Act while a handler's task runs, or post to its URL | `Host::start_request` and `Host::resume`, likewise |
 //! | Open a WebSocket | `Host::connect` and `Host::connect_as`, likewise |
 //! | Deliver a signed webhook | `Host::set_secret`, `Host::stripe_webhook` and its siblings, likewise |
+//! | Look up rows | [`Host::find`] |
 //! | Check events and logs | [`Host::take_events`], [`take_logs`] |
 //! | Act as an end user or a visitor | [`Host::user`], [`Host::user_of`], [`Host::join`] |
 //! | Test upgrades | [`Host::upgrade`], [`load`], [`save`], [`upgrade`] |
@@ -57,6 +58,7 @@ mod overlap;
 mod random;
 mod records;
 mod revision;
+mod rows;
 mod schedule;
 mod seeds;
 mod stuck;

@@ -3,6 +3,7 @@
 //! `GRANARY_WRITE_GOLDEN=1 cargo test -p granary-sdk-macros` writes the files anew; read the difference.
 
 mod handlers;
+mod rows;
 
 use proc_macro2::TokenStream;
 

@@ -30,8 +30,8 @@ pub struct IndexRule {
     pub visitors: bool,
 }
 
-/// Gives every type an empty list of renamed fields. The prelude's `Serialize` derive leaves the real one as an inherent
-/// constant of the same name, which wins over this one.
+/// Gives every type an empty list of renamed fields. The prelude's `Serialize` derive leaves the real one as an
+/// inherent constant of the same name, which wins over this one.
 pub trait NotRenamed {
     const GRANARY_RENAMED: &'static [(&'static str, &'static str)] = &[];
 }

@@ -198,8 +198,8 @@ impl<'c, R> Lookup<'c, R> {
         self
     }
 
-    /// Continues after the page that returned `cursor`, or starts at the beginning for `None`. Apart from its limit, the
-    /// lookup must be the same. [`page`](Self::page) has an example.
+    /// Continues after the page that returned `cursor`, or starts at the beginning for `None`. Apart from its limit,
+    /// the lookup must be the same. [`page`](Self::page) has an example.
     pub fn cursor(mut self, cursor: impl Into<Option<String>>) -> Self {
         self.request.cursor = cursor.into();
         self

@@ -19,6 +19,7 @@ use super::kind::AnyInstance;
 use super::name::GrainName;
 use super::overlap::overlap;
 use super::records;
+use super::rows::NO_CALLS;
 use super::schedule::TEST;
 use super::turn::{Place, Reply, Request, die, failure};
 use super::undo::{Attempt, Tracking, is_write};
@@ -46,6 +47,8 @@ pub(super) struct Caller {
     pub(super) attempt: RefCell<Option<Attempt>>,
     /// Whether a task is running, whose synchronous calls may only read.
     pub(super) is_step: Cell<bool>,
+    /// Whether this is the host's call of a row method, which cannot make calls.
+    pub(super) is_row_method: bool,
     /// The ID of the task whose step this is.
     pub(super) task: RefCell<Option<String>>,
 }
@@ -73,6 +76,7 @@ impl Caller {
             is_background: false,
             attempt: RefCell::default(),
             is_step: Cell::new(false),
+            is_row_method: false,
             task: RefCell::default(),
         }
     }
@@ -222,6 +226,9 @@ impl Caller {
         for request in requests.iter_mut().filter(is_refused) {
             let why = "a task cannot make a synchronous call that writes: await `task.grain(..)` instead";
             request.tracking.preset = Some(Err(failure("effect_not_allowed", why)));
+        }
+        for request in requests.iter_mut().filter(|_| self.is_row_method) {
+            request.tracking.preset = Some(Err(failure("effect_not_allowed", NO_CALLS)));
         }
         requests
     }

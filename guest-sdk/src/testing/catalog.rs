@@ -12,6 +12,7 @@ use super::fail::Fail;
 use super::journal::Journal;
 use super::kind::GrainKind;
 use super::name::GrainName;
+use super::rows::Tables;
 use super::schedule::Schedule;
 use super::stuck::Pulse;
 use super::tasks::Table;
@@ -39,6 +40,7 @@ pub(super) struct Known {
     pub(super) now: SystemTime,
     pub(super) agenda: Agenda,
     pub(super) tasks: Table,
+    pub(super) rows: Tables,
     /// The calls that rolled-back turns made, by the key of the turn's request.
     pub(super) records: BTreeMap<String, Record>,
     pub(super) tokens: BTreeMap<String, Issued>,
@@ -76,6 +78,7 @@ impl Catalog {
                 now: UNIX_EPOCH + BEGINNING,
                 agenda: Agenda::default(),
                 tasks: Table::default(),
+                rows: Tables::default(),
                 records: BTreeMap::new(),
                 tokens: BTreeMap::new(),
                 #[cfg(feature = "http")]

@@ -1,4 +1,4 @@
-//! Routes the calls of the reserved types `#host` and `#crypto`.
+//! Routes the calls of the reserved types `#host`, `#crypto` and `#rows`.
 //!
 //! As on a real host, they are not calls of grains: they are allowed in a task's step, and no retry records them.
 
@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::RawCall;
 use crate::effects::EffectError;
 use crate::host_functions;
+use crate::rows::ROWS;
 
 use super::caller::Caller;
 use super::name::GrainName;
@@ -17,6 +18,7 @@ impl Caller {
     /// `None` if the callee is a grain.
     pub(super) fn call_host(&self, call: &RawCall) -> Option<Reply> {
         let result = match (call.grain_type.as_str(), call.method.as_str()) {
+            (ROWS, _) => return Some(self.call_rows(call)),
             (host_functions::HOST, "token.issue") => self.issue_token(call),
             #[cfg(feature = "http")]
             (host_functions::HOST, _) => self.call_handler_function(call),

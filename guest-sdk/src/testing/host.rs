@@ -71,12 +71,21 @@ impl Host {
     }
 
     /// Registers a grain type.
+    ///
+    /// # Panics
+    /// If a real host would refuse the type's [`#[row]`](macro@crate::row), such as for a field that cannot be indexed.
     #[must_use]
     pub fn with<G: Grain>(self) -> Self {
+        self.declare_row::<G>();
         let mut known = self.caller.place.catalog.known();
         known.types.insert(G::NAME.to_owned(), GrainKind::of::<G>());
         drop(known);
         self
+    }
+
+    fn declare_row<G: Grain>(&self) {
+        let declared = self.place().catalog.known().rows.declare(G::NAME, GrainKind::of::<G>());
+        declared.unwrap_or_else(|why| panic!("the `#[row]` of `{}` is invalid: {why}", G::NAME));
     }
 
     /// Returns a typed client, like [`Context::grain`]. It acts as a client with service rights, so it cannot call
@@ -190,9 +199,15 @@ impl Host {
     ///
     /// A [task](crate::tasks#deploys) that waits at a restart point starts again on the new revision. Any other task
     /// holds its grain back: the error then has the code `held_back`, and the grain is upgraded as soon as no task does.
+    ///
+    /// An upgrade also fails with `bad_row`, or with `duplicate` if the new row gains a unique value of another grain.
+    ///
+    /// # Panics
+    /// As [`Host::with`].
     pub fn upgrade<G: Grain>(&self) -> BTreeMap<String, Fault> {
         let catalog = &self.caller.place.catalog;
         let kind = GrainKind::of::<G>();
+        self.declare_row::<G>();
         let mut names: Vec<GrainName> = catalog.known().grains.keys().cloned().collect();
         names.retain(|name| name.grain_type == G::NAME);
         let failed = |name: GrainName| {
@@ -214,11 +229,18 @@ impl Host {
             let mut instance = (kind.make)();
             instance.load(&ctx, kept.kind.version, &saved)?;
             instance.check()?;
-            instance.copy()
+            Ok((instance.copy()?, instance))
         };
         // A panic in a migration keeps a grain where it is, too.
         let upgraded = catch_unwind(AssertUnwindSafe(upgraded));
-        let state = upgraded.unwrap_or_else(|panic| Err(Fault::state(panic_text(panic.as_ref()))))?;
+        let (state, mut instance) = upgraded.unwrap_or_else(|panic| Err(Fault::state(panic_text(panic.as_ref()))))?;
+        let has_committed = place.catalog.known().rows.has_committed(name);
+        let row = place.next_row(name, kind, has_committed.then_some(&mut *instance));
+        let row = row.map_err(|failure| Fault {
+            code: Some(failure.code),
+            ..Fault::state(failure.message)
+        })?;
+        place.catalog.known().rows.commit(name, row);
         (kept.kind, kept.state) = (kind, state);
         if let Some(resident) = &place.resident {
             resident.borrow_mut().remove(name);

@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::describe::{Description, Kind};
 use crate::instance::Instance;
+use crate::rows::description::RowDescription;
 use crate::tasks::executor::{Suspended, TaskOptions};
 use crate::{Context, Fault, Grain};
 
@@ -25,6 +26,7 @@ pub(super) struct GrainKind {
     pub(super) socket_hooks: &'static [(&'static str, &'static str)],
     #[cfg(feature = "http")]
     pub(super) has_socket_state: bool,
+    pub(super) row: Option<fn() -> RowDescription>,
     pub(super) type_id: TypeId,
     pub(super) describe: fn() -> Description,
 }
@@ -48,6 +50,7 @@ impl GrainKind {
             socket_hooks: G::SOCKET_HOOKS,
             #[cfg(feature = "http")]
             has_socket_state: G::SOCKET_STATE.is_some(),
+            row: G::ROW,
             type_id: TypeId::of::<G>(),
             describe: G::describe,
         }

@@ -18,8 +18,9 @@ use super::fail::Fail;
 use super::kind::{AnyInstance, GrainKind};
 use super::link::Link;
 use super::name::GrainName;
+use super::rows::Change;
 use super::schedule::ChainId;
-use super::undo::{Ending, Tracking, Undone};
+use super::undo::{Class, Ending, Tracking, Undone, is_write};
 
 /// As on a real host.
 const DEPTH_LIMIT: usize = 16;
@@ -48,6 +49,8 @@ struct Ended {
     reply: Result<Vec<u8>, Fault>,
     /// `None` if the method did not run.
     effects: Option<Buffer>,
+    /// `None` if the turn commits nothing.
+    row: Option<Change>,
 }
 
 /// Ends the turn of a grain whose host has died. No panic of the grain's, so nothing is printed.
@@ -128,6 +131,7 @@ impl Place {
         let reply = self.turn((&grain, kind), request, fail.as_ref());
         self.catalog.pulse.ends();
         if !kind.stateless {
+            self.catalog.known().rows.release(&grain);
             self.catalog.schedule.leave(&grain);
         }
         match fail {
@@ -165,6 +169,7 @@ impl Place {
             state,
             reply,
             effects,
+            row,
         } = self.run_or_undo(grain, &kept, request, fail)?;
         let reply = reply.map_err(|fault| committed_error(kept.kind, request, fault));
         let ending = Ending::Committed(reply.as_ref().err().cloned());
@@ -192,6 +197,9 @@ impl Place {
             kept.replies.insert(once, replied);
         }
         kept.state = if is_deleted { Vec::new() } else { state };
+        if let Some(row) = row {
+            self.catalog.known().rows.commit(grain, row);
+        }
         self.catalog.known().grains.insert(grain.clone(), kept);
         if let Some(resident) = self.resident.as_ref().filter(|_| !is_deleted) {
             resident.borrow_mut().insert(grain.clone(), instance);
@@ -218,7 +226,10 @@ impl Place {
                     Undone::after_return(attempt.as_ref(), ended.reply.as_ref().err(), ended.instance.is_made());
                 match undone.filter(|_| kept.kind.edition >= 2) {
                     Some(undone) => undone,
-                    None => return Ok(ended),
+                    None => match self.with_row(grain, kept.kind, request, ended) {
+                        Ok(ended) => return Ok(ended),
+                        Err(failure) => Undone::new(failure, Class::Final),
+                    },
                 }
             }
             Err(panic) if panic.is::<HostDied>() => {
@@ -242,6 +253,21 @@ impl Place {
         }
         request.tracking.ending.replace(Some(Ending::Undone(undone)));
         Err(failure)
+    }
+
+    /// Adds the row that a writing turn leaves. Fails if the row is invalid or a duplicate.
+    fn with_row(
+        &self,
+        grain: &GrainName,
+        kind: GrainKind,
+        request: &Request,
+        mut ended: Ended,
+    ) -> Result<Ended, Failure> {
+        if let Some(effects) = ended.effects.as_ref().filter(|_| is_write(&self.catalog, request)) {
+            let instance = (!effects.deletes).then_some(&mut *ended.instance);
+            ended.row = Some(self.next_row(grain, kind, instance)?);
+        }
+        Ok(ended)
     }
 
     /// Runs the guest's code: all of it, since any of it may panic.
@@ -280,6 +306,7 @@ impl Place {
             state,
             reply,
             effects,
+            row: None,
         })
     }
 }

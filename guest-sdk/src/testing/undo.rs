@@ -19,12 +19,13 @@ use super::turn::{Reply, Request, call_error, failure};
 const PARTLY_APPLIED: &str = "partly_applied";
 
 /// The codes that a real host's API calls retryable.
-const RETRYABLE: [&str; 12] = [
+const RETRYABLE: [&str; 13] = [
     "deadline",
     "deadlock",
     "disk_reserve",
     "idempotency_full",
     "idempotency_in_progress",
+    "incomplete",
     "mailbox_full",
     "moved",
     "no_quorum",

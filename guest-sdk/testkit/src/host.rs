@@ -9,6 +9,7 @@ use std::process::Child;
 use std::thread;
 
 use granary_sdk::log::Level;
+use granary_sdk::rows::Indexed;
 use granary_sdk::{Context, Grain, testing};
 use tempfile::TempDir;
 
@@ -99,6 +100,11 @@ impl Host {
     /// Returns a typed client, like [`Context::grain`], that calls the grain over HTTP.
     pub fn grain<G: Grain>(&self, key: impl Into<String>) -> G::Client<'_> {
         self.outside.grain::<G>(key)
+    }
+
+    /// Returns the indexes of `G`, like [`Context::find`], for lookups over HTTP.
+    pub fn find<G: Indexed>(&self) -> G::Indexes<'_> {
+        self.outside.find::<G>()
     }
 
     /// Returns the context of an external client, for using [`Context::all`], [`Context::run`] or [`Context::call_raw`]

@@ -1,10 +1,12 @@
 //! Calls by HTTP, for typed clients.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 use granary_sdk::log::Level;
+use granary_sdk::serde_json::value::RawValue;
 use granary_sdk::serde_json::{self, Value};
 use granary_sdk::testing::Transport;
 use granary_sdk::{AnyError, CallError, RawCall};
@@ -75,15 +77,16 @@ impl Http {
 
 impl Transport for Http {
     fn call(&self, call: &RawCall) -> Result<Vec<u8>, CallError> {
-        let path = [&call.grain_type, &call.key, &call.method]
-            .map(|part| segment(part))
-            .join("/");
-        let mut request = self.agent.post(format!("{}/v1/grains/{path}", self.url()));
+        let (path, args) = lookup_request(call).unwrap_or_else(|| {
+            let path = [&call.grain_type, &call.key, &call.method].map(|part| segment(part));
+            (format!("grains/{}", path.join("/")), call.args.clone())
+        });
+        let mut request = self.agent.post(format!("{}/v1/{path}", self.url()));
         if let Some(key) = &self.idempotency_key {
             request = request.header("idempotency-key", key);
         }
         let failed = |error| no_answer(&error, self.idempotency_key.is_some());
-        let mut response = request.send(&call.args[..]).map_err(failed)?;
+        let mut response = request.send(&args[..]).map_err(failed)?;
         let reply = body(&mut response).map_err(failed)?;
         if response.status().is_success() {
             Ok(reply)
@@ -116,6 +119,17 @@ impl Transport for Http {
             .map(|reply| reply.expect("each call has a reply when all threads have ended"))
             .collect()
     }
+}
+
+/// The path and body for a lookup. Only guests can call the reserved type, so a client uses the route.
+fn lookup_request(call: &RawCall) -> Option<(String, Vec<u8>)> {
+    if call.grain_type != "#rows" || call.method != "find" {
+        return None;
+    }
+    let mut lookup: BTreeMap<String, &RawValue> = serde_json::from_slice(&call.args).ok()?;
+    let index: String = serde_json::from_str(lookup.remove("index")?.get()).ok()?;
+    let path = format!("find/{}/{}", segment(&call.key), segment(&index));
+    Some((path, serde_json::to_vec(&lookup).ok()?))
 }
 
 fn body(response: &mut Response<Body>) -> Result<Vec<u8>, Error> {
@@ -170,6 +184,20 @@ mod tests {
     #[test]
     fn any_key_is_one_segment() {
         assert_eq!(segment("a/b ü%.~"), "a%2Fb%20%C3%BC%25.~");
+    }
+
+    #[test]
+    fn a_lookup_goes_to_its_own_route_with_all_its_digits() {
+        let call = |grain_type: &str| RawCall {
+            grain_type: grain_type.to_owned(),
+            key: "ticket".to_owned(),
+            method: "find".to_owned(),
+            args: br#"{"index":"by_price","gt":0.10000000000000000001}"#.to_vec(),
+        };
+        let (path, body) = lookup_request(&call("#rows")).unwrap();
+        assert_eq!(path, "find/ticket/by_price");
+        assert_eq!(body, br#"{"gt":0.10000000000000000001}"#);
+        assert_eq!(lookup_request(&call("rows")), None);
     }
 
     #[test]

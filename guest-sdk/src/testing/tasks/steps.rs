@@ -18,6 +18,7 @@ use crate::testing::catalog::Known;
 use crate::testing::effects::{self, DeliveryOutcome, Source};
 use crate::testing::kind::AnyInstance;
 use crate::testing::name::GrainName;
+use crate::testing::rows::Change;
 use crate::testing::turn::{Request, call_error, failure, panic_text};
 use crate::testing::undo::Tracking;
 use crate::testing::{Host, Link};
@@ -35,6 +36,8 @@ enum Aborted {
     /// The task has not started: `activate` has failed, or the arguments do not fit.
     Refused(Failure),
     Panicked(String),
+    /// The step has left an invalid row or a duplicate. As after a panic, its future cannot be rolled back.
+    Undone(Failure),
 }
 
 /// A step that has committed.
@@ -71,7 +74,7 @@ impl Host {
         let stepped = self.call_guest(&request, step);
         let noted = match &stepped {
             Ok(Stepped { report, .. }) => Ok(summary(report).into_bytes()),
-            Err(Aborted::Refused(failure)) => Err(failure.clone()),
+            Err(Aborted::Refused(failure) | Aborted::Undone(failure)) => Err(failure.clone()),
             Err(Aborted::Panicked(why)) => Err(failure("trap", why)),
         };
         catalog
@@ -86,7 +89,8 @@ impl Host {
                 }
             }
             Err(Aborted::Refused(failure)) => catalog.known().refuse_task(number, failure),
-            Err(Aborted::Panicked(why)) => catalog.known().pause_task(number, &why),
+            Err(Aborted::Panicked(why)) => catalog.known().pause_task(number, "trap", &why),
+            Err(Aborted::Undone(failure)) => catalog.known().pause_task(number, &failure.code, &failure.message),
         }
     }
 
@@ -123,6 +127,10 @@ impl Host {
                 report.message = format!("a destructor of the killed task has panicked: {message}");
                 catalog.known().agenda.failures.add_task(number, report);
             }
+            Err(Aborted::Undone(Failure { code, message, .. })) => {
+                (report.code, report.message) = (code, message);
+                catalog.known().agenda.failures.add_task(number, report);
+            }
         }
     }
 
@@ -141,7 +149,12 @@ impl Host {
             Ok(Stepped { report, .. }) => catalog.known().tasks.mark_ready(&report.ready),
             Err(Aborted::Refused(Failure { message, .. }) | Aborted::Panicked(message)) => {
                 let why = format!("a condition of this grain has panicked: {message}");
-                live.into_iter().for_each(|task| catalog.known().pause_task(task, &why));
+                live.into_iter()
+                    .for_each(|task| catalog.known().pause_task(task, "trap", &why));
+            }
+            Err(Aborted::Undone(Failure { code, message, .. })) => {
+                live.into_iter()
+                    .for_each(|task| catalog.known().pause_task(task, &code, &message));
             }
         }
     }
@@ -173,11 +186,15 @@ impl Host {
         let suspended = suspended.or_else(|| instance.as_mut()?.tasks().take());
         self.memories.borrow_mut().insert(grain.clone(), suspended);
         place.catalog.pulse.ends();
+        place.catalog.known().rows.release(&grain);
         place.catalog.schedule.leave(&grain);
         let turn = turn.map_err(|panic| Aborted::Panicked(panic_text(panic.as_ref())))?;
         let (reply, state) = turn.map_err(|fault| Aborted::Refused(call_error(fault)))?;
         let effects = caller.scope.take_buffer().expect("a turn has a buffer");
         let deletes = effects.deletes;
+        let row = place.next_row(&grain, kind, instance.as_deref_mut().filter(|_| !deletes));
+        let row = row.map_err(Aborted::Undone)?;
+        place.catalog.known().rows.commit(&grain, row);
         effects.commit();
         kept.state = if deletes { Vec::new() } else { state };
         place.catalog.known().grains.insert(grain.clone(), kept);
@@ -289,6 +306,7 @@ impl Host {
             known.delete_tasks(grain);
             known.agenda.delete(grain);
             known.grains.remove(grain);
+            known.rows.commit(grain, Change::Deleted);
         }
         drop(known);
         for grain in &expired {
@@ -375,10 +393,10 @@ impl Known {
         }
     }
 
-    fn pause_task(&mut self, number: u64, why: &str) {
+    fn pause_task(&mut self, number: u64, code: &str, why: &str) {
         if let Some(task) = self.tasks.running.get_mut(&number) {
             task.stage = Stage::Paused;
-            let report = task.failure(DeliveryOutcome::TaskPaused, "trap", why);
+            let report = task.failure(DeliveryOutcome::TaskPaused, code, why);
             self.agenda.failures.add_task(number, report);
         }
     }
