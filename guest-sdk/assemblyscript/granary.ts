@@ -132,6 +132,7 @@ export function committed(): Committed {
     "bad_arguments", "chain_too_deep", "deadlock", "disk_reserve", "forbidden", "idempotency_full",
     "idempotency_mismatch", "mailbox_full", "memory_limit", "no_quorum", "not_implemented", "overloaded", "quota",
     "read_only_verb", "trap", "turn_timeout", "unauthenticated", "unknown_method", "unknown_type",
+    "bad_cursor", "bad_row", "duplicate", "incomplete", "unknown_index",
   ].includes(code) ? Committed.No : Committed.Unknown;
 }
 

@@ -579,7 +579,8 @@ static enum granary_committed granary_committed(void) {
     static const text without_effect =
         " bad_arguments chain_too_deep deadlock disk_reserve forbidden idempotency_full"
         " idempotency_mismatch mailbox_full memory_limit no_quorum not_implemented overloaded quota read_only_verb"
-        " trap turn_timeout unauthenticated unknown_method unknown_type ";
+        " trap turn_timeout unauthenticated unknown_method unknown_type"
+        " bad_cursor bad_row duplicate incomplete unknown_index ";
     // Starts the message of an application error whose turn was rolled back.
     static const char rolled_back[] = "the callee was rolled back: ";
     text code = granary_failed();

@@ -77,6 +77,7 @@ func (e *CallError) Committed() Committed {
 		"bad_arguments", "chain_too_deep", "deadlock", "disk_reserve", "forbidden", "idempotency_full",
 		"idempotency_mismatch", "mailbox_full", "memory_limit", "no_quorum", "not_implemented", "overloaded", "quota",
 		"read_only_verb", "trap", "turn_timeout", "unauthenticated", "unknown_method", "unknown_type",
+		"bad_cursor", "bad_row", "duplicate", "incomplete", "unknown_index",
 	}, e.Code) {
 		return CommittedNo
 	}

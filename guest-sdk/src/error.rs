@@ -425,8 +425,9 @@ pub(crate) const CANCELLED_IN_DOUBT: &str = "the task was cancelled, and its cal
 
 /// Codes of calls whose turn did not run, or ran and left no trace in its grain. A host never uses them for a call
 /// whose outcome is unknown.
-const WITHOUT_EFFECT: [&str; 24] = [
+const WITHOUT_EFFECT: [&str; 25] = [
     "bad_arguments",
+    "bad_cursor",
     "bad_row",
     "chain_too_deep",
     "deadlock",

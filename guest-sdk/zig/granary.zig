@@ -175,7 +175,8 @@ pub fn committed() Committed {
         "bad_arguments",    "chain_too_deep", "deadlock",       "disk_reserve",    "forbidden",
         "idempotency_full", "mailbox_full",   "memory_limit",   "no_quorum",       "not_implemented",
         "overloaded",       "quota",          "read_only_verb", "trap",            "idempotency_mismatch",
-        "turn_timeout",     "unknown_method", "unknown_type",   "unauthenticated",
+        "turn_timeout",     "unknown_method", "unknown_type",   "unauthenticated", "bad_cursor",
+        "bad_row",          "duplicate",      "incomplete",     "unknown_index",
     };
     for (without_effect) |known| if (std.mem.eql(u8, known, code)) return .no;
     return .unknown;

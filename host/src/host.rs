@@ -454,6 +454,7 @@ async fn open_parts(
         upgrade_timeout: config.upgrade_timeout,
         cluster,
         call_router: OnceLock::new(),
+        row_finder: OnceLock::new(),
         draining: AtomicBool::new(false),
         handed_over: Arc::new(handed_over),
         records: Arc::new(Records::new()),

@@ -45,6 +45,7 @@ pub mod modules;
 pub mod mounts;
 pub mod problem;
 pub mod queries;
+pub mod rows;
 pub mod states;
 pub mod tasks;
 

@@ -104,6 +104,12 @@ metrics! {
     subscriptions: IntGauge = "granary_subscriptions";
     /// Times that this host ran a read method for its live reads.
     watch_evaluations: IntCounter = "granary_watch_evaluations_total";
+    /// Lookups that this host has coordinated, for clients, grains and live lists.
+    lookups: IntCounter = "granary_lookups_total";
+    /// Those that may have lacked rows.
+    incomplete_lookups: IntCounter = "granary_lookups_incomplete_total";
+    /// Times that this host asked a grain for its row, because replicas disagreed or two grains wanted one value.
+    row_reads: IntCounter = "granary_row_reads_total";
     /// Times that this host read a topic's history for its subscriptions.
     topic_reads: IntCounter = "granary_topic_reads_total";
     /// Events and values that this host handed to its clients' connections.

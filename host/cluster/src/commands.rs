@@ -1,5 +1,6 @@
 //! Commands to the cluster task and its answers: the types between this task and the rest of the host.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex};
@@ -14,7 +15,7 @@ use granary_protocol::placement::LoadReport;
 use granary_protocol::replication::messages::{Accepted, CommitHash, GrainState};
 use granary_protocol::routing::{self, ForwardState, RouteRequest};
 use granary_protocol::shared::{Request, Response};
-use granary_protocol::slot::SlotSet;
+use granary_protocol::slot::{Slot, SlotSet};
 use granary_storage::Stored;
 use tokio::sync::oneshot;
 
@@ -180,6 +181,8 @@ pub(super) struct Counts {
     pub(super) lagging: Mutex<SlotSet>,
     /// Slots of this configuration whose new replicas are known to serve them.
     pub(super) served: Mutex<(ConfigNumber, SlotSet)>,
+    /// See `Handle::last_seal`.
+    pub(super) last_seal: Arc<AtomicU64>,
     /// Hosts that have shown another configuration under the number that goes with each.
     pub(super) conflicting: Mutex<Vec<(ConfigNumber, HostId)>>,
     /// Whether the journal's file is damaged, and must be written again from memory.
@@ -195,6 +198,8 @@ pub(crate) struct TaskStatus {
     pub(crate) serving: usize,
     /// Slots that this host is taking over.
     pub(crate) installing: usize,
+    /// Slots that the configuration with this number gives this host, and that it does not serve yet.
+    pub(crate) unserved: (ConfigNumber, BTreeSet<Slot>),
     /// Registers in memory.
     pub(crate) registers: usize,
     /// Activations on this host.

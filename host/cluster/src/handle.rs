@@ -164,10 +164,18 @@ fn recover(start: &Start<'_>, handle: &Handle, now: Time) -> Result<(Box<dyn Bac
     settings.chain.join_nanos = nanos(config.join_after);
     settings.share = config.share();
     let mut recovery = Recovery::new(settings, storage.durable());
-    let journal = open_journal(start.data, handle, &mut |record| recovery.journal(now, record))?;
+    let last_seal = handle.counts.last_seal.clone();
+    let journal = open_journal(start.data, handle, &mut |record| {
+        files::note_seal(&last_seal, &record);
+        recovery.journal(now, record);
+    })?;
     storage.each(&mut |name, head| recovery.stored(&name, files::accepted(&head)))?;
     let founds = start.founds.clone().filter(|_| !recovery.is_member());
-    let mut files = Files { storage, journal };
+    let mut files = Files {
+        storage,
+        journal,
+        last_seal,
+    };
     let cluster = recovery.finish(now, founds.is_some(), &mut files);
     let cluster = cluster.map_err(|missing| StorageError::Corrupt(missing.to_string()))?;
     let commands = handle.commands.clone();

@@ -35,6 +35,7 @@
 
 mod answers;
 mod backoff;
+mod claims;
 mod departing;
 mod effects;
 mod event;
@@ -176,7 +177,12 @@ impl Activation {
         if self.ousted {
             return self.handle_ousted(input, out);
         }
+        if matches!(input, Input::Ended { .. } | Input::Overtaken(_) | Input::Upgraded(_)) {
+            self.end_claims();
+        }
         match input {
+            Input::Want(values) => return self.want(now, values, out),
+            Input::Appended { lsn, .. } if self.announced(lsn) => return,
             Input::Arrive(request) => self.arrive(now, request, out),
             Input::Loaded(loaded) => self.loaded(now, loaded),
             Input::LoadFailed(failure) => self.load_failed(failure, out),
@@ -494,7 +500,7 @@ impl Activation {
         out: &mut Vec<Output>,
     ) {
         let has_edits = self.prepare_effects(now, running.delete);
-        let is_needed = !stored.is_empty() || self.has_entries() || self.replies.is_needed(self.table_time(now.time));
+        let is_needed = !stored.is_empty() || self.must_stay_vacant(now);
         stored.iter().for_each(|stored| self.replies.insert(stored.clone()));
         if self.durability == Durability::Volatile && !running.delete {
             *self.unsaved.get_or_insert(0) += stored.len();
@@ -581,12 +587,6 @@ impl Activation {
         }
         self.forget_call(running.once);
         self.answer(now, (running.token, running.caller), result, rests_on, bytes, out);
-    }
-
-    /// Replies of a `volatile` grain that no commit holds yet and that are still kept.
-    fn unsaved_replies(&mut self) -> Vec<Arc<StoredReply>> {
-        let count = self.unsaved.take().unwrap_or(0);
-        self.replies.last(count).cloned().collect()
     }
 
     fn forget_call(&mut self, once: Option<Once>) {

@@ -126,6 +126,8 @@ codes! {
     UnknownMethod = "unknown_method", 404, retry false;
     /// The grain has no such task, or none that could get a signal.
     UnknownTask = "unknown_task", 404, retry false;
+    /// The type has no row, or no such index.
+    UnknownIndex = "unknown_index", 404, retry false;
     /// There is nothing at this path.
     NotFound = "not_found", 404, retry false;
     /// GET on a method that writes, or a verb that the path doesn't have.
@@ -148,6 +150,8 @@ codes! {
     PartlyApplied = "partly_applied", 409, retry false;
     /// The key of a workflow is in use, with another method or other arguments.
     TaskExists = "task_exists", 409, retry false;
+    /// Another grain has a value of a unique index. The turn was undone.
+    Duplicate = "duplicate", 409, retry false;
     /// The task was cancelled.
     Cancelled = "cancelled", 409, retry false;
     /// The task was ended without running its code: by an operator, or with its grain's state.
@@ -189,6 +193,8 @@ codes! {
     TurnTimeout = "turn_timeout", 500, retry false;
     /// The grain's memory would have grown past its limit.
     MemoryLimit = "memory_limit", 500, retry false;
+    /// The row method has failed, or its result cannot be indexed. The turn was undone.
+    BadRow = "bad_row", 500, retry false;
     /// The host itself failed: a fault of ours or damaged storage.
     Internal = "internal", 500, retry false;
     /// The contract names this; it isn't built yet.
@@ -201,6 +207,8 @@ codes! {
     Overloaded = "overloaded", 503, retry true;
     /// Too few replicas can be reached.
     NoQuorum = "no_quorum", 503, retry true;
+    /// A lookup may lack rows. `error` says why.
+    Incomplete = "incomplete", 503, retry true;
     /// The grain's activation on this host is over; the grain is on another host, or will be.
     Moved = "moved", 503, retry true;
     /// The deadline passed.
@@ -221,9 +229,14 @@ impl Code {
         matches!(
             self,
             BadArguments
+                | BadCursor
+                | BadRow
                 | ChainTooDeep
                 | Deadlock
                 | DiskReserve
+                | Duplicate
+                | Incomplete
+                | UnknownIndex
                 | Forbidden
                 | GuestError
                 | IdempotencyFull

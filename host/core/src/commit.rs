@@ -76,6 +76,10 @@ impl Delta {
 
     /// Reads the stored form.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Delta, DecodeError> {
+        Delta::decode_with(reader, Patches::from_bytes)
+    }
+
+    fn decode_with(reader: &mut Reader<'_>, patches: ReadPatches) -> Result<Delta, DecodeError> {
         let memory_len = reader.varint()?;
         let count: usize = reader.varint()?;
         // No more than bytes are left: a damaged count must not reserve memory.
@@ -83,7 +87,7 @@ impl Delta {
         for _ in 0..count {
             globals.push(reader.varint128()?);
         }
-        let patches = Patches::from_bytes(reader.bytes()?)?;
+        let patches = patches(reader.bytes()?)?;
         Ok(Delta {
             memory_len,
             globals,
@@ -91,6 +95,8 @@ impl Delta {
         })
     }
 }
+
+type ReadPatches = fn(&[u8]) -> Result<Patches, DecodeError>;
 
 /// A grain's last commit, without its content.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -296,6 +302,15 @@ impl Commit {
 
     /// Reads the stored form; all of `bytes` must be one commit.
     pub fn decode(bytes: &[u8]) -> Result<Commit, DecodeError> {
+        Commit::decode_with(bytes, Patches::from_bytes)
+    }
+
+    /// Like [`Commit::decode`], but skips the changed pages.
+    pub fn outline(bytes: &[u8]) -> Result<Commit, DecodeError> {
+        Commit::decode_with(bytes, |_| Ok(Patches::new()))
+    }
+
+    fn decode_with(bytes: &[u8], patches: ReadPatches) -> Result<Commit, DecodeError> {
         let mut reader = Reader::new(bytes);
         let summary = decode_summary(&mut reader)?;
         let state = if summary.deletes || summary.is_system_only {
@@ -303,7 +318,7 @@ impl Commit {
         } else if summary.vacates {
             Some(Delta::vacancy())
         } else {
-            let delta = Delta::decode(&mut reader)?;
+            let delta = Delta::decode_with(&mut reader, patches)?;
             if delta.is_vacancy() {
                 return Err(reader.error("a non-zero memory length"));
             }

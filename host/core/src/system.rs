@@ -1,4 +1,4 @@
-//! The part of a grain's state that the host owns: cached replies, messages, schedules, tasks, dead letters, events and sockets.
+//! The part of a grain's state that the host owns: cached replies, messages, schedules, tasks, dead letters, events, sockets and its row.
 //!
 //! It is committed together with the grain's memory, but does not depend on the module, so it survives upgrades and
 //! rollbacks. [`SystemState::apply`] is pure: activations, log replay and replicas all reach the same state.
@@ -37,6 +37,7 @@ mod lanes;
 mod ledger;
 mod presence;
 mod retries;
+mod row;
 pub(crate) mod rules;
 mod sockets;
 mod staged;
@@ -69,6 +70,7 @@ pub use self::ledger::Release;
 pub(crate) use self::ledger::{Delivery, Ledger, Origin};
 pub use self::presence::{Declaration, Hook};
 pub use self::retries::{Attempted, Holdup, Retry, RetryKey};
+pub use self::row::{CLAIM_LIMIT, Claims, Contest, ROW_LIMIT, Row, RowReply, Stance, UniqueValue};
 pub use self::sockets::{
     Audience, Frame, Offer, SOCKET_MESSAGE_LIMIT, SOCKET_METHOD, SOCKET_REASON_LIMIT, SOCKET_TOPIC, SOCKET_UNANSWERED,
     Socket, SocketEvent, SocketId, SocketOutput,
@@ -134,6 +136,11 @@ impl SystemState {
         }
     }
 
+    /// The grain's row, unless its revision has none.
+    pub fn row(&self) -> Option<&Arc<Row>> {
+        self.effects.as_ref()?.row.as_ref()
+    }
+
     /// What the due index needs to know, if the grain has effects.
     pub fn agenda(&self) -> Option<Agenda> {
         self.effects.as_ref().map(|effects| effects.header.agenda)
@@ -165,6 +172,15 @@ impl SystemChange {
     /// The header of a commit in format 2.
     pub fn header(&self) -> Option<Header> {
         self.effects.as_ref().map(|change| change.header)
+    }
+
+    /// The row that the change leaves, if it writes or removes one.
+    pub fn row(&self) -> Option<Option<&Arc<Row>>> {
+        let mut edits = self.effects.as_ref()?.edits.iter().rev();
+        edits.find_map(|edit| match edit {
+            Edit::Row(row) => Some(row.as_ref()),
+            _ => None,
+        })
     }
 
     /// Appends everything but the header, which a commit stores before its delta.

@@ -31,6 +31,7 @@ mod mounts;
 mod openapi;
 pub(super) mod queries;
 mod restore;
+pub(super) mod rows;
 mod send;
 mod states;
 mod tasks;
@@ -87,9 +88,8 @@ pub(super) fn table(api: Arc<Api>) -> Router {
         .route("/metrics", get(admin::metrics))
         .route("/v1/logs", get(logs::read))
         .route("/v1/activity", get(activity::read))
-        .route("/v1/query/{type}/{method}", post(queries::ask))
+        .merge(of_reads())
         .route("/v1/send/{type}/{key}/{method}", post(send::post))
-        .route("/v1/watch/{type}/{key}/{method}", get(sse::get))
         .route("/v1/events/{type}/{key}/{topic}", get(sse::get))
         .route("/v1/socket", get(socket::get))
         .route("/v1/dead-letters", get(dead_letters::list))
@@ -118,4 +118,15 @@ pub(super) fn table(api: Arc<Api>) -> Router {
         .fallback(admin::not_found)
         .method_not_allowed_fallback(admin::wrong_verb)
         .with_state(api)
+}
+
+/// Routes that read many grains, or one again and again.
+fn of_reads() -> Router<Arc<Api>> {
+    Router::new()
+        .route("/v1/query/{type}/{method}", post(queries::ask))
+        .route("/v1/find/{type}/{index}", get(rows::find).post(rows::find))
+        .route("/v1/indexes/{type}", get(rows::status))
+        .route("/v1/changes/{type}", get(rows::changes))
+        .route("/v1/watch/{type}/{index}", get(sse::get))
+        .route("/v1/watch/{type}/{key}/{method}", get(sse::get))
 }

@@ -7,7 +7,7 @@
 //! - Which hosts appear alive ([`membership`]), and which hold replicas ([`configuration`], [`assignment`]).
 //! - Which activation may commit ([`replication`]), where it is ([`directory`], [`routing`]), where it is placed
 //!   ([`placement`]), and which grains migrate off a busy host ([`balance`]).
-//! - Which host reads which grain in a [`query`].
+//! - Which host reads which grain in a [`query`], and which [`rows`] a lookup returns.
 //! - Which commits form a consistent recovery point ([`archive`]).
 //! - The machine that combines them ([`cluster`]), and the one for hosts whose state is in a database ([`shared`]).
 //!
@@ -34,6 +34,7 @@ pub mod readiness;
 pub mod release;
 pub mod replication;
 pub mod routing;
+pub mod rows;
 pub mod shared;
 pub mod slot;
 pub mod stopping;

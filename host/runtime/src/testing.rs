@@ -69,6 +69,7 @@ pub async fn in_memory(clock: Clock) -> (Arc<Calls>, Arc<MemoryStorage>) {
         release: release.clone(),
         cluster: Arc::default(),
         call_router: OnceLock::new(),
+        row_finder: OnceLock::new(),
         draining: AtomicBool::new(false),
         handed_over: Arc::default(),
         records: Arc::new(Records::new()),

@@ -100,6 +100,20 @@ pub fn named_differences(old: &Contract, new: &Contract) -> Vec<Difference> {
             Some(_) => {}
         }
     }
+    for (index, _) in old.indexes() {
+        let (name, now) = (&index.name, new.index(&index.name));
+        let what = match now {
+            None => "was removed",
+            // Further fields only order the rows that were equal.
+            Some((now, _)) if !now.fields.starts_with(&index.fields) => "has other fields",
+            Some((now, _)) if index.unique && (!now.unique || now.fields != index.fields) => {
+                "is no longer unique by its fields"
+            }
+            Some((now, _)) if index.users.is_some() && now.users.is_none() => "is no longer open to users",
+            Some(_) => continue,
+        };
+        note(name, format!("the index `{name}` {what}"));
+    }
     let has_sockets = old.description.methods.iter().any(|method| method.socket.is_some());
     if has_sockets || old.description.socket_state.is_some() {
         for finding in of_socket_state(old, new) {

@@ -7,6 +7,7 @@ mod format;
 mod handlers;
 mod meaning;
 mod presence;
+mod rows;
 mod sockets;
 pub mod spelling;
 mod tasks;
@@ -25,6 +26,7 @@ use serde_json::Value;
 
 pub use self::meaning::is_decimal;
 pub use self::presence::Presence;
+pub use self::rows::{IndexRule, IndexSpec, RowContract, RowSpec};
 pub use self::sockets::SocketHook;
 pub use self::tasks::TaskOptions;
 pub use self::users::{Action, Topic, UserRule};
@@ -73,6 +75,9 @@ pub struct Description {
     /// JSON Schema of a WebSocket's state. Without it, that is always `null`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub socket_state: Option<Value>,
+    /// The row and its indexes. See `docs/reference/rows.md`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row: Option<RowSpec>,
     /// The version of the state's shape, for upgrades.
     #[serde(default = "first_version")]
     pub version: u32,
@@ -219,6 +224,8 @@ pub struct Contract {
     pub placement: Policy,
     /// Set if the type has tasks.
     pub tasks: Option<TaskOptions>,
+    /// Set if the type has a row.
+    pub row: Option<RowContract>,
     /// Whether the type has an HTTP handler or a hook for sockets.
     pub serves_http: bool,
     by_name: BTreeMap<Arc<str>, usize>,
@@ -286,6 +293,7 @@ impl Contract {
             .collect();
         Ok(Contract {
             tasks: tasks::options(&description)?,
+            row: rows::contract(&description)?,
             serves_http: description.methods.iter().any(|it| it.http || it.socket.is_some()),
             sets,
             floats: description.methods.iter().map(has_floats).collect(),

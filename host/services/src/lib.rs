@@ -18,6 +18,7 @@ pub mod inspect;
 mod local_host;
 pub mod query;
 pub mod restart;
+pub mod rows;
 pub mod scheduler;
 pub mod scrub;
 pub mod streams;
@@ -48,9 +49,10 @@ use self::inspect::InspectService;
 use self::local_host::LocalHost;
 use self::query::QueryService;
 use self::restart::RestartService;
+use self::rows::RowService;
 use self::scheduler::Scheduler;
 use self::scrub::ScrubService;
-use self::streams::Streams;
+use self::streams::{Lists, Streams};
 use self::tasks::TaskService;
 use self::tickets::Tickets;
 use self::upgrade::UpgradeService;
@@ -66,8 +68,10 @@ pub struct Services {
     pub deploy: Arc<DeployService>,
     pub history: Arc<HistoryService>,
     pub inspect: Arc<InspectService>,
+    pub lists: Arc<Lists>,
     pub query: Arc<QueryService>,
     pub restart: Arc<RestartService>,
+    pub rows: Arc<RowService>,
     pub scheduler: Arc<Scheduler>,
     pub scrub: Arc<ScrubService>,
     pub streams: Arc<Streams>,
@@ -96,10 +100,12 @@ impl Services {
         let (inspect, cluster) = (InspectService::new(host), ClusterService::new(host, &backup));
         let deploy = DeployService::new(host, &inspect, &upgrade);
         let scheduler = Scheduler::new(host, FetchService::new(host, &claims), &streams);
+        let rows = RowService::new(host);
         Arc::new(Services {
+            lists: Lists::new(&streams, &rows),
             balance: BalanceService::new(host),
             history: HistoryService::new(host, &backup, &deploy, &inspect),
-            query: QueryService::new(host, &inspect),
+            query: QueryService::new(host, &inspect, &rows),
             restart: RestartService::new(host, &cluster, restarter, is_fallback),
             tasks: TaskService::new(host, &inspect, &scheduler, &streams),
             scheduler,
@@ -112,6 +118,7 @@ impl Services {
             cluster,
             deploy,
             inspect,
+            rows,
             streams,
             upgrade,
             claims,
@@ -130,6 +137,7 @@ impl Services {
         self.inspect.register(router);
         self.query.register(router);
         self.restart.register(router);
+        self.rows.register(router);
         self.scheduler.register(router);
         self.streams.register(router);
         self.tickets.register(router);

@@ -18,6 +18,7 @@ mod number;
 mod page;
 mod path;
 mod reduction;
+mod rows;
 mod shape;
 mod text;
 
@@ -49,8 +50,10 @@ use self::reduction::Partial;
 #[cfg(test)]
 pub(crate) use self::reduction::with_enums;
 pub use self::reduction::{Fold, Reduction, Row};
+use self::rows::RowScan;
 use crate::inspect::InspectService;
 use crate::local_host::LocalHost;
+use crate::rows::RowService;
 
 /// Failures that a result tells of; the others are counted.
 const FAILURES: usize = 5;
@@ -100,6 +103,8 @@ pub struct Query {
     /// The revision that was current when the query began, for its schemas.
     deployment: Arc<Deployment>,
     machine: query::Query,
+    /// Set while a query of the row method goes on. It does without the machine.
+    scan: Option<Box<RowScan>>,
     /// The requests in flight.
     requests: JoinSet<Response>,
     /// The response that has just come, until the machine has said whether its values count.
@@ -115,6 +120,7 @@ pub struct Query {
     failures: Vec<QueryFailure>,
     /// Parts that are ready.
     ready: VecDeque<QueryResult>,
+    machine_runs: bool,
     has_begun: bool,
     /// How complete the result is, once no more comes.
     ended: Option<Completeness>,
@@ -131,15 +137,21 @@ enum Response {
 pub struct QueryService {
     host: Arc<LocalHost>,
     inspect: Arc<InspectService>,
+    rows: Arc<RowService>,
     /// For all queries' reads on this host.
     pace: Mutex<Pace>,
 }
 
 impl QueryService {
-    pub(crate) fn new(host: &Arc<LocalHost>, inspect: &Arc<InspectService>) -> Arc<QueryService> {
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        inspect: &Arc<InspectService>,
+        rows: &Arc<RowService>,
+    ) -> Arc<QueryService> {
         Arc::new(QueryService {
             host: host.clone(),
             inspect: inspect.clone(),
+            rows: rows.clone(),
             pace: Mutex::default(),
         })
     }
@@ -175,10 +187,14 @@ impl QueryService {
         let config = self.host.cluster().map(|cluster| cluster.config().ok_or_else(joining));
         let config = config.transpose()?;
         let (now, me) = (self.host.now(), self.host.id);
+        let deployment = revisions.current();
+        let row_method = deployment.contract.row.as_ref().map(|row| row.method.as_str());
+        let is_of_rows = row_method == Some(deployment.contract.current_name(&order.method));
         Ok(Query {
             service: self.clone(),
             target,
-            deployment: revisions.current(),
+            deployment,
+            scan: is_of_rows.then(|| Box::new(RowScan::begin(&self.rows, &order, now))),
             machine: query::Query::new(now, me, config, question),
             requests: JoinSet::new(),
             arrived: None,
@@ -189,7 +205,8 @@ impl QueryService {
             is_truncated: false,
             failures: Vec::new(),
             ready: VecDeque::new(),
-            has_begun: false,
+            machine_runs: !is_of_rows,
+            has_begun: is_of_rows,
             ended: None,
             order,
         })
@@ -212,7 +229,13 @@ impl Query {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.step(Input::Wake)?;
         }
-        while self.ready.is_empty() && !self.machine.is_over() {
+        while let Some(scan) = self.scan.take_if(|_| self.ready.is_empty()) {
+            self.scan = self.read_rows(scan).await?;
+            if self.partial.list_bytes() >= COMBINED_BYTES {
+                self.combine().await?;
+            }
+        }
+        while self.machine_runs && self.ready.is_empty() && !self.machine.is_over() {
             let input = match self.next_response().await {
                 Response::Input(input) => input,
                 Response::Read(batch, result) => {

@@ -9,6 +9,7 @@
 mod changes;
 mod inbox;
 mod links;
+mod lists;
 mod presence;
 mod sockets;
 mod topics;
@@ -35,6 +36,7 @@ use tokio::sync::{Notify, watch};
 pub(crate) use self::changes::Changes;
 pub use self::inbox::{Inbox, Shared, Update};
 use self::links::Link;
+pub use self::lists::{ListStream, Lists};
 use self::presence::Users;
 pub use self::sockets::Connection;
 use self::sockets::Room;

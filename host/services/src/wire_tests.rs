@@ -14,7 +14,7 @@ use granary_runtime::restart::restarter;
 use granary_wire_schema::{WireSchema, rpcs};
 
 use crate::backup::tapes;
-use crate::{Services, balance, clocks, cluster, deploy, inspect, query, restart, scheduler, tickets, upgrade};
+use crate::{Services, balance, clocks, cluster, deploy, inspect, query, restart, rows, scheduler, tickets, upgrade};
 
 /// The response of `MigrateGrain`.
 type Migrated = Result<u64, (Code, String)>;
@@ -40,6 +40,8 @@ async fn the_service_rpcs_have_their_released_formats() {
     let schema = || {
         let enums = query::with_enums(WireSchema::default())
             .with::<Way>()
+            .with::<granary_protocol::rows::page::Reason>()
+            .with::<granary_protocol::rows::record::Content>()
             .with::<upgrade::Wish>()
             .with::<Resource>()
             .with::<scheduler::Waiting>()
@@ -72,6 +74,12 @@ async fn the_service_rpcs_have_their_released_formats() {
             query::ListUnplanned,
             query::ReadPlanned,
             restart::GetBinaryStatus,
+            rows::AwaitChange,
+            rows::CountRows,
+            rows::ListChanges,
+            rows::ReadRecords,
+            rows::ScanIndex,
+            rows::SetChecked,
             scheduler::ListBacklogs,
             scheduler::ListDeadLetterGrains,
             tickets::RedeemTicket,

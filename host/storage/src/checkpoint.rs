@@ -39,6 +39,7 @@ use super::images::compression::PackedImage;
 use super::images::rollback::RollbackImages;
 use super::index::Index;
 use super::log::{CommitLog, Incarnation, Records};
+use super::rows::LocalRows;
 use super::{Before, Damage, StorageError, StoredHead};
 
 /// Writes checkpoints. One thread runs it.
@@ -73,6 +74,7 @@ pub(crate) struct Disk {
     pub(crate) files: Arc<dyn Files>,
     pub(crate) room: Arc<Room>,
     pub(crate) damage: Arc<Damage>,
+    pub(crate) rows: LocalRows,
 }
 
 /// The changes of a batch.
@@ -222,6 +224,10 @@ impl Checkpointer {
         for (grain, upto) in &written {
             give_way();
             self.index.drop_upto(grain, *upto);
+        }
+        if !segments.is_empty() {
+            // A start finds the rest of the rows in the log.
+            self.disk.rows.persist().map_err(unretryable)?;
         }
         let first_kept = listed.iter().filter(|(grain, _)| stuck.contains(&grain));
         let first_kept = first_kept.map(|(_, segment)| *segment).min();

@@ -23,6 +23,7 @@ mod listing;
 mod log;
 mod memory;
 mod repair;
+mod rows;
 mod scrub;
 mod shared;
 mod store;
@@ -49,6 +50,11 @@ pub use self::memory::MemoryStorage;
 pub use self::repair::DATA_LOSS_MARKER;
 pub use self::repair::set_aside::{Rejoin, pending_rejoin, rejoined, set_aside};
 pub use self::repair::{LostGrain, LostRevision, Repair, RepairReport, Whose};
+pub use self::rows::source::{
+    DELETION_KEPT_MS, DELETIONS_KEPT, Held, IndexState, LACKING_KEYS, RESPONSE_BYTES, RowSource, Scan, Scanned,
+    TableStatus,
+};
+pub use self::rows::{LocalRows, Unsettled};
 pub use self::shared::{
     DueGrain, Enrolled, Heartbeat, LocalGrains, Roster, SharedStore, Snapshot, StoreFuture, StoredGrains,
 };
@@ -314,6 +320,9 @@ pub trait Storage: Send + Sync {
     /// The due index. Every append updates it; grains from before the start are added with [`DueGrains::hint`].
     fn due(&self) -> &DueGrains;
 
+    /// The rows and indexes of the grains here. Every append updates them.
+    fn rows(&self) -> &LocalRows;
+
     /// The copy of recent appends that backups and the archive read.
     fn tape(&self) -> &Tape;
 
@@ -325,6 +334,11 @@ pub trait Storage: Send + Sync {
 
     /// Waits until all commits are durable. False when the disk failed.
     fn settle(&self) -> bool;
+
+    /// Waits until the commit at `lsn` is durable. False when the disk failed.
+    fn wait_for(&self, _lsn: Lsn) -> bool {
+        self.settle()
+    }
 
     /// Returns false only when [`Storage::load`] would find nothing. Never waits for the disk.
     fn may_have(&self, grain: &GrainName) -> bool;

@@ -14,6 +14,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, 
 use super::damage::Damage;
 use super::due::DueGrains;
 use super::grains::{apply, merged};
+use super::rows::LocalRows;
 use super::tape::Tape;
 use super::{
     Appended, Before, DurableSink, Listing, ModuleRecord, Storage, StorageError, StorageStats, Stored, StoredHead,
@@ -28,6 +29,7 @@ pub struct MemoryStorage {
     shared: Arc<Shared>,
     damage: Damage,
     due: DueGrains,
+    rows: LocalRows,
     tape: Tape,
     teller: Mutex<Option<JoinHandle<()>>>,
 }
@@ -59,7 +61,10 @@ impl MemoryStorage {
         let shared = Arc::new(Shared::default());
         let teller = Arc::clone(&shared);
         let teller = std::thread::spawn(move || teller.tell());
+        let (rows, log) = (LocalRows::open(None, 1), Arc::clone(&shared));
+        rows.follow(move || log.lock().durable);
         Arc::new(MemoryStorage {
+            rows,
             shared,
             damage: Damage::default(),
             due: DueGrains::default(),
@@ -147,6 +152,7 @@ impl Storage for MemoryStorage {
         }
         drop(state);
         self.due.appended(commit);
+        self.rows.appended(commit, hash, lsn);
         self.shared.changed.notify_all();
         Appended {
             lsn,
@@ -162,6 +168,10 @@ impl Storage for MemoryStorage {
 
     fn due(&self) -> &DueGrains {
         &self.due
+    }
+
+    fn rows(&self) -> &LocalRows {
+        &self.rows
     }
 
     fn damage(&self) -> &Damage {

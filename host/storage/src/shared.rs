@@ -17,7 +17,7 @@ use granary_protocol::configuration::config::Member;
 use granary_protocol::replication::messages::CommitHash;
 use granary_protocol::shared::{Request, Response};
 
-use crate::{Before, Listing, Storage, StorageError, Stored, StoredHead};
+use crate::{Before, Listing, RowSource, Storage, StorageError, Stored, StoredHead};
 
 /// Reads grains without owning them. Every method may block.
 pub trait StoredGrains: Send + Sync {
@@ -95,6 +95,9 @@ pub trait SharedStore: StoredGrains {
 
     /// A page of the grains that are due by `by_ms` and that none of `owners` has, in the order of their positions.
     fn due(&self, by_ms: u64, owners: Vec<HostId>, after: Option<(u64, GrainId)>) -> StoreFuture<Vec<DueGrain>>;
+
+    /// The rows and indexes of all grains.
+    fn rows(&self) -> &dyn RowSource;
 
     /// A view of all grains at this moment, which lasts until it is dropped.
     fn snapshot(&self) -> StoreFuture<Arc<dyn Snapshot>>;

@@ -11,6 +11,7 @@
 //! log/              segments of the commit log
 //! snapshots/        sled: heads, short images, revisions
 //! images/           longer images
+//! rows/             rows and indexes, which can be rebuilt
 //! modules/          modules' bytes by hash
 //! ```
 //!
@@ -46,6 +47,7 @@ use super::images::compression::encoded_len_hint;
 use super::index::{CommitLink, Entry, Index};
 use super::log::CommitLog;
 use super::repair::panics::Serving;
+use super::rows::LocalRows;
 use super::tape::Tape;
 use super::{
     Appended, Before, Damage, DurableSink, Listing, ModuleRecord, Storage, StorageError, StorageStats, Stored,
@@ -230,6 +232,8 @@ impl Storage for SledStorage {
         };
         let publish = || self.index.push(&commit.grain, entry, link);
         let pushed = self.tape.record(commit, encoded, hash, publish);
+        // Under the hold, so that a checkpoint cannot free the record before its row is queued.
+        self.rows().appended(commit, hash, placed.position.lsn);
         drop(placed.hold);
         let long = pushed.expect("it was checked, and nobody else appends to this grain");
         self.due.appended(commit);
@@ -266,6 +270,10 @@ impl Storage for SledStorage {
         &self.due
     }
 
+    fn rows(&self) -> &LocalRows {
+        &self.checkpointer.disk.rows
+    }
+
     fn tape(&self) -> &Tape {
         &self.tape
     }
@@ -286,6 +294,10 @@ impl Storage for SledStorage {
 
     fn settle(&self) -> bool {
         self.log.drain()
+    }
+
+    fn wait_for(&self, lsn: Lsn) -> bool {
+        self.log.wait_for(lsn)
     }
 
     fn may_have(&self, grain: &GrainName) -> bool {
@@ -385,6 +397,7 @@ impl Storage for SledStorage {
         self.modules.sweep(|| self.revisions.records())?;
         if self.scrub_modules(pace)? && scrub::grains(self.sources(), pace)? {
             self.heads.scrub(pace)?;
+            self.rows().scrub(self.damage());
         }
         Ok(())
     }

@@ -1,9 +1,13 @@
 //! Which slots can be served, and the removal of hosts that are down.
 
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
 use granary_core::id::{GrainId, HostId};
 use granary_protocol::availability::{Availability, slots_without_replica};
 use granary_protocol::cluster::Input;
-use granary_protocol::configuration::config::Config;
+use granary_protocol::configuration::config::{Config, ConfigNumber};
 use granary_protocol::slot::{Slot, SlotSet};
 
 use super::Handle;
@@ -31,6 +35,17 @@ impl Handle {
             let source = config.slot(slot).sources.first();
             !served.contains(slot) && source.is_some_and(|source| source.replicas.hosts() == [host])
         })
+    }
+
+    /// The slots that the configuration with this number gives this host, and that it has yet to take over.
+    pub async fn unserved(&self, timeout: Duration) -> Option<(ConfigNumber, BTreeSet<Slot>)> {
+        self.view(timeout).await.map(|status| status.unserved)
+    }
+
+    /// The last configuration for which one of this host's replicas was sealed. A peer may ask for that before this host
+    /// has learnt the configuration, and other replicas then commit without it.
+    pub fn last_seal(&self) -> ConfigNumber {
+        ConfigNumber(self.counts.last_seal.load(Ordering::SeqCst))
     }
 
     /// Removes a host that is down. With `is_lost`, slots that need its disk continue without it.

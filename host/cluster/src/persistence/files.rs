@@ -3,11 +3,13 @@
 //! **Not here:** what goes into which, and what may be durable before what (`granary_protocol::cluster::persistence`).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use granary_core::commit::Commit;
 use granary_core::id::Lsn;
 use granary_protocol::cluster::{ClusterRecord, persistence};
 use granary_protocol::replication::messages::{Accepted, CommitHash};
+use granary_protocol::replication::record::ReplicaRecord;
 use granary_storage::{Storage, StoredHead};
 
 use super::journal::Journal;
@@ -17,6 +19,14 @@ use crate::wire;
 pub(crate) struct Files {
     pub(crate) storage: Arc<dyn Storage>,
     pub(crate) journal: Journal,
+    pub(crate) last_seal: Arc<AtomicU64>,
+}
+
+/// Raises `last_seal` if the record seals a replica.
+pub(crate) fn note_seal(last_seal: &AtomicU64, record: &ClusterRecord) {
+    if let ClusterRecord::Replica(_, ReplicaRecord::Seal { n }) = record {
+        last_seal.fetch_max(n.0, Ordering::SeqCst);
+    }
 }
 
 impl persistence::Files for Files {
@@ -29,6 +39,7 @@ impl persistence::Files for Files {
     }
 
     fn journal(&mut self, mark: u64, record: &ClusterRecord) {
+        note_seal(&self.last_seal, record);
         self.journal.append(mark, &wire::encode(record));
     }
 

@@ -63,7 +63,14 @@ impl Reader {
 
 fn read(storage: &dyn Storage, name: &GrainName) -> Option<GrainState> {
     match storage.load(name) {
-        Ok(stored) => stored.map(|stored| state_of(name, &stored)),
+        Ok(stored) => {
+            // The receiver skips the rows of the commits before this state. Lookups allow for that only if two
+            // replicas have the state.
+            if let Some(stored) = stored.as_ref().filter(|it| it.system.effects.is_some()) {
+                storage.wait_for(stored.lsn);
+            }
+            stored.map(|stored| state_of(name, &stored))
+        }
         Err(error) => {
             tracing::error!(grain = %name, %error, "cannot read a grain's replica");
             None

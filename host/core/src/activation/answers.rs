@@ -57,6 +57,12 @@ impl Activation {
         }
     }
 
+    /// Replies of a `volatile` grain that no commit holds yet and that are still kept.
+    pub(super) fn unsaved_replies(&mut self) -> Vec<Arc<StoredReply>> {
+        let count = self.unsaved.take().unwrap_or(0);
+        self.replies.last(count).cloned().collect()
+    }
+
     /// Answers at once, or when the horizon is durable. `bytes` of the turn's commit wait with the answer.
     pub(super) fn answer(
         &mut self,

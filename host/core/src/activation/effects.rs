@@ -16,8 +16,8 @@ use crate::message::{Caller, Once, Request, RestsOn, Work};
 use crate::reply_table::Outcome;
 use crate::system::rules::Rule;
 use crate::system::{
-    Aftermath, Awake, Delivery, Effects, EffectsChange, Encoding, Ledger, Origin, PartReceipt, Publication, Receipt,
-    Shipment, SystemWork, TurnEffects, Verdict,
+    Aftermath, Awake, Claims, Delivery, Effects, EffectsChange, Encoding, Ledger, Origin, PartReceipt, Publication,
+    Receipt, Shipment, SystemWork, TurnEffects, Verdict,
 };
 use crate::time::Time;
 
@@ -41,6 +41,10 @@ pub(super) struct ActiveEffects {
     pub(super) slice_ends: Option<Time>,
     /// The revision that tasks have last kept the grain from.
     pub(super) held_from: Option<Revision>,
+    pub(super) claims: Claims,
+    /// The position of the commit that has announced them, and whether that is being appended.
+    pub(super) announced: Lsn,
+    pub(super) is_announcing: bool,
 }
 
 impl Activation {
@@ -123,7 +127,7 @@ impl Activation {
         self.ledger(now).delivered(target, receipt);
     }
 
-    /// Commits acknowledgements if no turn is likely to carry them. Returns whether it did.
+    /// Commits acknowledgements if no turn is likely to carry them, and the end of a failed turn's claims. Returns whether it did.
     pub(super) fn commit_acknowledged(&mut self, now: Now, out: &mut Vec<Output>) -> bool {
         let is_busy = !self.mailbox.is_empty();
         let is_wanted = self
@@ -277,7 +281,7 @@ impl Activation {
         }
         // Tasks that wait for room in each other's tables would wait forever.
         let is_full = failure.code == Code::TooManyTasks && delivery.awaited_by().is_some();
-        let is_refused = is_full || matches!(failure.code, Code::UnknownTask | Code::TaskExists);
+        let is_refused = is_full || matches!(failure.code, Code::UnknownTask | Code::TaskExists | Code::Duplicate);
         let (verdict, calls) = match failure.aftermath.take().map(|aftermath| *aftermath) {
             Some(Aftermath::Undone(verdict, calls)) => (Some(verdict), Some(calls)),
             _ if is_misfit || is_refused => (Some(Verdict::Final), None),
@@ -400,6 +404,9 @@ impl ActiveEffects {
             unfinished: None,
             slice_ends: None,
             held_from: None,
+            claims: Claims::default(),
+            announced: Lsn(0),
+            is_announcing: false,
         })
     }
 

@@ -6,7 +6,7 @@ use crate::api::{CallFailure, Durability};
 use crate::id::{GrainName, Lsn, Revision, Seq};
 use crate::message::{Reply, Request, Token};
 use crate::reply_table::{Outcome, TableTime, Window};
-use crate::system::{Held, Publication, Receipt, Release, Shipment, SystemChange, SystemState};
+use crate::system::{Held, Publication, Receipt, Release, Shipment, SystemChange, SystemState, UniqueValue};
 use crate::time::Time;
 
 /// How much an activation takes in and lets run ahead.
@@ -77,6 +77,9 @@ pub enum Input {
     Overtaken(Box<Request>),
     /// The upgrade to another revision is over; answers [`Output::Upgrade`].
     Upgraded(UpgradeEnd),
+    /// The running turn or upgrade claims these values. It checks them once [`claims`](super::Activation::claims) are
+    /// durable.
+    Want(Vec<UniqueValue>),
     /// The commit is in the log; answers [`Output::Commit`] at once, before any other input.
     Appended {
         /// The commit's place in the log.

@@ -1,5 +1,6 @@
 //! How a grain is deleted, and how its activation ends.
 
+use super::effects::ActiveEffects;
 use super::{Activation, Makes, Now, Output, Phase, Running};
 use crate::message::RestsOn;
 use crate::reply_table::{Outcome, ReplyTable};
@@ -16,6 +17,16 @@ impl Activation {
         let whom = (running.token, running.caller);
         self.answer(now, whom, Ok(b"null".to_vec()), RestsOn::State, 0, out);
         false
+    }
+
+    /// Whether a deletion has to leave a vacancy.
+    pub(super) fn must_stay_vacant(&self, now: Now) -> bool {
+        // A lagging replica may get a tombstone in the place of the commits that are still in flight. It would
+        // acknowledge their rows without ever having indexed them.
+        let is_row_in_flight = |active: &ActiveEffects| active.ledger.has_written_row() && !self.pipeline.is_empty();
+        self.has_entries()
+            || self.replies.is_needed(self.table_time(now.time))
+            || self.effects.as_deref().is_some_and(is_row_in_flight)
     }
 
     /// Whether the grain is deleted, and what it still stores is no longer needed.

@@ -14,6 +14,11 @@ impl Activation {
         let (Work::System(work), true) = (&request.work, self.reply_clock.is_some()) else {
             return false;
         };
+        if let SystemWork::ReadRow(contest) = &**work {
+            let reply = self.read_row(contest.as_ref()).map(|reply| Ok(reply.to_bytes()));
+            let answer = |reply| self.reply(now, Running::of(Some(request)), reply, RestsOn::State, 0, out);
+            return reply.map(answer).is_some();
+        }
         let ledger = self.ledger(now);
         let reply = match &**work {
             SystemWork::Deliver(batch) if ledger.has_new_replies(batch) && ledger.takes_results() => return false,
@@ -64,6 +69,7 @@ impl Activation {
             SystemWork::ReadTopic(topic, cursor) => ledger.read_topic(topic, *cursor).to_bytes(),
             SystemWork::Inspect(after) => (ledger.listing(*after), ledger.details(*after)).to_bytes(),
             SystemWork::Forget(_)
+            | SystemWork::ReadRow(_)
             | SystemWork::Resume(_)
             | SystemWork::Pull(_)
             | SystemWork::Post { .. }
@@ -138,13 +144,13 @@ impl Activation {
             SystemWork::Declare(declared) => ledger.declare(declared, exists).map(|is_kept| is_kept.to_bytes()),
             SystemWork::Resume(resume) => ledger.use_url(resume).map(|is_used| is_used.to_bytes()),
             SystemWork::Pull(pull) => Ok(ledger.pull(pull).to_bytes()),
+            // What a turn has left wanted is committed away before the next request begins.
             SystemWork::ListSockets(_)
+            | SystemWork::ReadRow(_)
             | SystemWork::Probe { .. }
             | SystemWork::List { .. }
             | SystemWork::Inspect(_)
-            | SystemWork::ReadTopic(..) => {
-                unreachable!("these are always answered at once")
-            }
+            | SystemWork::ReadTopic(..) => unreachable!("these are always answered at once"),
         };
         let commits = self.ledger(now).has_edits();
         match result {

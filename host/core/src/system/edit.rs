@@ -14,6 +14,7 @@ use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use super::events::Cursor;
 use super::fetches::{Claim, Fetch, FetchProgress};
 use super::retries::{Attempted, Retry, RetryKey};
+use super::row::Row;
 use super::sockets::{Socket, SocketId};
 use super::tasks::TaskEdit;
 use super::webhooks::Webhook;
@@ -56,7 +57,7 @@ pub enum Edit {
     DeadCalls(u64, Option<Attempted>),
     /// Since when an operator has paused the grain's deliveries, in Unix milliseconds.
     Paused(Option<u64>),
-    /// An entry of the table of tasks. Written only at format level 3, as are the next three.
+    /// An entry of the table of tasks. Written only at format level 3, as are the next four.
     Task(TaskEdit),
     /// A WebSocket.
     Socket(SocketId, Option<Arc<Socket>>),
@@ -64,6 +65,8 @@ pub enum Edit {
     SocketMark(SocketId, Option<u64>),
     /// A webhook, by the hash of its ID.
     Webhook(CallId, Option<Webhook>),
+    /// The grain's row.
+    Row(Option<Arc<Row>>),
     /// An entry of a later release, by section and key.
     Unknown(SectionKey, Option<Box<[u8]>>),
 }
@@ -93,6 +96,7 @@ mod section {
     pub(super) const SOCKETS: u8 = 20;
     pub(super) const SOCKET_MARKS: u8 = 21;
     pub(super) const WEBHOOKS: u8 = 22;
+    pub(super) const ROW: u8 = 23;
 }
 
 impl Encoding for Edit {
@@ -121,6 +125,7 @@ impl Encoding for Edit {
             Edit::Socket(key, value) => put_typed(out, section::SOCKETS, key, value.as_ref()),
             Edit::SocketMark(key, value) => put_typed(out, section::SOCKET_MARKS, key, value.as_ref()),
             Edit::Webhook(key, value) => put_typed(out, section::WEBHOOKS, key, value.as_ref()),
+            Edit::Row(value) => put_typed(out, section::ROW, &0_u32, value.as_ref()),
             Edit::Unknown((section, key), value) => put_entry(out, *section, key, value.as_deref()),
         }
     }
@@ -152,6 +157,7 @@ impl Encoding for Edit {
             section::SOCKETS => typed(key, value, Edit::Socket),
             section::SOCKET_MARKS => typed(key, value, Edit::SocketMark),
             section::WEBHOOKS => typed(key, value, Edit::Webhook),
+            section::ROW if key == [0] => typed(key, value, |_: u32, row| Edit::Row(row)),
             _ => Ok(Edit::Unknown((section, key.into()), value.map(Box::from))),
         }
     }

@@ -10,6 +10,7 @@ use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use super::events::Topics;
 use super::fetches::{Claim, Fetch, FetchProgress};
 use super::retries::{Attempted, Holdup, Retry, RetryKey};
+use super::row::Row;
 use super::sockets::Sockets;
 use super::tasks::Tasks;
 use super::webhooks::Webhooks;
@@ -97,6 +98,7 @@ pub struct Effects {
     tasks: Option<Box<Tasks>>,
     pub(super) sockets: Option<Box<Sockets>>,
     pub(super) webhooks: Option<Box<Webhooks>>,
+    pub(super) row: Option<Arc<Row>>,
     unknown: BTreeMap<SectionKey, Box<[u8]>>,
     /// Schedules by due time, so that no commit has to scan them.
     pub(super) by_time: BTreeSet<(u64, Arc<str>)>,
@@ -143,7 +145,7 @@ impl Effects {
         paused.or_else(|| Some((Holdup::Retrying, own.map(|(_, it)| it.attempted.since_ms).min()?)))
     }
 
-    /// Whether no section has an entry, so that deleting the grain loses nothing.
+    /// Whether no section has an entry, so that deleting the grain loses nothing. A row goes with the memory.
     pub fn is_empty(&self) -> bool {
         self.pending_messages() == 0
             && self.marks.is_empty()
@@ -206,6 +208,7 @@ impl Effects {
                 self.webhooks.get_or_insert_default().set(id, webhook);
                 self.webhooks.take_if(|webhooks| webhooks.all.is_empty());
             }
+            Edit::Row(row) => self.row = row,
             Edit::Unknown(key, value) => set(&mut self.unknown, key, value, &mut 0, |_| 0),
         }
     }
@@ -251,6 +254,7 @@ impl Effects {
             .chain(self.sockets.iter().flat_map(|it| edits(&it.all, Edit::Socket)))
             .chain(self.sockets.iter().flat_map(|it| edits(&it.marks, Edit::SocketMark)))
             .chain(self.webhooks.iter().flat_map(|it| edits(&it.all, Edit::Webhook)))
+            .chain(self.row.clone().map(|row| Edit::Row(Some(row))))
             .chain(edits(&self.unknown, Edit::Unknown));
         EffectsChange {
             header: self.header,

@@ -10,6 +10,7 @@ mod listing;
 mod presence;
 mod releases;
 mod repairs;
+mod row;
 mod sockets;
 #[cfg(test)]
 mod stream_tests;
@@ -103,6 +104,7 @@ pub(crate) struct Ledger {
     pub(crate) lsn: Lsn,
     /// Whether the commit that is being appended has edits.
     is_appending: bool,
+    has_written_row: bool,
     /// What the turn or request that is ending has for subscribers.
     publication: Option<Publication>,
     ticket: u64,
@@ -126,6 +128,7 @@ impl Ledger {
             listed: 0,
             lsn,
             is_appending: false,
+            has_written_row: false,
             publication: None,
             ticket: rng.draw(),
             rng,
@@ -175,7 +178,7 @@ impl Ledger {
     }
 
     pub(crate) fn wants_commit(&self, is_busy: bool, exists: bool) -> bool {
-        self.lanes.wants_commit(is_busy, exists)
+        self.lanes.wants_commit(is_busy, exists) || self.has_wanted()
     }
 
     /// Whether a mark for messages to `target` is still needed.
@@ -286,6 +289,9 @@ impl Ledger {
     pub(crate) fn accept_awaited(&mut self, turn: TurnEffects, caller: &mut Option<(GrainName, WaitId)>) -> bool {
         // Editing the state while the turn still shares it would copy all of it.
         drop(turn.base);
+        if turn.row.is_some() {
+            self.set_row(turn.row, false);
+        }
         self.accept_fetches(turn.fetches);
         if let Some(events) = turn.events {
             self.accept_events(*events);
@@ -382,8 +388,9 @@ impl Ledger {
         }
     }
 
-    /// Prepares the grain's deletion, which ends its tasks, schedules, HTTP requests, topics, presence and sockets.
+    /// Prepares the grain's deletion, which ends its tasks, schedules, HTTP requests, topics, presence, sockets and row.
     pub(crate) fn vacate(&mut self) {
+        self.set_row(None, false);
         self.kill_tasks("the task's grain was deleted");
         self.remove_fetches();
         self.remove_topics();
@@ -419,6 +426,7 @@ impl Ledger {
         // This commit replaces the stamp that shows the step.
         self.resume_stranded();
         self.release_queued_tasks();
+        self.finish_row(is_vacant);
         let state = self.state.as_ref()?;
         // Marks are all that keeps a deleted grain in storage, so it checks even a single one.
         let has_many_marks = state.marks.len() > if is_vacant { 0 } else { MARKS_KEPT };

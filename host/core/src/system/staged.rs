@@ -17,6 +17,7 @@ pub use self::tasks::StepInput;
 pub(super) use self::tasks::{StagedStep, StagedTasks};
 use super::effects::{ARGUMENT_LIMIT, Effects, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, SCHEDULE_LIMIT, SCHEDULE_NAME_LIMIT};
 use super::entries::{Message, Schedule};
+use super::row::Row;
 use super::task_ids::TaskId;
 use super::timing::Timing;
 use super::webhooks::Webhook;
@@ -37,6 +38,8 @@ pub struct TurnEffects {
     pub(super) tasks: Option<Box<StagedTasks>>,
     pub(super) sockets: Option<Box<StagedSockets>>,
     pub(super) webhooks: BTreeMap<CallId, Option<Webhook>>,
+    /// What the row method has returned after the turn.
+    pub row: Option<Row>,
     /// The task that the turn is a step of, unless the turn starts it.
     pub step: Option<TaskId>,
     /// Whether the turn is for a message whose result a task waits for.
@@ -69,6 +72,7 @@ impl TurnEffects {
             && self.tasks.is_none()
             && self.sockets.is_none()
             && self.webhooks.is_empty()
+            && self.row.is_none()
             && !self.deletes
     }
 
@@ -120,6 +124,11 @@ impl TurnEffects {
             self.replace(name, None);
         }
         exists
+    }
+
+    /// The row that was committed when the turn began.
+    pub fn committed_row(&self) -> Option<&Arc<Row>> {
+        self.base.as_ref()?.row.as_ref()
     }
 
     /// Makes the turn's commit delete the grain.

@@ -8,6 +8,7 @@ use super::events::Cursor;
 use super::fetches::{Claim, ClaimFetch, CompleteFetch, Part, PendingFetch};
 use super::presence::Declaration;
 use super::retries::{Attempted, Retry};
+use super::row::Contest;
 use super::tasks::{Pull, Resume, TaskId, TaskRequest, WaitId};
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, Revision};
@@ -79,6 +80,8 @@ pub enum SystemWork {
     Pull(Pull),
     /// Replies with a `Vec` of the [`SocketId`](super::SocketId)s that are held under a claim.
     ListSockets(Claim),
+    /// Replies with a [`RowReply`](super::RowReply).
+    ReadRow(Option<Contest>),
 }
 
 /// What waits for a grain's upgrade: a queued task, or the first message of a batch.
@@ -329,6 +332,7 @@ impl Encoding for SystemWork {
             SystemWork::Resume(resume) => tagged(out, 19, resume),
             SystemWork::Pull(pull) => tagged(out, 20, pull),
             SystemWork::ListSockets(claim) => tagged(out, 21, claim),
+            SystemWork::ReadRow(contest) => tagged(out, 22, contest),
         }
     }
 
@@ -360,7 +364,8 @@ impl Encoding for SystemWork {
             19 => Encoding::take(reader).map(SystemWork::Resume),
             20 => Encoding::take(reader).map(SystemWork::Pull),
             21 => Encoding::take(reader).map(SystemWork::ListSockets),
-            _ => Err(reader.error("a system request from 0 to 21")),
+            22 => Encoding::take(reader).map(SystemWork::ReadRow),
+            _ => Err(reader.error("a system request from 0 to 22")),
         }
     }
 }

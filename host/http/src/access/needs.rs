@@ -12,7 +12,7 @@ use crate::dashboard;
 
 /// The paths that end users may request, besides those of calls; a final slash stands for everything below. Their
 /// handlers authorize the user. All other paths refuse users before any handler runs.
-const FOR_USERS: &[&str] = &["/v1/tickets", "/v1/watch/", "/v1/events/", "/v1/socket"];
+const FOR_USERS: &[&str] = &["/v1/tickets", "/v1/watch/", "/v1/events/", "/v1/socket", "/v1/find/"];
 
 /// The right that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,12 @@ impl Need {
             "/v1/deploys" if sees => return Need::Nothing,
             "/v1/deploys" | "/v1/deploys/rollback" => return Need::DeploySome,
             // Its handler takes the path apart, as for a grain's.
-            _ if path.starts_with("/v1/query/") || path.starts_with("/v1/send/") => return Need::Nothing,
+            _ if ["/v1/query/", "/v1/send/", "/v1/indexes/", "/v1/changes/"]
+                .iter()
+                .any(|it| path.starts_with(it)) =>
+            {
+                return Need::Nothing;
+            }
             _ => {}
         }
         if (path.starts_with("/v1/cluster/") || path.starts_with("/v1/mounts/")) && !sees {

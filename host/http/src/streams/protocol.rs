@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 const ID_LIMIT: u64 = (1 << 53) - 1;
 
 /// The field of `ok` that lists the additions to the protocol. A host that lacks one refuses its fields.
-pub(super) const FEATURES: &str = r#""features":["after","async"]"#;
+pub(super) const FEATURES: &str = r#""features":["after","async","find"]"#;
 
 /// What a client asks for.
 #[derive(Debug)]
@@ -19,6 +19,8 @@ pub(super) enum Request {
     /// With the id of a call that this one must not overtake.
     Call(Target, CallOptions, Option<u64>),
     Watch(Target),
+    /// A lookup in an index of a type, as JSON or empty.
+    WatchList(GrainType, String, String),
     Subscribe(GrainName, String, Option<Cursor>),
     Cancel,
     Ping,
@@ -46,6 +48,7 @@ struct Fields<'a> {
     r#type: Option<String>,
     key: Option<String>,
     method: Option<String>,
+    index: Option<String>,
     topic: Option<String>,
     cursor: Option<String>,
     #[serde(borrow)]
@@ -107,7 +110,13 @@ impl Fields<'_> {
                 .map(Option::take);
                 Request::Call(self.target()?, options, self.after.take())
             }
-            Op::Watch => Request::Watch(self.target()?),
+            Op::Watch => match self.index.take() {
+                Some(index) => {
+                    let kind = GrainType::new(&required(&mut self.r#type, "type")?);
+                    Request::WatchList(kind.map_err(|error| bad(error.to_string()))?, index, self.arguments())
+                }
+                None => Request::Watch(self.target()?),
+            },
             Op::Subscribe => {
                 let cursor = self.cursor.take().map(|text| text.parse()).transpose()?;
                 Request::Subscribe(self.grain()?, required(&mut self.topic, "topic")?, cursor)
@@ -120,6 +129,7 @@ impl Fields<'_> {
             ("type", self.r#type.is_some()),
             ("key", self.key.is_some()),
             ("method", self.method.is_some()),
+            ("index", self.index.is_some()),
             ("topic", self.topic.is_some()),
             ("cursor", self.cursor.is_some()),
             ("args", self.args.is_some()),
@@ -139,8 +149,12 @@ impl Fields<'_> {
         Ok(Target {
             grain: self.grain()?,
             method: required(&mut self.method, "method")?,
-            args: self.args.take().map(|args| args.get().to_owned()).unwrap_or_default(),
+            args: self.arguments(),
         })
+    }
+
+    fn arguments(&mut self) -> String {
+        self.args.take().map(|args| args.get().to_owned()).unwrap_or_default()
     }
 
     fn grain(&mut self) -> Result<GrainName, CallFailure> {
@@ -189,6 +203,7 @@ pub fn socket_message(bytes: &[u8]) {
                 cursor.map(|cursor| cursor.to_string()).as_deref()
             );
         }
+        Request::WatchList(_, index, _) => assert_eq!(generic["index"], index),
         Request::Auth(token) => assert_eq!(generic["token"], token),
         Request::Cancel | Request::Ping => {}
     }

@@ -1,4 +1,5 @@
-//! `GET /v1/watch/{type}/{key}/{method}` and `GET /v1/events/{type}/{key}/{topic}`: one stream as server-sent events.
+//! One stream as server-sent events: `GET /v1/watch/{type}/{key}/{method}`, `GET /v1/watch/{type}/{index}` and
+//! `GET /v1/events/{type}/{key}/{topic}`.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -19,16 +20,17 @@ use super::encoding::{error_event, event};
 use super::places::{Carrier, HEARTBEAT, Place};
 use super::subscriptions::{Source, Subscriptions, Wish, check};
 use crate::api::{Caller, Shared};
-use crate::arguments::{path, query};
+use crate::arguments::{path, percent, query};
 use crate::error::HttpError;
 use crate::routes::logs::Endless;
+use crate::routes::rows::lookup_in_query;
 
 const WATCH: &str = "/v1/watch/";
 const EVENTS: &str = "/v1/events/";
 /// Bytes after which a chunk takes no further event.
 const CHUNK_BYTES: usize = 32 << 10;
 
-/// Both routes.
+/// All three routes.
 pub(crate) async fn get(
     State(api): Shared,
     Extension(caller): Extension<Caller>,
@@ -71,6 +73,16 @@ pub(crate) async fn get(
 
 fn wish(request: &Parts) -> Result<Wish, HttpError> {
     let (path, given) = (request.uri.path(), request.uri.query().unwrap_or_default());
+    if let Some((kind, index)) = path.strip_prefix(WATCH).and_then(|rest| rest.split_once('/'))
+        && !index.contains('/')
+    {
+        let index = percent::decode(index).map_or(index.into(), |index| index.into_owned());
+        return Ok(Wish::List(
+            path::grain_type(kind)?,
+            index,
+            Box::new(lookup_in_query(given)?),
+        ));
+    }
     let (rest, source) = match path.strip_prefix(WATCH) {
         Some(rest) => (rest, Source::ReadByQuery(given.to_owned())),
         None => (&path[EVENTS.len()..], Source::Topic(cursor(request, given)?)),
@@ -81,8 +93,7 @@ fn wish(request: &Parts) -> Result<Wish, HttpError> {
             "the path must name a type, a key, and a method or topic",
         ));
     };
-    let name = name.into_owned();
-    Ok(Wish { grain, name, source })
+    Ok(Wish::Grain(grain, name.into_owned(), source))
 }
 
 /// The header wins, because a browser that reconnects sends it together with the URL that it began with.

@@ -11,12 +11,14 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use granary_api::rows::Lookup;
 use granary_core::api::Code;
-use granary_core::id::{GrainName, Revision};
+use granary_core::id::{GrainName, GrainType, Revision};
 use granary_core::system::Cursor;
 use granary_runtime::calls::{Freshness, Invocation};
 use granary_schema::description::{Action, MethodKind};
-use granary_services::streams::{Inbox, Shared, Stream, Update};
+use granary_services::rows::Prepared;
+use granary_services::streams::{Inbox, ListStream, Shared, Stream, Update};
 use tokio::time::Instant;
 
 use super::places::Permit;
@@ -24,6 +26,7 @@ use crate::api::{Api, Caller};
 use crate::arguments::{self, query};
 use crate::error::HttpError;
 use crate::routes::invoke::method_of;
+use crate::routes::rows;
 
 /// How long a user's authorization holds, and so how long a user who has lost access may still get updates.
 const AUTHORIZATION_AGE: Duration = Duration::from_secs(5);
@@ -36,11 +39,11 @@ const BATCH_BYTES: usize = 64 << 10;
 
 /// What a client wants to follow.
 #[derive(Debug)]
-pub(super) struct Wish {
-    pub(super) grain: GrainName,
-    /// The method or the topic.
-    pub(super) name: String,
-    pub(super) source: Source,
+pub(super) enum Wish {
+    /// A method or a topic of a grain.
+    Grain(GrainName, String, Source),
+    /// A lookup in an index.
+    List(GrainType, String, Box<Lookup>),
 }
 
 #[derive(Debug)]
@@ -58,6 +61,22 @@ pub(super) struct Checked {
     began: Instant,
     revision: Revision,
     args: Vec<u8>,
+    list: Option<Box<Prepared>>,
+}
+
+/// A stream, which ends when this is dropped.
+enum Open {
+    Grain(Stream),
+    List(ListStream),
+}
+
+impl Open {
+    fn id(&self) -> u64 {
+        match self {
+            Open::Grain(stream) => stream.id(),
+            Open::List(stream) => stream.id(),
+        }
+    }
 }
 
 /// The next update of the stream with this id, or why that stream has ended.
@@ -82,7 +101,7 @@ pub(super) struct Subscriptions {
 
 struct Entry {
     wish: Arc<Wish>,
-    stream: Option<Stream>,
+    stream: Option<Open>,
     /// The revision that a live read was opened for; `None` if it must be opened again.
     revision: Option<Revision>,
     authorized: Instant,
@@ -99,14 +118,27 @@ pub(super) async fn check(api: &Api, caller: &Caller, wish: &Wish) -> Result<Che
     let (began, bad) = (Instant::now(), |detail: String| {
         HttpError::new(Code::BadArguments, detail)
     });
-    let (given, action) = match &wish.source {
-        Source::Topic(_) => (None, Action::Subscribe(&wish.name)),
-        Source::ReadByQuery(given) | Source::ReadByJson(given) => (Some(given), Action::Call(&wish.name)),
+    let (grain, name, source) = match wish {
+        Wish::Grain(grain, name, source) => (grain, name, source),
+        Wish::List(kind, index, lookup) => {
+            let list = Box::new(rows::prepare(api, caller, (kind, index), lookup).await?);
+            let (revision, args, list) = (list.deployment.revision, Vec::new(), Some(list));
+            return Ok(Checked {
+                began,
+                revision,
+                args,
+                list,
+            });
+        }
     };
-    let deployment = api.authorize(caller, &wish.grain, action).await?;
+    let (given, action) = match source {
+        Source::Topic(_) => (None, Action::Subscribe(name)),
+        Source::ReadByQuery(given) | Source::ReadByJson(given) => (Some(given), Action::Call(name)),
+    };
+    let deployment = api.authorize(caller, grain, action).await?;
     let (revision, mut args) = (deployment.revision, Vec::new());
     if let Some(given) = given {
-        let method = method_of(&deployment, &wish.grain, &wish.name, caller)?;
+        let method = method_of(&deployment, grain, name, caller)?;
         if method.kind != MethodKind::Read {
             return Err(bad(format!(
                 "`{}` is a write method: only read methods can be watched",
@@ -123,12 +155,17 @@ pub(super) async fn check(api: &Api, caller: &Caller, wish: &Wish) -> Result<Che
             let detail = format!("a live read's arguments may have at most {ARGUMENT_LIMIT} bytes");
             return Err(HttpError::new(Code::TooLarge, detail));
         }
-        args = match wish.source {
+        args = match source {
             Source::ReadByQuery(_) => query::from_query(method, given, api.config.depth_limit)?,
             _ => arguments::from_body(method, given.as_bytes(), api.config.depth_limit)?,
         };
     }
-    Ok(Checked { began, revision, args })
+    Ok(Checked {
+        began,
+        revision,
+        args,
+        list: None,
+    })
 }
 
 impl Subscriptions {
@@ -263,18 +300,21 @@ impl Subscriptions {
             return Ok(());
         };
         let (streams, wish, identity) = (&self.api.services.streams, &entry.wish, caller.identity());
-        let opened = match wish.source {
-            Source::Topic(_) if entry.stream.is_some() => None,
-            Source::Topic(cursor) => {
-                Some(streams.subscribe((&wish.grain, &wish.name), cursor, &identity, &self.inbox)?)
-            }
+        let opened = match &**wish {
+            Wish::Grain(_, _, Source::Topic(_)) if entry.stream.is_some() => None,
+            Wish::Grain(grain, topic, Source::Topic(cursor)) => Some(Open::Grain(streams.subscribe(
+                (grain, topic),
+                *cursor,
+                &identity,
+                &self.inbox,
+            )?)),
             _ if entry.revision == Some(checked.revision) => None,
-            _ => {
+            Wish::Grain(grain, method, _) => {
                 let call = Invocation {
                     id: caller.id,
-                    grain: wish.grain.clone(),
+                    grain: grain.clone(),
                     identity,
-                    method: wish.name.clone(),
+                    method: method.clone(),
                     is_mounted: false,
                     args: checked.args,
                     timeout: self.api.config.default_deadline,
@@ -282,8 +322,11 @@ impl Subscriptions {
                     freshness: Freshness::Newest,
                     span: None,
                 };
-                Some(streams.watch(&call, checked.revision, &self.inbox)?)
+                Some(Open::Grain(streams.watch(&call, checked.revision, &self.inbox)?))
             }
+            Wish::List(..) => checked
+                .list
+                .map(|list| Open::List(self.api.services.lists.watch(*list, &self.inbox))),
         };
         if let Some(stream) = opened {
             self.ids.insert(stream.id(), id);

@@ -19,11 +19,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_cluster::ActivationListener;
-use granary_core::api::CallFailure;
+use granary_core::api::{CallFailure, Committed};
 use granary_core::commit::{Commit, Head};
 use granary_core::id::{Ballot, GrainName, HostId, Lsn, Seq};
 use granary_core::resident::ResidentGrain;
 use granary_storage::{Appended, StorageError, Stored};
+use tokio::sync::Notify;
 
 use self::discard::Discard;
 use self::replicated::Replicas;
@@ -198,6 +199,20 @@ impl CommitPath {
         match self {
             CommitPath::Log => Ok(()),
             CommitPath::Replicated(replicas) => replicas.settled(seq, patience).await,
+        }
+    }
+
+    /// Waits until commits hold up to `place`.
+    pub(super) async fn reached(&self, parts: &Parts, place: Lsn, timeout: Duration) -> Result<(), CallFailure> {
+        match self {
+            CommitPath::Log if place <= parts.release.durable() => Ok(()),
+            CommitPath::Log => {
+                let durable = Arc::new(Notify::new());
+                parts.release.register(place, durable.clone());
+                let waited = tokio::time::timeout(timeout, durable.notified()).await;
+                waited.map_err(|_| CallFailure::deadline(Committed::No))
+            }
+            CommitPath::Replicated(replicas) => replicas.settled(Seq(place.0), timeout).await,
         }
     }
 

@@ -7,6 +7,7 @@
 //!
 //! **Not here:** decisions. A condition on what a caller or a turn did belongs into the machine.
 
+mod claims;
 mod effects;
 mod parking;
 mod record;
@@ -22,8 +23,8 @@ use std::time::Duration;
 use granary_base::threads::{Background, run_until_promoted};
 use granary_cluster::{ActivationEvent, ActivationListener};
 use granary_core::activation::{Input, Now, Output, UpgradeEnd};
-use granary_core::api::{Code, Durability};
-use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn};
+use granary_core::api::{CallFailure, Code, Durability};
+use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Revision};
 use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::stream::Notice;
 use granary_core::system::{Held, Release, Shipment};
@@ -91,8 +92,8 @@ impl Driver {
     ) -> Arc<Driver> {
         let durability = revisions.current().contract.durability;
         let state = DriverState::new(durability, parts.limits, parts.clock.time());
-        Arc::new(Driver {
-            grain: Arc::new(Grain::new(name, revisions, parts)),
+        Arc::new_cyclic(|driver: &Weak<Driver>| Driver {
+            grain: Arc::new(Grain::new(name, revisions, parts, driver.clone())),
             catalog,
             state: Mutex::new(state),
         })
@@ -467,6 +468,7 @@ impl Driver {
         let upgraded = replace::upgraded(&target);
         let keeps_sockets = compat::keeps_sockets(&resident.deployment.contract, &target.contract);
         let outcome = upgrade(&self.grain, &target, resident, exists, unsaved).await;
+        let (outcome, row) = self.with_row(outcome).await;
         let mut state = self.lock();
         let end = match outcome {
             UpgradeOutcome::Done(resident, delta) => {
@@ -474,6 +476,7 @@ impl Driver {
                 // The unsaved changes are of the old module's memory; the commit takes the new one's whole state.
                 state.unsaved_changes = None;
                 state.changes = Some(delta);
+                state.machine.stage_row(row);
                 parts.metrics.upgrades.inc();
                 let message = format!("upgraded from revision {} to {}", from.0, upgraded.revision.0);
                 self.grain.note(LogLevel::Info, message);
@@ -487,17 +490,7 @@ impl Driver {
                 UpgradeEnd::Unwritten(upgraded)
             }
             UpgradeOutcome::Failed(failure) => {
-                parts.metrics.upgrade_failures.inc();
-                let message = format!("upgrade from revision {} failed: {failure}", from.0);
-                self.grain.note(LogLevel::Warn, message);
-                tracing::warn!(grain = %self.grain.name, from = from.0, to = target.revision.0, %failure, "grain upgrade failed");
-                let stuck = UpgradeFailure {
-                    key: self.grain.name.key.clone(),
-                    revision: from,
-                    code: failure.code,
-                    reason: failure.detail.clone(),
-                };
-                revisions.failed_upgrades().note(target.revision, self.grain.id, stuck);
+                self.note_failed_upgrade((from, target.revision), &failure);
                 UpgradeEnd::Failed(failure)
             }
             UpgradeOutcome::Postponed(failure, resident) => {
@@ -507,6 +500,20 @@ impl Driver {
             }
         };
         self.step(state, Input::Upgraded(end));
+    }
+
+    fn note_failed_upgrade(&self, (from, to): (Revision, Revision), failure: &CallFailure) {
+        self.grain.parts.metrics.upgrade_failures.inc();
+        let message = format!("upgrade from revision {} failed: {failure}", from.0);
+        self.grain.note(LogLevel::Warn, message);
+        tracing::warn!(grain = %self.grain.name, from = from.0, to = to.0, %failure, "grain upgrade failed");
+        let stuck = UpgradeFailure {
+            key: self.grain.name.key.clone(),
+            revision: from,
+            code: failure.code,
+            reason: failure.detail.clone(),
+        };
+        self.revisions().failed_upgrades().note(to, self.grain.id, stuck);
     }
 }
 

@@ -1,9 +1,10 @@
 //! A grain that is in memory, apart from its state: its name, and what its type and its host give it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use granary_core::id::{GrainId, GrainName, RequestId};
+use granary_core::id::{GrainId, GrainName, Lsn, RequestId};
 use granary_core::stream::Notice;
+use granary_core::system::{Claims, Row, UniqueValue};
 use granary_wasm::LogLevel;
 
 use super::Parts;
@@ -20,11 +21,35 @@ pub(crate) struct Grain {
     /// The way of the grain's commits to durability.
     pub(super) commits: CommitPath,
     pub(crate) parts: Arc<Parts>,
+    /// `None` for a call of a type without state.
+    claimant: Option<Weak<dyn Claimant>>,
+}
+
+/// What a running turn needs of its activation for rows.
+pub(super) trait Claimant: Send + Sync {
+    /// Announces values, and returns the position that must be durable before they are checked. `None` if another
+    /// activation has taken over.
+    fn want(self: Arc<Self>, values: Vec<UniqueValue>) -> Option<Lsn>;
+
+    /// Shows `look` the turn's claims, unless another activation has taken over or nothing was ever announced.
+    fn with_claims(&self, look: &mut dyn FnMut(&mut Claims));
+
+    /// The committed row.
+    fn row(&self) -> Option<Row>;
+
+    /// The position of the last commit that earlier turns have made or seen.
+    fn horizon(&self) -> Lsn;
 }
 
 impl Grain {
-    pub(super) fn new(name: GrainName, revisions: Arc<TypeRevisions>, parts: Arc<Parts>) -> Grain {
+    pub(super) fn new(
+        name: GrainName,
+        revisions: Arc<TypeRevisions>,
+        parts: Arc<Parts>,
+        claimant: Weak<dyn Claimant>,
+    ) -> Grain {
         Grain {
+            claimant: Some(claimant),
             id: name.id(),
             revisions,
             commits: CommitPath::new(&parts, &name),
@@ -38,6 +63,11 @@ impl Grain {
         self.parts.records.note(&self.name, RequestId([0; 16]), level, message);
     }
 
+    /// The grain's activation, unless it has none or that has ended.
+    pub(super) fn claimant(&self) -> Option<Arc<dyn Claimant>> {
+        self.claimant.as_ref()?.upgrade()
+    }
+
     /// Tells the hosts that follow the grain.
     pub(super) fn notify(&self, notice: &Notice) {
         self.parts.hub.notify(self.id, notice);
@@ -47,6 +77,7 @@ impl Grain {
     pub(super) fn stateless(id: GrainId, name: GrainName, revisions: Arc<TypeRevisions>, parts: Arc<Parts>) -> Grain {
         Grain {
             id,
+            claimant: None,
             revisions,
             // It commits nothing.
             commits: CommitPath::Log,

@@ -19,6 +19,7 @@ pub(super) mod image;
 pub(super) mod load;
 mod log_only;
 mod overtaking;
+pub(super) mod row;
 pub(super) mod sockets;
 mod stall;
 pub(super) mod stateless;

@@ -22,7 +22,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::{
-    Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Holdups, Hub, Records, ResidentLimit, Stalls, WriteStall,
+    Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Holdups, Hub, Records, ResidentLimit, RowFinder, Stalls,
+    WriteStall,
 };
 use crate::modules::Modules;
 use crate::type_config::TypeConfigs;
@@ -63,6 +64,8 @@ pub struct Parts {
     pub cluster: Arc<OnceLock<cluster::Handle>>,
     /// Takes turns' calls to other grains, once the host has begun.
     pub call_router: OnceLock<Weak<dyn CallRouter>>,
+    /// Takes turns' lookups, once the host has begun.
+    pub row_finder: OnceLock<Weak<dyn RowFinder>>,
     /// Set when this host takes no new grains, because it's to go.
     pub draining: AtomicBool,
     /// Stored replies of grains that have left memory.
@@ -192,6 +195,11 @@ impl Parts {
     /// Takes turns' calls, unless the host stops.
     pub(super) fn call_router(&self) -> Option<Arc<dyn CallRouter>> {
         self.call_router.get()?.upgrade()
+    }
+
+    pub(super) fn row_finder(&self) -> Result<Arc<dyn RowFinder>, CallFailure> {
+        let finder = self.row_finder.get().and_then(Weak::upgrade);
+        finder.ok_or_else(|| CallFailure::before(Code::Overloaded, "the host is starting or shutting down"))
     }
 
     /// The cluster, unless this host is alone.

@@ -21,6 +21,12 @@ pub(crate) trait AwaitsDurable: Send + Sync {
     fn on_durable(self: Arc<Self>);
 }
 
+impl AwaitsDurable for Notify {
+    fn on_durable(self: Arc<Self>) {
+        self.notify_one();
+    }
+}
+
 /// Activations that wait, each for a place in the log.
 pub struct CommitWaiters {
     durable: AtomicU64,

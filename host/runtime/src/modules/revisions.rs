@@ -157,6 +157,15 @@ impl TypeRevisions {
         self.records().iter().any(is_deletion)
     }
 
+    /// The first revision after the type's last deletion.
+    pub fn first_since_deletion(&self) -> Revision {
+        let (current, records) = (self.current().revision, self.records());
+        let deletions = records
+            .iter()
+            .filter(|it| it.module == *tombstone::HASH && it.revision <= current);
+        Revision(deletions.map(|record| record.revision.0).max().unwrap_or(0) + 1)
+    }
+
     /// The revision that grains are upgraded to: the current one's number, or 0 while in doubt. While this host was
     /// away, others may have deployed a newer one or gone back to an older one. A grain mustn't leave its revision for
     /// one that is current here only.

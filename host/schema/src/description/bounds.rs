@@ -71,7 +71,7 @@ fn check_method(method: &Method) -> Result<(), String> {
     error.map_err(|why| within(&format!("schema of the error: {why}")))
 }
 
-fn check_name(what: &str, name: &str) -> Result<(), String> {
+pub(super) fn check_name(what: &str, name: &str) -> Result<(), String> {
     let good = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
     if name.is_empty() || name.len() > NAME_BYTES || !name.chars().all(good) {
         let shown: String = name.chars().take(40).collect();

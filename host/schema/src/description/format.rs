@@ -27,7 +27,7 @@ enum Format {
 /// A field: its name, its format, and whether it has to be there.
 type Field = (&'static str, Format, bool);
 
-const TYPE: [Field; 16] = [
+const TYPE: [Field; 17] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("durability", Format::Text, true),
@@ -44,6 +44,14 @@ const TYPE: [Field; 16] = [
     ("task_retention", Format::Text, false),
     ("task_drain", Format::Text, false),
     ("socket_state", Format::Schema, false),
+    ("row", Format::Object, false),
+];
+const ROW: [Field; 2] = [("method", Format::Text, true), ("indexes", Format::List, false)];
+const INDEX: [Field; 4] = [
+    ("name", Format::Text, true),
+    ("fields", Format::List, true),
+    ("unique", Format::Flag, false),
+    ("users", Format::Object, false),
 ];
 const METHOD: [Field; 15] = [
     ("name", Format::Text, true),
@@ -112,6 +120,11 @@ pub(super) fn check(document: &Value) -> Result<(), String> {
     }
     for (place, topic) in named(fields, "topics", "topic", "")? {
         check_users(object(topic, &place, &TOPIC)?, &place)?;
+    }
+    if let Some(row) = fields.get("row") {
+        for (place, index) in named(object(row, "`describe`, field `row`", &ROW)?, "indexes", "index", "")? {
+            object(index, &place, &INDEX)?;
+        }
     }
     Ok(())
 }

@@ -101,7 +101,7 @@ impl UserRule {
 }
 
 /// A claim by its name, or else by a path with dots. Names may have dots themselves, as URLs do.
-fn claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+pub(super) fn claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     let below = |(dot, _)| claim(claims.get(&path[..dot])?.as_object()?, &path[dot + 1..]);
     claims.get(path).or_else(|| path.match_indices('.').find_map(below))
 }
@@ -164,7 +164,12 @@ impl Description {
     pub fn admits_visitors(&self) -> bool {
         let of_methods = self.methods.iter().map(|method| &method.users);
         let rules = of_methods.chain(self.topics.iter().map(|topic| &topic.users));
-        rules.flatten().any(|rule| rule.visitors)
+        let of_indexes = self
+            .row
+            .iter()
+            .flat_map(|row| &row.indexes)
+            .flat_map(|index| &index.users);
+        rules.flatten().any(|rule| rule.visitors) || of_indexes.into_iter().any(|rule| rule.visitors)
     }
 }
 

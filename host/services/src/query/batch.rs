@@ -93,21 +93,18 @@ impl PlannedResult {
         }
     }
 
+    pub(super) fn add_value(&mut self, folder: &Folder<'_>, key: &GrainKey, json: &str) {
+        self.result.answered += 1;
+        folder.add(&mut self.result.partial, &mut self.findings, key, json);
+    }
+
     /// Adds the outcome of a grain's read; `Ok(None)` when the grain does not exist.
     pub(super) fn add(&mut self, folder: &Folder<'_>, key: &GrainKey, outcome: Result<Option<Vec<u8>>, CallFailure>) {
         let result = &mut self.result;
         match outcome {
             Ok(None) => result.gone += 1,
-            Ok(Some(value)) => {
-                result.answered += 1;
-                // A turn fails unless its value is JSON.
-                folder.add(
-                    &mut result.partial,
-                    &mut self.findings,
-                    key,
-                    &String::from_utf8_lossy(&value),
-                );
-            }
+            // A turn fails unless its value is JSON.
+            Ok(Some(value)) => self.add_value(folder, key, &String::from_utf8_lossy(&value)),
             Err(failure) => {
                 result.failed += 1;
                 if result.failures.len() < FAILURES {

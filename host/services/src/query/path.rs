@@ -45,6 +45,11 @@ impl fmt::Display for Path {
 }
 
 impl Path {
+    /// The first step, unless the path is the whole value.
+    pub(super) fn first(&self) -> Option<&String> {
+        self.0.first()
+    }
+
     /// Returns the shape of the part that the path leads to.
     pub(super) fn shape<'a>(&self, whole: &Shape<'a>) -> Shape<'a> {
         self.0.iter().fold(whole.clone(), |shape, step| shape.child(step))

@@ -20,6 +20,7 @@ use crate::images::IMAGE_DIR;
 /// Mends the folder.
 pub(super) fn mend(dir: &Path, files: &dyn Files, found: &mut Examination) -> Result<Quarantine, StorageError> {
     let quarantine = Quarantine::new(dir);
+    crate::LocalRows::discard(dir)?;
     let host = match (&found.identity, found.state.host) {
         (Some(identity), _) => identity.host,
         (None, Some(host)) => host,

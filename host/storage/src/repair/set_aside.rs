@@ -20,10 +20,11 @@ const MOVING: &str = "rejoin.moving";
 const MOVED: &str = "rejoin";
 
 /// What makes a directory one host's. The audit log, compiled code and files of the operator stay.
-const STATE: [&str; 14] = [
+const STATE: [&str; 15] = [
     "cluster",
     "identity",
     "log",
+    "rows",
     "snapshots",
     "snapshots.new",
     "snapshots.next",

@@ -26,7 +26,7 @@ use crate::log::{CommitLog, LOG_DIR, Replayed, register};
 use crate::repair::opening::{self, is_empty};
 use crate::repair::panics::Serving;
 use crate::repair::reserve_file::ReserveFile;
-use crate::{Damage, DueGrains, Storage, StorageConfig, StorageError, Tape, check_formats};
+use crate::{Damage, DueGrains, LocalRows, Storage, StorageConfig, StorageError, Tape, check_formats};
 
 impl SledStorage {
     /// Opens the data folder, or makes it, and replays the log.
@@ -53,7 +53,7 @@ impl SledStorage {
             let _ = show_modules(dir, heads.clone(), visit);
             Ok(heads)
         };
-        let mut storage = SledStorage::assemble(files.clone(), open_heads, config.clone(), end_process())?;
+        let mut storage = SledStorage::assemble((files.clone(), Some(dir)), open_heads, config.clone(), end_process())?;
         reserve_file.load();
         storage.due = due;
         storage.tape.load(&*files, storage.tape_key());
@@ -65,7 +65,7 @@ impl SledStorage {
     /// Opens a storage whose files and snapshot store are given. `open_heads` runs while the log is read: either takes a
     /// large part of a start.
     pub(crate) fn assemble(
-        files: Arc<dyn Files>,
+        (files, dir): (Arc<dyn Files>, Option<&Path>),
         open_heads: impl FnOnce((Identity, Arc<Damage>)) -> Result<Arc<dyn Heads>, StorageError> + Send,
         config: StorageConfig,
         fatal: Fatal,
@@ -73,20 +73,16 @@ impl SledStorage {
         check_config(&config)?;
         let identity = identity::next(&*files)?;
         files.make_dir(LOG_DIR)?;
-        if !identity.is_new() && register::read(&*files)?.is_none() && files.list(LOG_DIR)?.is_empty() {
-            return Err(StorageError::Corrupt(format!(
-                "the commit log directory `{LOG_DIR}` is missing or empty; restore it, or run `granary repair` to \
-                 continue without the latest commits"
-            )));
-        }
+        check_log(&*files, identity)?;
         let modules = ModuleFiles::open(Arc::clone(&files))?;
         let room = Arc::new(Room::new(Arc::clone(&files), &config)?);
         let index = Arc::new(Index::new(config.chain_limit_commits, config.chain_limit_bytes));
         let (mut long, damage) = (Vec::new(), Arc::new(Damage::default()));
+        let rows = LocalRows::open(dir, identity.incarnation);
         let (heads, log) = std::thread::scope(|scope| {
             let heads = scope.spawn(|| open_heads((identity, Arc::clone(&damage))));
             let log = CommitLog::open(Arc::clone(&files), &config, Arc::clone(&fatal), &mut |replayed| {
-                long.extend(enter_replayed(&index, &replayed)?);
+                long.extend(enter_replayed(&index, &rows, &replayed)?);
                 Ok(())
             });
             (heads.join().unwrap_or_else(|panic| resume_unwind(panic)), log)
@@ -98,7 +94,10 @@ impl SledStorage {
         }
         identity.keep(&*files)?;
         let log = Arc::new(log);
+        let followed = Arc::clone(&log);
+        rows.follow(move || followed.durable());
         let disk = Disk {
+            rows,
             files: Arc::clone(&files),
             room,
             damage,
@@ -171,6 +170,16 @@ fn show_modules(dir: &Path, heads: Arc<dyn Heads>, visit: VisitModule<'_>) -> Re
     Ok(())
 }
 
+fn check_log(files: &dyn Files, identity: Identity) -> Result<(), StorageError> {
+    if !identity.is_new() && register::read(files)?.is_none() && files.list(LOG_DIR)?.is_empty() {
+        return Err(StorageError::Corrupt(format!(
+            "the commit log directory `{LOG_DIR}` is missing or empty; restore it, or run `granary repair` to \
+                 continue without the latest commits"
+        )));
+    }
+    Ok(())
+}
+
 /// Refuses limits that can't hold together and would stop the host later, under load.
 fn check_config(config: &StorageConfig) -> Result<(), StorageError> {
     let wrong = |what: String| Err(StorageError::Io(io::Error::new(io::ErrorKind::InvalidInput, what)));
@@ -197,7 +206,7 @@ fn check_config(config: &StorageConfig) -> Result<(), StorageError> {
 }
 
 /// Enters a commit of the log into the index; returns its grain when the chain just became too long.
-fn enter_replayed(index: &Index, replayed: &Replayed<'_>) -> Result<Option<GrainName>, StorageError> {
+fn enter_replayed(index: &Index, rows: &LocalRows, replayed: &Replayed<'_>) -> Result<Option<GrainName>, StorageError> {
     let lsn = replayed.position.lsn.0;
     let summary = Commit::summary(replayed.body);
     let summary = summary.map_err(|error| {
@@ -205,6 +214,7 @@ fn enter_replayed(index: &Index, replayed: &Replayed<'_>) -> Result<Option<Grain
             "log record {lsn} has a valid checksum but is not a commit: {error}"
         ))
     })?;
+    rows.replayed(&summary.grain.kind, replayed.body, replayed.hash, replayed.position.lsn);
     let entry = Entry {
         seq: summary.seq,
         position: replayed.position,

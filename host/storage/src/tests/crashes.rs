@@ -87,7 +87,7 @@ impl World {
         });
         let files = Arc::new(self.files.clone());
         let heads = opening::join(self.heads.clone(), files.clone())?;
-        SledStorage::assemble(files, |_| Ok(heads), config, fatal)
+        SledStorage::assemble((files, None), |_| Ok(heads), config, fatal)
     }
 
     /// Cuts the power and turns it on again for so many operations of the disk.

@@ -36,7 +36,7 @@ impl Disk {
             Arc::new(self.files.clone()),
             Arc::new(|reason: &str| panic!("{reason}")),
         );
-        SledStorage::assemble(files, |_| Ok(self.heads.clone()), config, fatal).unwrap()
+        SledStorage::assemble((files, None), |_| Ok(self.heads.clone()), config, fatal).unwrap()
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{SinkExt, StreamExt};
 use granary_core::api::Code;
+use granary_services::rows::parse_lookup;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::AsyncWriteExt;
@@ -198,9 +199,10 @@ impl Session {
     }
 
     fn start(&mut self, id: u64, request: Request) -> Result<(), HttpError> {
-        let (grain, name, source) = match request {
-            Request::Watch(target) => (target.grain, target.method, Source::ReadByJson(target.args)),
-            Request::Subscribe(grain, topic, cursor) => (grain, topic, Source::Topic(cursor)),
+        let wish = match request {
+            Request::Watch(target) => Wish::Grain(target.grain, target.method, Source::ReadByJson(target.args)),
+            Request::WatchList(kind, index, args) => Wish::List(kind, index, Box::new(parse_lookup(args.as_bytes())?)),
+            Request::Subscribe(grain, topic, cursor) => Wish::Grain(grain, topic, Source::Topic(cursor)),
             Request::Call(target, options, after) => {
                 self.has_begun = true;
                 self.calls.start(&self.api, &self.caller, id, (target, options, after));
@@ -230,8 +232,7 @@ impl Session {
             let detail = format!("this connection already has {STREAM_LIMIT} live reads and subscriptions");
             return Err(HttpError::new(Code::Quota, detail));
         }
-        self.subscriptions
-            .add(&self.caller, id, Wish { grain, name, source }, None)
+        self.subscriptions.add(&self.caller, id, wish, None)
     }
 
     /// The fields of the reply to `auth` and `ping`.

@@ -12,6 +12,7 @@ use granary_core::commit::Delta;
 use granary_core::image::Image;
 use granary_core::message::{MemoryWork, Request, Work};
 use granary_core::page::Patches;
+use granary_core::system::Row;
 
 use super::Driver;
 use crate::activation::grain::Grain;
@@ -45,7 +46,10 @@ impl Driver {
             }
             MemoryWork::Rewrite => Ok(Vec::new()),
             MemoryWork::Replace { image, .. } => match instantiate(&self.grain, image).await {
-                Ok((new, image)) => return self.swap(Some(old).filter(|_| exists), new, image),
+                Ok((mut new, image)) => match self.new_row(&mut new, false).await {
+                    Ok(row) => return self.swap(Some(old).filter(|_| exists), new, (image, row)),
+                    Err(failure) => Err(failure),
+                },
                 Err(failure) => Err(failure),
             },
         };
@@ -78,7 +82,12 @@ impl Driver {
     }
 
     /// Commits `image`, which is the memory of `new`. `old` is `None` if the grain has no state.
-    fn swap(self: &Arc<Self>, old: Option<Box<ResidentInstance>>, new: Box<ResidentInstance>, image: Image) {
+    fn swap(
+        self: &Arc<Self>,
+        old: Option<Box<ResidentInstance>>,
+        new: Box<ResidentInstance>,
+        (image, row): (Image, Option<Row>),
+    ) {
         let target = new.deployment.clone();
         let switches_module = old.as_ref().is_some_and(|old| old.deployment.module != target.module);
         let mut changed = BTreeSet::new();
@@ -101,6 +110,7 @@ impl Driver {
         let mut state = self.lock();
         state.memory_bytes = new.memory_bytes();
         state.adopt(&self.grain, new, target);
+        state.machine.stage_row(row);
         state.unsaved_changes = None;
         state.changes = Some(if switches_module {
             // The first commit takes the unsaved changes, and the second one this empty delta.

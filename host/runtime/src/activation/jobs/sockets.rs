@@ -23,6 +23,7 @@ use serde_json::json;
 
 use super::admission::admit_soon;
 use super::effects::Recorder;
+use super::row;
 use super::tasks::Plan;
 use super::turn::{self, Turn};
 use super::turn_calls::TurnCalls;
@@ -204,7 +205,7 @@ impl Batch<'_> {
         } = &mut *self.resident;
         let recorder = Recorder::new(deployment, &request, &mut self.effects);
         let calls = TurnCalls::new(self.grain, self.seq, (&request, deployment), recorder, false);
-        let (end, rerun) = turn::call(
+        let (mut end, rerun) = turn::call(
             self.grain,
             &calls,
             (instance, &deployment.contract),
@@ -217,6 +218,16 @@ impl Batch<'_> {
         self.effects = calls
             .take_effects()
             .expect("a type with a hook or a task has a recorder");
+        // After each frame, so that a duplicate closes the socket that has caused it.
+        if turn::needs_row(self.resident, &end, &self.effects) {
+            let evaluated = row::after_turn(
+                self.grain,
+                self.resident,
+                (&mut self.effects, calls.id),
+                calls.claimer(),
+            );
+            end = evaluated.await.err().unwrap_or(end);
+        }
         match end {
             _ if rerun.is_some() => Err(CallFailure::before(
                 Code::Overloaded,

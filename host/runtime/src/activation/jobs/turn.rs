@@ -23,7 +23,7 @@ use super::effects::Recorder;
 use super::tasks::{self, Admitted, Guest, Plan};
 use super::translate::translate;
 use super::turn_calls::TurnCalls;
-use super::unheard;
+use super::{row, unheard};
 use crate::activation::grain::Grain;
 use crate::activation::memory::near_limit;
 use crate::activation::resident_instance::ResidentInstance;
@@ -82,6 +82,20 @@ pub(in crate::activation) async fn run(
         }
         Err(failure) => (TurnEnd::Refused(failure), None),
     };
+    let mut effects = calls.take_effects().unwrap_or(effects);
+    if may_commit && needs_row(resident, &end, &effects) {
+        let evaluated = Box::pin(row::after_turn(
+            grain,
+            resident,
+            (&mut effects, calls.id),
+            calls.claimer(),
+        ))
+        .await;
+        end = evaluated.map_or_else(
+            |undone| calls.conclude(undone, None, &resident.deployment.contract),
+            |()| end,
+        );
+    }
     drop(span);
     let changes = changes(grain, resident, &end, (may_commit, memory_before)).unwrap_or_else(|failure| {
         end = calls.conclude(TurnEnd::Failed(failure), None, &resident.deployment.contract);
@@ -95,8 +109,13 @@ pub(in crate::activation) async fn run(
             seen,
             rerun,
         },
-        calls.take_effects().unwrap_or(effects),
+        effects,
     )
+}
+
+/// Whether the commit of a turn that has ended like this has a row.
+pub(super) fn needs_row(resident: &ResidentInstance, end: &TurnEnd, effects: &TurnEffects) -> bool {
+    resident.deployment.contract.row.is_some() && matches!(end, TurnEnd::Done(_)) && !effects.deletes()
 }
 
 /// Captures what a turn has changed, if that may stand. After a failure the turn must be undone.

@@ -28,6 +28,7 @@ use super::callee_statuses::CalleeStatuses;
 use super::callee_traps::CalleeTraps;
 use super::effects::{Recorder, not_allowed};
 use super::overtaking::Overtaking;
+use super::row::{self, Claimer, ROWS_TYPE};
 use crate::activation::grain::Grain;
 use crate::modules::Deployment;
 use crate::type_config::TypeConfig;
@@ -42,7 +43,8 @@ pub(super) struct TurnCalls {
     overtaking: Mutex<Overtaking>,
     /// The grain's last commit.
     seq: Seq,
-    id: RequestId,
+    pub(super) id: RequestId,
+    may_commit: bool,
     caller: Identity,
     deadline: Time,
     /// Grains that wait for this turn.
@@ -104,6 +106,7 @@ impl TurnCalls {
             overtaking: Mutex::new(Overtaking::new(request, replay.is_some())),
             seq,
             id: request.id,
+            may_commit: request.may_commit(),
             caller: request.identity.clone(),
             deadline: request.deadline,
             waiting: request.chain.clone(),
@@ -173,6 +176,15 @@ impl TurnCalls {
         Lsn(self.seen.load(Ordering::Acquire))
     }
 
+    /// The turn as it looks rows up and claims values.
+    pub(super) fn claimer(&self) -> Claimer<'_> {
+        Claimer {
+            deadline: self.callees_deadline(),
+            waiting: &self.waiting,
+            names_holder: matches!(self.caller, Identity::Service(_)),
+        }
+    }
+
     /// Makes calls that the guest wants to make at once. Each result comes with whether its call is known to be a write.
     async fn call_all(&self, calls: Vec<GuestCall>) -> Vec<(Result<Vec<u8>, CallFailure>, bool)> {
         let count = calls.len();
@@ -186,6 +198,11 @@ impl TurnCalls {
         let mut results = vec![(None, false); count];
         let mut prepared = Vec::with_capacity(count);
         for ((result, is_write), call) in results.iter_mut().zip(calls) {
+            if call.kind == ROWS_TYPE {
+                let turn = (self.may_commit, self.seen());
+                *result = Some(Box::pin(row::function((&self.grain, &self.running), call, turn, self.claimer())).await);
+                continue;
+            }
             match self.envelope(call).await {
                 Ok((envelope, window)) => {
                     *is_write = matches!(envelope.work, Work::Call { read: false, .. });

@@ -10,8 +10,9 @@ use granary_storage::Stored;
 
 use super::limits::step_cpu;
 use super::loading::Loader;
-use super::{Converted, before, convert_in_time};
+use super::{Converted, REQUEST, before, convert_in_time};
 use crate::activation::jobs::load::Before;
+use crate::activation::jobs::row;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
 use crate::activation::{Catalog, Parts};
@@ -89,7 +90,14 @@ async fn try_state(
         is_silent: true,
         is_import: false,
     };
-    let failure = match convert_in_time(loader, Some(revisions), target, old).await {
+    let converted = async {
+        let mut converted = convert_in_time(loader, Some(revisions), target, old)
+            .await
+            .map_err(|(failure, _)| failure)?;
+        row::evaluate(parts, (grain, REQUEST), &mut converted.loaded.resident, None).await?;
+        Ok::<_, CallFailure>(converted)
+    };
+    let failure = match converted.await {
         Ok(Converted { loaded, stripped, .. }) => match loader.drops(loaded).await {
             Ok(None) if stripped.is_empty() => return Ok(Trial::Upgraded(None)),
             Ok(drops) => {
@@ -100,7 +108,7 @@ async fn try_state(
             // The upgrade itself would succeed.
             Err(error) => return Err(error.into_failure()),
         },
-        Err((failure, _)) => failure,
+        Err(failure) => failure,
     };
     match failure.code {
         Code::Internal | Code::Overloaded => Err(failure),

@@ -1,0 +1,58 @@
+//! Connects a grain's jobs with its activation, for its row and its claims on unique values.
+
+use std::sync::Arc;
+
+use granary_core::activation::Input;
+use granary_core::api::CallFailure;
+use granary_core::id::Lsn;
+use granary_core::system::{Claims, Row, UniqueValue};
+
+use super::Driver;
+use crate::activation::grain::Claimant;
+use crate::activation::jobs::row;
+use crate::activation::jobs::upgrade::UpgradeOutcome;
+use crate::activation::resident_instance::ResidentInstance;
+
+impl Driver {
+    /// Adds the row of an upgrade's new memory. The upgrade fails if there can be none.
+    pub(super) async fn with_row(&self, outcome: UpgradeOutcome) -> (UpgradeOutcome, Option<Row>) {
+        let UpgradeOutcome::Done(mut resident, delta) = outcome else {
+            return (outcome, None);
+        };
+        match self.new_row(&mut resident, true).await {
+            Ok(row) => (UpgradeOutcome::Done(resident, delta), row),
+            Err(failure) if failure.code.is_retryable() => (UpgradeOutcome::Postponed(failure, None), None),
+            Err(failure) => (UpgradeOutcome::Failed(failure), None),
+        }
+    }
+
+    /// The row of an instance that is about to take the grain's place, with its values claimed.
+    pub(super) async fn new_row(
+        &self,
+        resident: &mut ResidentInstance,
+        is_upgrade: bool,
+    ) -> Result<Option<Row>, CallFailure> {
+        row::of_new_memory(&self.grain, resident, Claimant::row(self).as_ref(), is_upgrade).await
+    }
+}
+
+impl Claimant for Driver {
+    fn want(self: Arc<Self>, values: Vec<UniqueValue>) -> Option<Lsn> {
+        self.step(self.lock(), Input::Want(values));
+        self.lock().machine.claims().map(|(_, announced)| announced)
+    }
+
+    fn with_claims(&self, look: &mut dyn FnMut(&mut Claims)) {
+        if let Some((claims, _)) = self.lock().machine.claims() {
+            look(claims);
+        }
+    }
+
+    fn row(&self) -> Option<Row> {
+        self.lock().machine.row().cloned()
+    }
+
+    fn horizon(&self) -> Lsn {
+        self.lock().machine.horizon()
+    }
+}

@@ -1,0 +1,169 @@
+//! Lookups, unique values and the change feed. The rules are in [`granary_protocol::rows`].
+//!
+//! The host that gets a request asks the replicas ([`replicas`]) and merges their answers ([`pages`]). With a shared
+//! store it asks only that.
+//!
+//! **Not here:** evaluating rows (`granary_runtime`), storing them (`granary_storage`), live lists (`streams`).
+
+mod cursors;
+mod feed;
+mod gaps;
+mod lookup;
+mod pages;
+mod replicas;
+mod status;
+mod unique;
+mod upkeep;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use granary_cluster::Router;
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainName, GrainType, HostId, ModuleHash, Revision};
+use granary_core::system::UniqueValue;
+use granary_protocol::rows::layout::Layout;
+use granary_protocol::rows::quorums::Topology;
+use granary_runtime::activation::{Finding, Rival, RowFinder};
+use granary_runtime::modules::Deployment;
+use granary_storage::{RowSource, StorageError};
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
+
+pub use self::cursors::fuzz_cursor;
+pub use self::feed::FeedRequest;
+pub(crate) use self::feed::Tail;
+pub(crate) use self::gaps::Gaps;
+pub use self::lookup::{Prepared, parse_lookup};
+pub(crate) use self::pages::{Read, Reading};
+#[cfg(test)]
+pub(crate) use self::replicas::{AwaitChange, CountRows, ListChanges, ReadRecords, ScanIndex, SetChecked};
+use self::replicas::{Installing, register};
+use self::unique::Checks;
+use crate::local_host::{LocalHost, unreadable};
+
+/// Reads of this host's rows at a time. Each takes a thread that the loads of grains need too.
+const READS: usize = 16;
+
+#[derive(Debug)]
+pub struct RowService {
+    host: Arc<LocalHost>,
+    /// The module and revision for which each type was last defined.
+    defined: Mutex<HashMap<GrainType, (ModuleHash, Revision)>>,
+    topology: Mutex<Option<Arc<Topology>>>,
+    installing: tokio::sync::Mutex<Installing>,
+    checks: Checks,
+    reads: Semaphore,
+    /// Rings when a type's layout has changed.
+    redefined: Notify,
+    /// Rings when rows are queued after none were.
+    queued: Arc<Notify>,
+}
+
+impl RowService {
+    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<RowService> {
+        let service = Arc::new(RowService {
+            host: host.clone(),
+            defined: Mutex::default(),
+            topology: Mutex::default(),
+            installing: tokio::sync::Mutex::default(),
+            checks: Checks::default(),
+            reads: Semaphore::new(READS),
+            redefined: Notify::new(),
+            queued: Arc::default(),
+        });
+        let (queued, finder): (_, Weak<RowService>) = (service.queued.clone(), Arc::downgrade(&service));
+        host.parts.storage.rows().listen(move || queued.notify_waiters());
+        host.parts.row_finder.get_or_init(|| finder);
+        service
+    }
+
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        register(self, router);
+    }
+
+    /// The current revision of a type that has a row.
+    pub async fn deployment(&self, kind: &GrainType) -> Result<Arc<Deployment>, CallFailure> {
+        let current = self.host.parts.modules.find(kind).await?.deployed()?;
+        let none = || CallFailure::before(Code::UnknownIndex, format!("`{kind}` has no row: declare a row method"));
+        current.contract.row.is_some().then_some(current).ok_or_else(none)
+    }
+
+    /// Reads a type's rows from wherever this host keeps them, under the type's current layout.
+    async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        kind: &GrainType,
+        read: impl FnOnce(&dyn RowSource, &GrainType) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, CallFailure> {
+        let (_one_of_few, this, kind) = (self.reads.acquire().await, self.clone(), kind.clone());
+        let reading = self.host.parts.read(move |storage| {
+            let source = match this.host.parts.shared_store() {
+                Some(shared) => shared.rows(),
+                None => storage.rows(),
+            };
+            this.define(source, &kind)?;
+            read(source, &kind)
+        });
+        reading.await.map_err(|error| unreadable(&error))
+    }
+
+    fn define(&self, source: &dyn RowSource, kind: &GrainType) -> Result<(), StorageError> {
+        // The revision is read under the lock, so that a slow thread cannot bring back an earlier layout.
+        let mut defined = self.defined.lock().expect("no panic under this lock");
+        let Ok(revisions) = self.host.parts.modules.revisions(kind) else {
+            return Ok(());
+        };
+        let current = revisions.current();
+        if defined.get(kind) == Some(&(current.module, current.revision)) {
+            return Ok(());
+        }
+        let layout = current.contract.row.as_ref().map(|row| {
+            let mut indexes = row.indexes.clone();
+            indexes.sort_by_key(|index| index.id);
+            indexes.dedup();
+            Arc::new(Layout {
+                since: revisions.first_since_deletion(),
+                module: current.module,
+                indexes,
+            })
+        });
+        source.define(kind, layout)?;
+        defined.insert(kind.clone(), (current.module, current.revision));
+        self.redefined.notify_waiters();
+        Ok(())
+    }
+
+    fn topology(&self) -> Result<Arc<Topology>, CallFailure> {
+        let Some(cluster) = self.host.cluster() else {
+            return Ok(Arc::new(Topology::single(self.host.id)));
+        };
+        if cluster.shared_store().is_some() {
+            // The same on all hosts, so that any of them can continue a feed.
+            return Ok(Arc::new(Topology::single(HostId([0; 16]))));
+        }
+        let joining = || CallFailure::before(Code::NoQuorum, "this host has not joined its cluster yet: retry later");
+        let (config, mut cached) = (
+            cluster.config().ok_or_else(joining)?,
+            self.topology.lock().expect("no panic under this lock"),
+        );
+        cached.take_if(|cached| cached.config().is_none_or(|it| !Arc::ptr_eq(it, &config)));
+        Ok(cached.get_or_insert_with(|| Arc::new(Topology::new(config))).clone())
+    }
+}
+
+impl RowFinder for RowService {
+    fn find(self: Arc<Self>, kind: GrainType, lookup: Vec<u8>, timeout: Duration) -> Finding<Vec<u8>> {
+        Box::pin(async move {
+            let mut lookup = parse_lookup(&lookup)?;
+            let index = lookup.index.take().unwrap_or_default();
+            let prepared = self.prepare(&kind, &index, &lookup, None).await?;
+            let (page, _) = self.look_up(&prepared, timeout).await?;
+            Ok(granary_api::encode(&page).into_bytes())
+        })
+    }
+
+    fn rival(self: Arc<Self>, claimant: GrainName, value: UniqueValue, timeout: Duration) -> Finding<Option<Rival>> {
+        Box::pin(async move { self.find_rival(&claimant, value, Instant::now() + timeout).await })
+    }
+}

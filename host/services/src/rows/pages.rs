@@ -1,0 +1,225 @@
+//! Reads one page of an index from the replicas, and settles their disagreements.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use granary_core::api::CallFailure;
+use granary_core::backoff::Backoff;
+use granary_core::id::{GrainKey, GrainName, GrainType, Revision};
+use granary_core::system::{Contest, RowReply, SystemWork};
+use granary_protocol::rows::layout::Index;
+use granary_protocol::rows::page::{Page, Range};
+use granary_protocol::rows::quorums::{Quorums, Verdict, Vote};
+use granary_protocol::rows::record::Content;
+use granary_storage::{Held, Scan, Scanned};
+use tokio::time::Instant;
+
+use super::replicas::{Reach, ReadRecords, Round, ScanIndex};
+use super::{Gaps, RowService};
+
+/// The pauses while a lookup waits for an index to become complete.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
+/// Grains that one lookup asks at a time.
+const GRAINS_AT_ONCE: usize = 16;
+
+/// What to read, and for how long.
+#[derive(Clone, Debug)]
+pub(crate) struct Reading {
+    pub(crate) kind: GrainType,
+    pub(crate) index: Index,
+    pub(crate) range: Range,
+    pub(crate) limit: usize,
+    /// Until then, an index that is being built or lacks hosts is tried again.
+    pub(crate) wait_until: Instant,
+    /// Whether that also holds while grains lack the index's fields.
+    pub(crate) waits_for_grains: bool,
+    pub(crate) deadline: Instant,
+}
+
+/// A page with what the hosts have said about its index.
+#[derive(Debug)]
+pub(crate) struct Read {
+    pub(crate) page: Page,
+    pub(crate) gaps: Gaps,
+    /// For each host, the revision under which it knows a unique index to have no duplicates.
+    pub(crate) checked: Vec<Option<Revision>>,
+    pub(crate) holders: usize,
+}
+
+impl RowService {
+    /// A page whose rows are all confirmed. It may be short.
+    pub(crate) async fn page(self: &Arc<Self>, reading: &Reading) -> Result<Read, CallFailure> {
+        let mut read = self.scan(reading).await?;
+        if !read.page.open.is_empty() {
+            let (contents, unconfirmed) = self
+                .confirm(&reading.kind, read.page.open.clone(), reading.deadline)
+                .await?;
+            read.page.resolve(&reading.index, &contents);
+            read.gaps.unconfirmed = unconfirmed;
+            // A replica may have listed a grain for an upgrade that has lost since.
+            let lacking = contents.iter().filter(|(_, it)| it.values(&reading.index).is_none());
+            read.gaps.lacking_keys.extend(lacking.map(|(key, _)| key.clone()));
+            read.gaps.lacking = read.gaps.lacking.max(read.gaps.lacking_keys.len() as u64);
+        }
+        Ok(read)
+    }
+
+    /// The first round, which may leave grains open.
+    pub(super) async fn scan(self: &Arc<Self>, reading: &Reading) -> Result<Read, CallFailure> {
+        let (mut backoff, mut reach) = (BACKOFF, Reach::Enough);
+        loop {
+            // Each of many hosts has a part of the page. Half as much again makes it likely that they fill it.
+            let share = (reading.limit * 9).div_ceil(2 * self.topology()?.holders.len()) + 4;
+            let request = |_, has_same: bool| {
+                ScanIndex(Scan {
+                    kind: reading.kind.clone(),
+                    index: reading.index.id,
+                    range: reading.range.clone(),
+                    limit: share.min(reading.limit),
+                    with_rows: !has_same,
+                })
+            };
+            let mut round = self
+                .round((reach, reading.deadline), request, |it| it.index.is_built)
+                .await?;
+            let gaps = gaps(&mut round);
+            let is_done = gaps.is_covered() && (gaps.lacking == 0 || !reading.waits_for_grains);
+            let pause = backoff.advance();
+            if is_done || Instant::now() + pause >= reading.wait_until.min(reading.deadline) {
+                let checked = round.answers.iter().map(|it| it.index.checked).collect();
+                let pages = std::mem::take(&mut round.answers)
+                    .into_iter()
+                    .map(|it| it.page)
+                    .collect();
+                return Ok(Read {
+                    page: Page::merge(&reading.kind, &reading.range, &round.quorums(), pages),
+                    gaps,
+                    checked,
+                    holders: round.topology.holders.len(),
+                });
+            }
+            // A replica that lags may lack grains that the others have seen upgraded.
+            reach = Reach::All;
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// The last durable contents of these grains, and the grains for which there is no telling.
+    pub(super) async fn confirm(
+        self: &Arc<Self>,
+        kind: &GrainType,
+        keys: Vec<GrainKey>,
+        deadline: Instant,
+    ) -> Result<(Vec<(GrainKey, Content)>, Vec<GrainKey>), CallFailure> {
+        let (mut contents, mut open, mut unconfirmed) = (Vec::with_capacity(keys.len()), Vec::new(), Vec::new());
+        let mut rest = &keys[..];
+        while !rest.is_empty() {
+            let request = |_, _| ReadRecords(kind.clone(), rest.to_vec(), true);
+            let round = self.round((Reach::All, deadline), request, Option::is_some).await?;
+            let count = round.answers.iter().flatten().map(Vec::len).min().unwrap_or(rest.len());
+            let (quorums, (now, later)) = (round.quorums(), rest.split_at(count.clamp(1, rest.len())));
+            for (at, key) in now.iter().enumerate() {
+                let grain = GrainName::new(kind.clone(), key.clone());
+                match agreed(&quorums, &grain, &round.answers, at) {
+                    Some(Some(Held {
+                        content: Some(content), ..
+                    })) => contents.push((grain.key, content.clone())),
+                    Some(None) => contents.push((grain.key, Content::None)),
+                    // A grain cannot be activated without a quorum of hosts, but it can while they rebuild their indexes.
+                    _ if quorums.covers_grain(&grain) || !round.unready.is_empty() => open.push(grain),
+                    _ => unconfirmed.push(grain.key),
+                }
+            }
+            rest = later;
+        }
+        let asked = open
+            .into_iter()
+            .map(|grain| async move { (self.ask(&grain, None, deadline).await, grain.key) });
+        let mut replies = futures_util::stream::iter(Vec::from_iter(asked)).buffer_unordered(GRAINS_AT_ONCE);
+        while let Some((reply, key)) = replies.next().await {
+            match reply {
+                Ok(reply) => contents.push((key, Content::of(reply.exists, reply.row.as_deref()))),
+                Err(failure) => {
+                    tracing::debug!(%kind, %key, %failure, "cannot confirm a grain's row");
+                    unconfirmed.push(key);
+                }
+            }
+        }
+        Ok((contents, unconfirmed))
+    }
+
+    /// Reads a grain's row from its activation.
+    pub(super) async fn ask(
+        &self,
+        grain: &GrainName,
+        contest: Option<Contest>,
+        deadline: Instant,
+    ) -> Result<RowReply, CallFailure> {
+        self.host.parts.metrics.row_reads.inc();
+        let reply = tokio::time::timeout_at(deadline, self.host.calls.peek(grain, SystemWork::ReadRow(contest))).await;
+        reply.unwrap_or_else(|_| Err(CallFailure::deadline(granary_core::api::Committed::No)))
+    }
+}
+
+/// The record of the grain at position `at` that a quorum has, or `Some(None)` if a quorum has none.
+pub(super) fn agreed<'a>(
+    quorums: &Quorums<'_>,
+    grain: &GrainName,
+    answers: &'a [Option<Vec<Option<Held>>>],
+    at: usize,
+) -> Option<Option<&'a Held>> {
+    let held = answers.iter().map(|all| all.as_ref().and_then(|all| all.get(at)));
+    let held: Vec<&Option<Held>> = held.collect::<Option<_>>()?;
+    let vote = |held: &&Option<Held>| {
+        held.as_ref()
+            .map_or(Vote::NoRecord, |it| Vote::Has(it.stamp, it.is_empty))
+    };
+    match quorums.verdict(|| grain.clone(), &Vec::from_iter(held.iter().map(vote))) {
+        Verdict::Confirmed(id) => held.into_iter().flatten().find(|it| it.stamp.id == id).map(Some),
+        Verdict::Absent => Some(None),
+        Verdict::Open => None,
+    }
+}
+
+/// Finds what a round lacks. If it has too few hosts, it makes do with those that are still building.
+fn gaps(round: &mut Round<Scanned>) -> Gaps {
+    let mut gaps = Gaps {
+        silent: round.silent.clone(),
+        ..Gaps::default()
+    };
+    if !round.quorums().covers_all() {
+        gaps.is_building = !round.unready.is_empty();
+        for (host, standing, answer) in std::mem::take(&mut round.unready) {
+            round.hosts.push((host, standing));
+            round.answers.push(answer);
+        }
+        gaps.lacks_hosts = !round.quorums().covers_all();
+    }
+    if round.answers.iter().any(|it| it.index.lacking > 0) {
+        let whole = round
+            .hosts
+            .iter()
+            .zip(&round.answers)
+            .filter(|(_, it)| it.index.lacking == 0);
+        if !Quorums::new(&round.topology, whole.map(|((host, it), _)| (*host, it)).collect()).covers_all() {
+            gaps.lacking = round.estimate(round.answers.iter().map(|it| it.index.lacking));
+            gaps.lacking_keys = round
+                .answers
+                .iter()
+                .flat_map(|it| it.index.lacking_keys.clone())
+                .collect();
+        }
+    }
+    gaps
+}
+
+impl<T> Round<T> {
+    /// The number of grains of which each host has counted its replicas. It is exact if all hosts have all grains.
+    pub(super) fn estimate(&self, counts: impl Iterator<Item = u64> + Clone) -> u64 {
+        let (most, hosts) = (counts.clone().max().unwrap_or(0), counts.clone().count() as u64);
+        let replicas = self.topology.config().map_or(1, |config| u64::from(config.r));
+        let holders = self.topology.holders.len() as u64;
+        most.max((counts.sum::<u64>() * holders).div_ceil((hosts * replicas).max(1)))
+    }
+}

@@ -1,0 +1,81 @@
+//! The state of a type's indexes, for operators.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_api::rows::{IndexStatus, Indexes};
+use granary_core::api::CallFailure;
+use granary_core::id::GrainType;
+use granary_protocol::rows::page::Range;
+use tokio::time::Instant;
+
+use super::replicas::{CountRows, Reach};
+use super::{Reading, RowService, unique};
+use crate::local_host::RPC_TIMEOUT;
+
+/// How long the status waits for indexes that are about to be built, and then for the checks of unique ones.
+const BUILD_WAIT: Duration = Duration::from_millis(200);
+const CHECK_WAIT: Duration = Duration::from_secs(2);
+
+impl RowService {
+    pub async fn status(self: &Arc<Self>, kind: &GrainType) -> Result<Indexes, CallFailure> {
+        let (deployment, now) = (self.deployment(kind).await?, Instant::now());
+        let mut indexes = Vec::new();
+        for (spec, index) in deployment.contract.indexes() {
+            let reading = Reading {
+                kind: kind.clone(),
+                index: index.clone(),
+                // No entry begins with a zero, so only the index's state comes back.
+                range: Range::prefix(&[0]),
+                limit: 1,
+                wait_until: now + BUILD_WAIT,
+                waits_for_grains: true,
+                deadline: now + CHECK_WAIT + RPC_TIMEOUT,
+            };
+            let read = self.scan(&reading).await?;
+            let (mut missing, mut duplicates) = (read.gaps.missing(kind, false), Vec::new());
+            if index.is_unique
+                && missing.is_empty()
+                && let Some(found) = self
+                    .doubt_uniqueness(&deployment, index, &read.checked, now + CHECK_WAIT)
+                    .await
+            {
+                missing.push(unique::missing(kind, found.is_some(), false));
+                duplicates = found.unwrap_or_default();
+            }
+            let status = IndexStatus {
+                name: spec.name.clone(),
+                fields: spec.fields.clone(),
+                unique: spec.unique,
+                complete: missing.is_empty(),
+                progress: 1.0,
+                missing,
+                duplicates,
+            };
+            indexes.push((status, index.id, read.gaps.is_building || read.gaps.lacking > 0));
+        }
+        let request = |_, _| CountRows(kind.clone());
+        let round = self
+            .round((Reach::All, Instant::now() + RPC_TIMEOUT), request, Option::is_some)
+            .await?;
+        let tables = || round.answers.iter().flatten();
+        let rows = round.estimate(tables().map(|table| table.rows));
+        for (status, id, _) in indexes.iter_mut().filter(|(.., is_behind)| *is_behind) {
+            let left = tables().map(|table| {
+                table
+                    .indexes
+                    .get(id)
+                    .map_or(table.rows, |(it, unbuilt)| it.lacking + unbuilt)
+            });
+            let share = 1.0 - round.estimate(left) as f64 / rows.max(1) as f64;
+            status.progress = (share.clamp(0.0, 0.999) * 1000.0).floor() / 1000.0;
+        }
+        Ok(Indexes {
+            kind: kind.to_string(),
+            revision: deployment.revision.0,
+            rows,
+            outdated: round.estimate(tables().map(|table| table.outdated)),
+            indexes: indexes.into_iter().map(|(status, ..)| status).collect(),
+        })
+    }
+}

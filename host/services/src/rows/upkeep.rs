@@ -1,0 +1,215 @@
+//! The background work on rows: building indexes, settling replaced rows, and upgrading the grains whose row is outdated.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use granary_core::api::{CallFailure, Code};
+use granary_core::backoff::Backoff;
+use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
+use granary_core::message::Work;
+use granary_protocol::slot::Slot;
+use granary_runtime::modules::Deployment;
+use tokio::time::Instant;
+
+use super::RowService;
+use super::pages::agreed;
+use super::replicas::{Reach, ReadRecords};
+use crate::local_host::RPC_TIMEOUT;
+
+/// How often queued rows are written while a type has a row. A lookup has to write those of at most this long.
+const WRITE_INTERVAL: Duration = Duration::from_millis(250);
+/// How often all other work is looked for.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A row that has been durable here for this long is on a quorum, unless something is wrong.
+const SETTLE_AGE: Duration = Duration::from_millis(500);
+/// When the rows are tried again that were not.
+const SETTLE_RETRY: Duration = Duration::from_secs(60);
+/// Grains that a host upgrades at a time for their rows. Calls keep the rest of its capacity.
+const UPGRADES: usize = 4;
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pauses between passes over grains that are stuck or held back.
+const PASSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
+
+/// How far the settling of a type has come since it last had to leave a record behind.
+struct Settling {
+    after: (u64, u64),
+    retry_at: Instant,
+}
+
+impl RowService {
+    /// Runs until the task is dropped.
+    pub async fn run(self: Arc<Self>) {
+        tokio::join!(self.build(), self.settle(), self.refresh());
+    }
+
+    fn with_rows(&self) -> Vec<Arc<Deployment>> {
+        let all = self.host.parts.modules.all().into_iter();
+        all.filter(|current| current.contract.row.is_some()).collect()
+    }
+
+    /// Follows the deploys, and does storage's work.
+    async fn build(self: &Arc<Self>) {
+        let mut defined = HashMap::new();
+        loop {
+            let redefined = self.redefined.notified();
+            for current in self.host.parts.modules.all() {
+                let version = (current.module, current.revision);
+                if defined.get(&current.kind) != Some(&version) && self.read(&current.kind, |_, _| Ok(())).await.is_ok()
+                {
+                    defined.insert(current.kind.clone(), version);
+                }
+            }
+            let has_rows = !self.with_rows().is_empty();
+            let has_more =
+                self.host.parts.storage.rows().is_in_use() && self.host.parts.read(|it| it.rows().work(it)).await;
+            if !has_more {
+                tokio::time::timeout(if has_rows { WRITE_INTERVAL } else { INTERVAL }, redefined)
+                    .await
+                    .ok();
+            }
+        }
+    }
+
+    /// Drops the entries of replaced rows once a quorum has their successors.
+    async fn settle(self: &Arc<Self>) {
+        let mut behind: HashMap<GrainType, Settling> = HashMap::new();
+        loop {
+            let mut has_more = false;
+            behind.retain(|_, settling| settling.retry_at > Instant::now());
+            for kind in self.host.parts.storage.rows().kinds() {
+                match self.settle_some(&kind, &mut behind).await {
+                    Ok(more) => has_more |= more,
+                    Err(failure) => tracing::debug!(%kind, %failure, "cannot settle replaced rows yet"),
+                }
+            }
+            if !has_more {
+                tokio::time::sleep(INTERVAL).await;
+            }
+        }
+    }
+
+    async fn settle_some(
+        self: &Arc<Self>,
+        kind: &GrainType,
+        behind: &mut HashMap<GrainType, Settling>,
+    ) -> Result<bool, CallFailure> {
+        let (of, after) = (kind.clone(), behind.get(kind).map(|settling| settling.after));
+        let mut found = self
+            .host
+            .parts
+            .read(move |it| it.rows().unsettled(&of, after, SETTLE_AGE))
+            .await;
+        let count = found.records.len();
+        if count > 0 {
+            let keys = Vec::from_iter(found.records.iter().map(|(key, _)| key.clone()));
+            let request = |_, _| ReadRecords(kind.clone(), keys.clone(), false);
+            let round = self
+                .round((Reach::All, Instant::now() + RPC_TIMEOUT), request, Option::is_some)
+                .await?;
+            let (quorums, mut at) = (round.quorums(), 0..);
+            found.records.retain(|(key, stamp)| {
+                let (grain, at) = (GrainName::new(kind.clone(), key.clone()), at.next().unwrap_or_default());
+                match agreed(&quorums, &grain, &round.answers, at) {
+                    Some(Some(held)) => held.stamp.id == stamp.id,
+                    // A quorum has no row that could still win.
+                    Some(None) => true,
+                    None => false,
+                }
+            });
+        }
+        if after.is_some() || found.records.len() < count {
+            let retry_at = behind.get(kind).map_or(Instant::now() + SETTLE_RETRY, |it| it.retry_at);
+            behind.insert(
+                kind.clone(),
+                Settling {
+                    after: found.upto,
+                    retry_at,
+                },
+            );
+        }
+        let (of, upto) = (kind.clone(), (!behind.contains_key(kind)).then_some(found.upto));
+        self.host
+            .parts
+            .read(move |it| it.rows().settle(&of, &found.records, upto))
+            .await;
+        Ok(found.has_more)
+    }
+
+    /// Upgrades the grains whose row an earlier revision has written, since the row method may have changed.
+    async fn refresh(self: &Arc<Self>) {
+        // For each type: its revision, where its pass continues, when it does, and the pause after that pass.
+        let mut passes: HashMap<GrainType, (Revision, Option<GrainKey>, Instant, Backoff)> = HashMap::new();
+        loop {
+            let (redefined, all, mut has_more) = (self.redefined.notified(), self.with_rows(), false);
+            passes.retain(|kind, (revision, ..)| all.iter().any(|it| (&it.kind, it.revision) == (kind, *revision)));
+            for current in &all {
+                let new = || (current.revision, None, Instant::now(), PASSES);
+                let (_, after, at, backoff) = passes.entry(current.kind.clone()).or_insert_with(new);
+                if *at > Instant::now() {
+                    continue;
+                }
+                let from = after.clone();
+                let Ok((keys, next)) = self
+                    .read(&current.kind, move |source, kind| source.outdated(kind, from.as_ref()))
+                    .await
+                else {
+                    continue;
+                };
+                if next.is_none() && (after.is_some() || !keys.is_empty()) {
+                    *at = Instant::now() + backoff.advance();
+                }
+                self.upgrade(&current.kind, keys).await;
+                has_more |= next.is_some();
+                *after = next;
+            }
+            let has_index = |it: &Deployment, id| it.contract.indexes().any(|(_, index)| index.id == id);
+            self.checks
+                .retain(|kind, id| all.iter().any(|it| it.kind == *kind && has_index(it, id)));
+            if !has_more {
+                tokio::time::timeout(if all.is_empty() { INTERVAL } else { WRITE_INTERVAL }, redefined)
+                    .await
+                    .ok();
+            }
+        }
+    }
+
+    /// Upgrades those of the grains whose first live replica is on this host.
+    async fn upgrade(self: &Arc<Self>, kind: &GrainType, keys: Vec<GrainKey>) {
+        let (config, (alive, _)) = (self.host.cluster().and_then(|it| it.config()), self.host.peers());
+        let grains = keys.into_iter().map(|key| GrainName::new(kind.clone(), key));
+        let is_own = |grain: &GrainName| {
+            let mut replicas = config.iter().flat_map(|it| it.replicas(Slot::of(grain.id())));
+            replicas
+                .find(|host| **host == self.host.id || alive.contains(host))
+                .is_none_or(|host| *host == self.host.id)
+        };
+        let upgrade = |grain: GrainName| async move {
+            let (calls, was_here) = (&self.host.calls, self.host.catalog.find(grain.id()).is_some());
+            if calls.has_stopped_effects() {
+                return;
+            }
+            let envelope = calls.envelope(RequestId([0; 16]), grain.clone(), Work::Upgrade, None, UPGRADE_TIMEOUT);
+            // The grain's log and `granary deploy --status` have the reason of a failure.
+            let reply = calls.serve(envelope).await;
+            if let Some(driver) = self.host.catalog.find(grain.id()).filter(|_| !was_here) {
+                driver.evict();
+            }
+            match reply.result {
+                Ok(_) if self.host.parts.storage.rows().is_in_use() => {
+                    self.host
+                        .parts
+                        .read(move |storage| storage.rows().reload(storage, &grain))
+                        .await;
+                }
+                Err(failure) if failure.code == Code::Overloaded => tokio::time::sleep(WRITE_INTERVAL).await,
+                _ => {}
+            }
+        };
+        let own = Vec::from_iter(grains.filter(is_own));
+        futures_util::stream::iter(own)
+            .for_each_concurrent(UPGRADES, upgrade)
+            .await;
+    }
+}

@@ -1,0 +1,1 @@
+//! The rows on disk, against a plain map.
