@@ -97,12 +97,18 @@ impl Topology {
             .all(has_all)
     }
 
+    /// Whether a slot is changing hands.
+    pub fn is_moving(&self) -> bool {
+        self.config
+            .iter()
+            .any(|config| self.samples.iter().any(|slot| !is_at_rest(config.slot(*slot))))
+    }
+
     /// Whether a host may have given up or taken over slots that this topology does not know of. The lookup has to
     /// start again then.
     pub fn is_outdated(&self, standing: &Standing) -> bool {
-        let is_moving = |config: &Config| self.samples.iter().any(|slot| !is_at_rest(config.slot(*slot)));
         match (&self.config, standing.config) {
-            (Some(config), Some((n, moved))) => moved > config.n || (n > config.n && is_moving(config)),
+            (Some(config), Some((n, moved))) => moved > config.n || (n > config.n && self.is_moving()),
             (None, Some(_)) => true,
             (_, None) => false,
         }
@@ -151,10 +157,16 @@ impl<'a> Quorums<'a> {
 
     fn covers(&self, config: &Config, slot: Slot) -> bool {
         let here = config.slot(slot);
+        // One of two replicas has every commit, but the other one alone can hand the slot over without its knowing.
+        let needed = match Rule::Majority.holds() {
+            true => here.replicas.quorum(),
+            false => here.replicas.read_quorum(),
+        };
         if is_at_rest(here) {
-            return self.serving(here, slot).count() >= here.replicas.read_quorum();
+            return self.serving(here, slot).count() >= needed;
         }
-        sets(here).all(|set| self.among(set).count() >= set.read_quorum())
+        let covers = |set: &Replicas| self.among(set).count() >= set.read_quorum();
+        self.among(&here.replicas).count() >= needed && sets(here).all(covers)
     }
 
     /// The positions of the hosts of `set`.

@@ -1,0 +1,63 @@
+//! The rules that the model breaks, to show that it notices.
+
+/// A rule that a test can break. Those that exist only in tests are kept by code that the model stands in for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rule {
+    /// Replicas confirm a version only if they have it under the same ballot.
+    SameBallot,
+    /// A replica keeps replaced rows as candidates.
+    Candidates,
+    /// A page ends at the smallest last entry among the hosts that have more.
+    Bound,
+    /// During a handover, only the replicas that have taken the slot over confirm a version.
+    Serving,
+    /// A replica that is late for a handover does not count.
+    Late,
+    /// A lookup hears a majority of each slot, which includes a sealed replica if the slot has moved.
+    Majority,
+    /// The feed starts a new scan when a host has left.
+    Departure,
+    /// A lookup takes the version that a quorum has, not the newest that it hears of.
+    #[cfg(test)]
+    Quorum,
+    /// A host reports the configuration that has sealed one of its slots, even before it has received it.
+    #[cfg(test)]
+    ReportSeal,
+    /// After a handover, no commit is acknowledged before all that were in flight during it.
+    #[cfg(test)]
+    WholeWindow,
+    /// A deletion leaves a vacancy while rows are in flight.
+    #[cfg(test)]
+    Vacancy,
+    /// A replica drops replaced rows only if a quorum has its version, not if a quorum has nothing.
+    #[cfg(test)]
+    SettleConfirmed,
+    /// A grain commits that it no longer wants a value before it says so.
+    #[cfg(test)]
+    OwnCommit,
+    /// A turn that has yielded checks again.
+    #[cfg(test)]
+    Rounds,
+    /// The answer to a contest considers the running turn.
+    #[cfg(test)]
+    RunningTurn,
+    /// A turn looks for rivals only once its announcement is durable.
+    #[cfg(test)]
+    DurableAnnouncement,
+}
+
+#[cfg(test)]
+thread_local! {
+    pub(super) static BROKEN: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+}
+
+impl Rule {
+    /// Always true outside of tests.
+    pub(super) fn holds(self) -> bool {
+        #[cfg(test)]
+        if BROKEN.get() == Some(self) {
+            return false;
+        }
+        true
+    }
+}
