@@ -1,6 +1,7 @@
 //! The activation machine against a tiny world: a log that becomes durable when the test says so.
 
 mod cancelling;
+mod claims;
 mod departing;
 mod exactly_once;
 mod fairness;
