@@ -153,9 +153,20 @@ impl History {
         self.chosen[self.versions[id].grain].binary_search(&id).is_ok()
     }
 
+    /// A commit and those before it.
+    fn chain(&self, last: Option<Id>) -> impl Iterator<Item = Id> {
+        std::iter::successors(last, |id| self.versions[*id].prev)
+    }
+
+    /// Whether a commit comes after its grain's last chosen one.
+    pub(super) fn is_ahead(&self, id: Id) -> bool {
+        let Version { grain, prev, .. } = &self.versions[id];
+        self.chain(*prev).any(|it| self.chosen[*grain].last() == Some(&it))
+    }
+
     /// Whether a commit is not chosen, and an activation with a higher ballot has begun without it.
     pub(super) fn is_outranked(&self, (ballot, id): Accepted) -> bool {
-        let has_it = |found| std::iter::successors(found, |it: &Id| self.versions[*it].prev).any(|it| it == id);
+        let has_it = |found| self.chain(found).any(|it| it == id);
         let mut takeovers = self.takeovers[self.versions[id].grain].iter();
         !self.is_chosen(id) && takeovers.any(|&(later, found)| later > ballot && !has_it(found))
     }
@@ -169,7 +180,10 @@ impl History {
         let has_quorum = |id: &&Id| votes.values().filter(|other| other >= id).count() >= slot.replicas.quorum();
         if let Some(&id) = votes.values().filter(has_quorum).max() {
             self.decided[grain] = self.decided[grain].max(Some((ballot, id)));
-            self.choose(id);
+            if !self.is_chosen(id) {
+                self.choose(id);
+                self.check_uniqueness(id);
+            }
         }
     }
 
@@ -185,7 +199,11 @@ impl History {
             return self.violations.push(format!("lost: commit {last:?}, to commit {id}"));
         }
         self.chosen[grain].push(id);
-        let values = self.versions[id].unique_values();
+    }
+
+    /// A commit that is chosen only together with a later one is exempt: its row is never the grain's current one.
+    fn check_uniqueness(&mut self, id: Id) {
+        let (grain, values) = (self.versions[id].grain, self.versions[id].unique_values());
         for other in (0..GRAINS).filter(|other| *other != grain && !values.is_empty()) {
             let theirs = self.last_chosen(other).map(Version::unique_values);
             if theirs.into_iter().flatten().any(|value| values.contains(&value)) {
@@ -203,8 +221,16 @@ impl History {
         }
     }
 
-    /// Checks a complete page that was asked for at `begin`. `range` is what it has covered.
-    pub(super) fn observe(&mut self, index: &Index, range: &Range, rows: &[PageRow], begin: Moment) {
+    /// Checks a complete page that was asked for at `begin`. `range` is what it has covered. The `changing` grains cannot
+    /// keep their last chosen commit, so no entry of theirs is due.
+    pub(super) fn observe(
+        &mut self,
+        index: &Index,
+        range: &Range,
+        rows: &[PageRow],
+        begin: Moment,
+        changing: &[usize],
+    ) {
         let is_sorted = rows.is_sorted_by(|a, b| range.order(&a.entry.bytes, &b.entry.bytes).is_lt());
         if !is_sorted || !rows.iter().all(|row| range.contains(&row.entry.bytes)) {
             self.violations.push(format!("misplaced: {rows:?} in {range:?}"));
@@ -222,7 +248,7 @@ impl History {
             }
         }
         // No entry is missing that was acknowledged before, and that every chosen commit since has kept.
-        for grain in (0..GRAINS).filter(|grain| begin.acknowledged[*grain] > 0) {
+        for grain in (0..GRAINS).filter(|grain| begin.acknowledged[*grain] > 0 && !changing.contains(grain)) {
             let mut lists = since(grain, begin.acknowledged[grain]).map(|it| it.entries(index));
             let mut due = lists.next().unwrap();
             due.retain(|entry| range.contains(&entry.bytes));

@@ -7,7 +7,7 @@ use granary_core::id::GrainKey;
 
 use super::history::Version;
 use super::hosts::Host;
-use super::plans::{GRAINS, LAYOUTS, NAMES, Stage, grain_of, host_id};
+use super::plans::{GRAINS, LAYOUTS, NAMES, Stage, grain_of, host_id, hosts_of, shard};
 use super::rounds::Round;
 use super::world::World;
 use crate::rows::feed::Cursor;
@@ -78,8 +78,16 @@ impl World {
             Some(rest) => covered.end = rest.start,
             None => {}
         }
-        self.history.observe(index, &covered, &page.rows, begin);
+        let changing = Vec::from_iter((0..GRAINS).filter(|grain| self.is_changing(stage, *grain)));
+        self.history.observe(index, &covered, &page.rows, begin, &changing);
         Some(page)
+    }
+
+    /// Whether a quorum has copied commits after the last chosen one, under different ballots. Any read would finish one.
+    fn is_changing(&self, stage: &Stage, grain: usize) -> bool {
+        let replicas = &stage.shards[shard(grain)].replicas;
+        let accepted = hosts_of(replicas).filter_map(|host| self.hosts[host].registers[grain].accepted);
+        accepted.filter(|(_, id)| self.history.is_ahead(*id)).count() >= replicas.quorum()
     }
 
     /// The contents of these grains, from the hosts' records if a quorum agrees, and otherwise from the grains.
