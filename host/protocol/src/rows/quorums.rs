@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::Stamp;
 use super::rules::Rule;
-use crate::configuration::config::{Config, ConfigNumber, Replicas, SlotReplicas};
+use crate::configuration::config::{Config, ConfigNumber, Replicas, SlotReplicas, Source};
 use crate::slot::Slot;
 
 /// What lookups need to know about a configuration, without going through all its slots each time.
@@ -162,11 +162,13 @@ impl<'a> Quorums<'a> {
             true => here.replicas.quorum(),
             false => here.replicas.read_quorum(),
         };
-        if is_at_rest(here) {
-            return self.serving(here, slot).count() >= needed;
-        }
-        let covers = |set: &Replicas| self.among(set).count() >= set.read_quorum();
-        self.among(&here.replicas).count() >= needed && sets(here).all(covers)
+        // Until enough new replicas serve, it takes all old ones: any of them may have been late, and never had the rows.
+        let is_whole = |Source { replicas, .. }: &Source| match Rule::WholeSource.holds() {
+            true => self.among(replicas).count() == replicas.hosts().len(),
+            false => self.among(replicas).count() >= replicas.read_quorum(),
+        };
+        let has_sources = || !is_at_rest(here) && here.sources.iter().all(is_whole);
+        self.serving(here, slot).count() >= needed || (has_sources() && self.among(&here.replicas).count() >= needed)
     }
 
     /// The positions of the hosts of `set`.

@@ -15,6 +15,8 @@ pub(super) enum Rule {
     Late,
     /// A lookup hears a majority of each slot, which includes a sealed replica if the slot has moved.
     Majority,
+    /// Old replicas cover a slot only if all of them are heard.
+    WholeSource,
     /// The feed starts a new scan when a host has left.
     Departure,
     /// A lookup takes the version that a quorum has, not the newest that it hears of.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::plans::{ALL_REPLACED, LAYOUTS, ONE_REPLACED, Stage, THIRD_ADDED};
+use super::plans::{ALL_REPLACED, LAYOUTS, ONE_REPLACED, Stage, THIRD_ADDED, TWO_REPLACED};
 use super::service::Consumer;
 use super::world::Event::{ContinueTurn, Install, Learn, Replicate};
 use super::world::{Gap, World};
@@ -82,22 +82,37 @@ fn asking_only_one_of_two_replicas_is_found() {
     });
 }
 
+/// Leaves an acknowledged row on only one of the hosts 0, 1 and 3, which have the slot now.
+fn leave_a_replica_late(world: &mut World) {
+    world.set(1, 0);
+    world.only(&[1, 2], &[Replicate]);
+    world.set(2, 0);
+    world.only(&[2], &[Replicate]);
+    world.current = 1;
+    world.only(&[1], &[Learn]);
+    world.only(&[0, 1], &[Install]);
+    // Host 0 skips the acknowledged row, and the late replica has none.
+    world.only(&[0], &[Learn]);
+    world.only(&[0, 2], &[Install]);
+    world.current = 2;
+    world.only(&[0, 1, 3], &[Learn]);
+}
+
 #[test]
 fn counting_a_late_replica_is_found() {
     assert_needed(Rule::Late, &*ONE_REPLACED, "missed", |world| {
-        world.set(1, 0);
-        world.only(&[1, 2], &[Replicate]);
-        world.set(2, 0);
-        world.only(&[2], &[Replicate]);
-        world.current = 1;
-        world.only(&[1], &[Learn]);
-        world.only(&[0, 1], &[Install]);
-        // Host 0 skips the acknowledged row, and the late replica has none.
-        world.only(&[0], &[Learn]);
-        world.only(&[0, 2], &[Install]);
-        world.current = 2;
-        world.only(&[0, 1, 3], &[Learn]);
+        leave_a_replica_late(world);
         world.find_ones(&[0, 3], 2);
+    });
+}
+
+#[test]
+fn counting_a_late_replica_in_the_next_handover_is_found() {
+    assert_needed(Rule::WholeSource, &TWO_REPLACED, "missed", |world| {
+        leave_a_replica_late(world);
+        world.current = 3;
+        world.only(&[0, 3, 4], &[Learn]);
+        world.find_ones(&[0, 3, 4], 3);
     });
 }
 

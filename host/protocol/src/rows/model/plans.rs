@@ -55,6 +55,16 @@ pub(super) static LAYOUTS: LazyLock<[Layout; 4]> = LazyLock::new(|| {
 pub(super) static ONE_REPLACED: LazyLock<[Stage; 3]> = LazyLock::new(|| handover(&[0, 1, 2], &[0, 1, 3]));
 pub(super) static ALL_REPLACED: LazyLock<[Stage; 3]> = LazyLock::new(|| handover(&[0, 1, 2], &[3, 4, 5]));
 pub(super) static THIRD_ADDED: LazyLock<[Stage; 3]> = LazyLock::new(|| handover(&[0, 1], &[0, 1, 2]));
+/// [`ONE_REPLACED`], and then host 4 begins to replace host 1.
+pub(super) static TWO_REPLACED: LazyLock<Vec<Stage>> = LazyLock::new(|| {
+    let (mut stages, n, hosts) = (Vec::from(handover(&[0, 1, 2], &[0, 1, 3])), ConfigNumber(4), [0, 3, 4]);
+    let moving = stages[2]
+        .shards
+        .each_ref()
+        .map(|slot| slot.then(n, replicas(&hosts), false));
+    stages.push(stage(n, &hosts, moving, false));
+    stages
+});
 
 /// One configuration of a plan.
 pub(super) struct Stage {
