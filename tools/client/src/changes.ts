@@ -38,10 +38,9 @@ export async function* changes<Row>(
   type: string,
   { cursor, limit, timeoutMs = Infinity, signal }: ChangesOptions,
 ): AsyncGenerator<ChangeBatch<Row>, never> {
-  // The host waits only once the consumer knows that it has caught up.
-  let isCurrent = false;
+  let [waits, wasEmpty] = [false, false];
   for (let emptyPolls = 0; ; ) {
-    const query = new URLSearchParams(isCurrent ? { wait: POLL_TIMEOUT } : {});
+    const query = new URLSearchParams(waits ? { wait: POLL_TIMEOUT } : {});
     if (typeof cursor === 'string') query.set('cursor', cursor);
     if (limit !== undefined) query.set('limit', String(limit));
     const path = `/v1/changes/${encodeURIComponent(type)}?${query}`;
@@ -53,7 +52,10 @@ export async function* changes<Row>(
     const batch = outcome.value as ChangeBatch<Row>;
     const isEmpty = batch.changes.length === 0 && !batch.scanning;
     emptyPolls = isEmpty && Date.now() - began - delayMs < SHORTEST_POLL_MS ? emptyPolls + 1 : 0;
-    ({ cursor, current: isCurrent } = batch);
+    // Waiting sooner would delay the news that the consumer has caught up. While a host is down, that never comes.
+    waits = batch.current || (isEmpty && wasEmpty);
+    wasEmpty = isEmpty;
+    cursor = batch.cursor;
     yield batch;
   }
 }

@@ -128,9 +128,14 @@ test('the feed resumes behind its last batch on any host, and waits only once it
 
 test('a feed that makes no progress is not polled in a busy loop, and a bad cursor ends it', async (context) => {
   const responses = [...Array(4).fill(batch('1', [])), [400, { code: 'bad_cursor' }]];
-  const feed = connect(context, await mockHost(context, responses)).client.changes('ticket');
+  const host = await mockHost(context, responses);
+  const feed = connect(context, host).client.changes('ticket');
   for (let count = 0; count < 4; count++) await feed.next();
   const began = performance.now();
   await assert.rejects(feed.next(), { code: 'bad_cursor' });
   assert.ok(performance.now() - began >= 190, 'the third backoff is at least 200 ms');
+  assert.deepEqual(
+    host.urls.map((url) => url.includes('wait=')),
+    [false, false, true, true, true],
+  );
 });
