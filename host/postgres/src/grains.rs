@@ -8,12 +8,13 @@ use granary_core::id::{GrainId, HostId, Seq};
 use granary_protocol::cluster::Opened;
 use granary_protocol::replication::messages::{Accepted, GrainState};
 use granary_protocol::shared::{Acquire, Acquired, Append, Owner, Request, Response};
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
 use crate::chunk;
 use crate::compaction::Compactor;
 use crate::error::Error;
+use crate::indexes::{Edits, Indexes};
 use crate::pool::Stats;
 use crate::rows::{self, Heads, slices};
 
@@ -22,12 +23,17 @@ const INLINE_BYTES: u64 = 64 << 10;
 /// The same for all states of one request.
 const INLINE_TOTAL_BYTES: u64 = 2 << 20;
 
+const APPEND: &str = "SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
+const APPEND_ROWS: &str = "SELECT * FROM granary.append_rows($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, \
+    $12, $13, $14, $15, $16, $17, $18, $19, $20)";
+
 /// A connection on behalf of one start of a host.
 pub(crate) struct Session<'a> {
     pub(crate) client: &'a Client,
     pub(crate) host: HostId,
     pub(crate) incarnation: u32,
     pub(crate) compactor: &'a Compactor,
+    pub(crate) indexes: &'a Indexes,
     pub(crate) stats: &'a Stats,
     pub(crate) server_ms: Option<u64>,
 }
@@ -44,7 +50,9 @@ impl Session<'_> {
 
     async fn append(&self, appends: &[Append]) -> Result<Vec<bool>, Error> {
         let (mut heads, mut ballots, mut prev_hashes) = (Heads::at(self.server_ms), Vec::new(), Vec::new());
+        let mut edits = Edits::default();
         for append in appends {
+            edits.note(append, self.indexes);
             let summary = |commit| Commit::summary(commit).expect("this host has encoded the commit");
             let bodies: Vec<&[u8]> = append.bodies().collect();
             let (last, earlier) = bodies.split_last().expect("an append has a commit");
@@ -63,12 +71,11 @@ impl Session<'_> {
             ballots.push(append.ballot as i64);
             prev_hashes.push(&append.commits[0].prev_hash[..]);
         }
-        let statement = "SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
         let fence = [
             (&ballots as _, Type::INT8_ARRAY),
             (&prev_hashes as _, Type::BYTEA_ARRAY),
         ];
-        let accepted = heads.query(self.client, statement, fence).await?;
+        let accepted = self.store(&heads, &fence, &edits).await?;
         let (mut outcomes, mut commits) = (vec![false; appends.len()], 0);
         for row in &accepted {
             let grain = self.note_size(row)?;
@@ -81,6 +88,26 @@ impl Session<'_> {
         let fenced = (appends.len() - accepted.len()) as u64;
         self.stats.fenced.fetch_add(fenced, Ordering::Relaxed);
         Ok(outcomes)
+    }
+
+    /// Returns the accepted grains.
+    async fn store(
+        &self,
+        heads: &Heads,
+        fence: &[(&(dyn ToSql + Sync), Type)],
+        edits: &Edits,
+    ) -> Result<Vec<Row>, Error> {
+        let more = || [fence, &edits.arguments()].concat();
+        if !edits.is_empty() && self.indexes.probe(self.client).await? {
+            return heads.query(self.client, APPEND_ROWS, &more()).await;
+        }
+        let accepted = heads.query(self.client, APPEND, fence).await?;
+        // Tables that are created later will be loaded from the grains. If they have appeared just now, their load may
+        // have missed this append, so it is repeated with its rows.
+        if !edits.is_empty() && self.indexes.probe(self.client).await? {
+            heads.query(self.client, APPEND_ROWS, &more()).await?;
+        }
+        Ok(accepted)
     }
 
     async fn acquire(&self, asked: &[Acquire]) -> Result<Vec<Acquired>, Error> {

@@ -11,6 +11,7 @@ mod compaction;
 mod config;
 mod error;
 mod grains;
+mod indexes;
 mod load;
 mod pool;
 mod reads;

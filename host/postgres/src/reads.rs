@@ -18,7 +18,7 @@ use crate::store::{Postgres, argument};
 
 impl Postgres {
     /// Waits for a request. Must not be called from an asynchronous task.
-    fn block_on<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    pub(crate) fn block_on<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         self.pool.runtime.block_on(request)
     }
 

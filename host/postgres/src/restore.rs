@@ -1,4 +1,6 @@
 //! Fills an unused database from a backup, in one transaction.
+//!
+//! **Not here:** rows, which the first host loads from the grains' states, as it does for any type without a table.
 
 use granary_core::commit::Commit;
 use granary_core::id::{Ballot, GrainId};
@@ -98,7 +100,7 @@ impl Restore {
         let (kinds, keys) = (std::mem::take(&mut self.kinds), std::mem::take(&mut self.keys));
         self.bytes = 0;
         let names = [(&kinds as _, Type::TEXT_ARRAY), (&keys as _, Type::BYTEA_ARRAY)];
-        heads.query(&self.client, statement, names).await?;
+        heads.query(&self.client, statement, &names).await?;
         Ok(())
     }
 }

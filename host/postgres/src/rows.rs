@@ -72,10 +72,10 @@ impl Heads {
         &self,
         client: &Client,
         statement: &str,
-        more: [(&(dyn ToSql + Sync), Type); 2],
+        more: &[(&(dyn ToSql + Sync), Type)],
     ) -> Result<Vec<Row>, Error> {
-        let (ids, hashes, [tenth, eleventh]) = (slices(&self.ids), slices(&self.hashes), more);
-        let arguments: [(&(dyn ToSql + Sync), Type); 11] = [
+        let (ids, hashes) = (slices(&self.ids), slices(&self.hashes));
+        let own: [(&(dyn ToSql + Sync), Type); 9] = [
             (&ids, Type::BYTEA_ARRAY),
             (&hashes, Type::BYTEA_ARRAY),
             (&self.seqs, Type::INT8_ARRAY),
@@ -85,10 +85,8 @@ impl Heads {
             (&self.dead_letters, Type::BOOL_ARRAY),
             (&self.rests, Type::BYTEA_ARRAY),
             (&self.chunks, Type::BYTEA_ARRAY),
-            tenth,
-            eleventh,
         ];
-        Ok(client.query_typed(statement, &arguments).await?)
+        Ok(client.query_typed(statement, &[&own[..], more].concat()).await?)
     }
 }
 
@@ -185,7 +183,7 @@ pub(crate) fn damaged_chunks(id: GrainId, why: &str) -> Error {
     Error::Corrupt(format!("grain {id} in granary.chunks: {why}"))
 }
 
-fn damaged(column: &str) -> Error {
+pub(crate) fn damaged(column: &str) -> Error {
     Error::Corrupt(format!("invalid value in the database column `{column}`"))
 }
 

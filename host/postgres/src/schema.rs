@@ -8,6 +8,15 @@ use crate::error::Error;
 /// Migration N brings the schema to version N + 1. Released ones never change. Hosts of the previous release keep
 /// running during an upgrade, so a migration must leave their statements working.
 const MIGRATIONS: [&str; 1] = [include_str!("schema/1.sql")];
+/// The tables and functions for rows, which are created on first use.
+const ROWS: [&str; 4] = [
+    include_str!("schema/rows.sql"),
+    include_str!("schema/row_reads.sql"),
+    include_str!("schema/row_upkeep.sql"),
+    include_str!("schema/row_start.sql"),
+];
+/// The version that they put into `granary.row_schema`.
+const ROWS_VERSION: i32 = 1;
 /// The settings of the functions that access grains. The lock timeout keeps repeated requests from piling up on the
 /// server behind one that waits for a standby.
 const INDEX_PLANS: &str = "SET plan_cache_mode = force_generic_plan SET enable_seqscan = off \
@@ -38,6 +47,36 @@ pub(crate) async fn prepare(client: &Client) -> Result<(), Error> {
     }
     check_rights(client).await?;
     allow_publications(client).await
+}
+
+/// Whether the tables for rows exist.
+pub(crate) async fn has_rows(client: &Client) -> Result<bool, Error> {
+    let exists = "SELECT FROM pg_tables WHERE schemaname = 'granary' AND tablename = 'row_schema'";
+    if client.query_typed(exists, &[]).await?.is_empty() {
+        return Ok(false);
+    }
+    let newest = "SELECT coalesce(max(version), 0) FROM granary.row_schema";
+    match client.query_typed_one(newest, &[]).await?.get::<_, i32>(0) {
+        ROWS_VERSION => Ok(true),
+        version => Err(Error::Refused(format!(
+            "its tables for rows have version {version}, but this release only knows version {ROWS_VERSION}: use the \
+             release that wrote them"
+        ))),
+    }
+}
+
+/// Creates them, or fails if they exist. As one request it is one transaction, which no frozen host can hold open.
+pub(crate) async fn create_rows(client: &Client) -> Result<(), Error> {
+    // The server would log the whole script with each refusal.
+    let may = "SELECT has_schema_privilege('granary', 'CREATE') AND has_table_privilege('granary.grains', 'TRIGGER')";
+    if !client.query_typed_one(may, &[]).await?.get::<_, bool>(0) {
+        let why = "the role may not create the tables for rows: start one host as the owner of the schema granary";
+        return Err(Error::Refused(why.to_owned()));
+    }
+    let script = ROWS.concat().replace("{index_plans}", INDEX_PLANS);
+    client.batch_execute(&script).await?;
+    tracing::info!("created the database's tables for rows");
+    Ok(())
 }
 
 /// A publication of all tables makes every update of a table without a key fail. This is no migration, because hosts of

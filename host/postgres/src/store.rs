@@ -5,7 +5,7 @@ use std::sync::Arc;
 use granary_core::id::{GrainId, GrainType, HostId, ModuleHash, Revision};
 use granary_protocol::configuration::config::Member;
 use granary_protocol::shared::{Request, Response};
-use granary_storage::{DueGrain, Enrolled, Heartbeat, Roster, SharedStore, Snapshot, StoreFuture};
+use granary_storage::{DueGrain, Enrolled, Heartbeat, Roster, RowSource, SharedStore, Snapshot, StoreFuture};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
@@ -13,6 +13,7 @@ use crate::compaction::Compactor;
 use crate::config::Config;
 use crate::error::Error;
 use crate::grains::Session;
+use crate::indexes::Indexes;
 use crate::pool::{Class, Pool, Stats};
 use crate::snapshot::Transaction;
 use crate::{rows, schema};
@@ -23,6 +24,7 @@ pub(crate) type Argument = (Box<dyn ToSql + Send + Sync>, Type);
 /// A PostgreSQL database with Granary's schema.
 pub struct Postgres {
     pub(crate) pool: Arc<Pool>,
+    pub(crate) indexes: Arc<Indexes>,
     compactor: Arc<Compactor>,
 }
 
@@ -34,12 +36,23 @@ impl Postgres {
     /// Connects, checks the server, and creates or migrates the schema.
     pub async fn open(config: &Config) -> Result<Postgres, Error> {
         let (pool, compactor) = (Pool::start(config)?, Arc::new(Compactor::default()));
-        let prepare = |client: Arc<Client>| async move { schema::prepare(&client).await };
+        let indexes = Arc::new(Indexes::default());
+        let probed = indexes.clone();
+        let prepare = |client: Arc<Client>| async move {
+            schema::prepare(&client).await?;
+            probed.probe(&client).await
+        };
         pool.run(Class::Other, prepare).await?;
         let compacting = compactor.clone().run(Arc::downgrade(&pool));
         pool.runtime
             .spawn(granary_base::threads::task("compaction", compacting));
-        Ok(Postgres { pool, compactor })
+        let upkeep = indexes.clone().keep_up(Arc::downgrade(&pool));
+        pool.runtime.spawn(granary_base::threads::task("indexes", upkeep));
+        Ok(Postgres {
+            pool,
+            indexes,
+            compactor,
+        })
     }
 
     /// Object IDs that standbys and physical backups share with this database, and a dump does not.
@@ -76,7 +89,11 @@ impl Postgres {
     }
 }
 
-async fn query(client: Arc<Client>, statement: &'static str, arguments: Vec<Argument>) -> Result<Vec<Row>, Error> {
+pub(crate) async fn query(
+    client: Arc<Client>,
+    statement: &'static str,
+    arguments: Vec<Argument>,
+) -> Result<Vec<Row>, Error> {
     let mut borrowed: Vec<(&(dyn ToSql + Sync), Type)> = Vec::new();
     for (value, of) in &arguments {
         borrowed.push((&**value, of.clone()));
@@ -98,13 +115,14 @@ impl SharedStore for Postgres {
     }
 
     fn execute(&self, host: HostId, incarnation: u32, request: Arc<Request>) -> StoreFuture<Response> {
-        let (pool, compactor) = (self.pool.clone(), self.compactor.clone());
+        let (pool, compactor, indexes) = (self.pool.clone(), self.compactor.clone(), self.indexes.clone());
         let response = self.pool.run(Class::Ownership, move |client| async move {
             let session = Session {
                 client: &client,
                 host,
                 incarnation,
                 compactor: &compactor,
+                indexes: &indexes,
                 stats: &pool.stats,
                 server_ms: pool.clock.now_ms(),
             };
@@ -226,6 +244,10 @@ impl SharedStore for Postgres {
         };
         let statement = "SELECT * FROM granary.due($1, $2, $3, $4)";
         self.request(statement, arguments, move |found| found.iter().map(due).collect())
+    }
+
+    fn rows(&self) -> &dyn RowSource {
+        self
     }
 
     fn snapshot(&self) -> StoreFuture<Arc<dyn Snapshot>> {
