@@ -138,8 +138,6 @@ fn a_project_with_rows_is_looked_up_and_keeps_its_values_unique() {
     client.call("ticket/b/set", taken).problem(409, "duplicate");
     assert_eq!(client.call("ticket/b/tryEmail", r#"["a"]"#).value(), false);
     assert_eq!(client.call("ticket/d/enrol", r#"["a", true]"#).value(), false);
-    let reply = client.call("ticket/d/enrol", r#"["a", false]"#);
-    reply.problem(409, "duplicate");
     for mischief in ["throw", "call", "send", "job", "type"] {
         let reply = client.call("ticket/b/misbehave", &json!([mischief]).to_string());
         reply.problem(500, "bad_row");

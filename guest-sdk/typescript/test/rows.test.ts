@@ -56,8 +56,8 @@ test('a row has an entry for each distinct element of a list', async () => {
   const { keys } = await start({ a: { tags: new Set(['red', 'rose']) }, b: { tags: new Set(['red']) }, c: {} });
   assert.equal(await keys('byTag', { equals: ['red'] }), 'ab');
   assert.equal(await keys('byTag', { prefix: 'r' }), 'aba');
-  const repeated = await start({ a: { aliases: ['x', 'x'] }, b: { aliases: undefined } });
-  assert.equal(await repeated.keys('byAlias'), 'a');
+  const repeated = await start({ a: { aliases: ['x', 'x'] }, b: {}, c: { aliases: [] } });
+  assert.equal(await repeated.keys('byAlias'), 'ba');
 });
 
 test('a cursor continues its own lookup, also after its row has gone', async () => {
@@ -82,6 +82,7 @@ test('a lookup that does not fit its index is refused', async () => {
     { equals: ['ann', new Date(0)], gt: 1 },
     { equals: ['ann'], prefix: '1970' },
     { prefix: 'a', lt: 'b' },
+    { gt: 'a', gte: 'a' },
     { limit: 0 },
     { limit: 1001 },
     { order: 'up' },
@@ -193,18 +194,22 @@ test('a claim fails early, holds for its turn, and needs a turn that commits', a
   await assert.rejects(ticket('b').claimInRead(), { code: 'effect_not_allowed' });
 });
 
-test('a message that would duplicate a value becomes a dead letter, and a step ends its task', async () => {
+test('a message that would duplicate a value becomes a dead letter, and a step pauses its task', async () => {
   const { host, ticket, keys } = await start({ a: { email } });
   assert.equal(await ticket('b').enrol(email, true), false);
-  await assert.rejects(ticket('c').enrol(email, false), { code: 'duplicate' });
-  assert.equal(await keys('byTitle', { equals: ['enrolling'] }), 'bc');
   host.expectFailures();
+  const task = await host.start<Ticket>('ticket', 'c').enrol(email, false);
+  host.advance(1000);
   await ticket('a').sendAway(email, 'd');
   assert.deepEqual(
-    host.takeFailures().map(({ code, outcome }) => [code, outcome]),
-    [['duplicate', 'dead_letter']],
+    host.takeFailures().map(({ code, outcome }) => `${code} ${outcome}`),
+    ['duplicate paused', 'duplicate dead_letter'],
   );
   assert.equal(await keys('byEmail', { equals: [email] }), 'a');
+  await ticket('a').remove();
+  task.retry();
+  assert.equal(await task.result(), true);
+  assert.equal(await keys('byEmail', { equals: [email] }), 'c');
 });
 
 test('an import writes the row, unless that has a duplicate', async () => {

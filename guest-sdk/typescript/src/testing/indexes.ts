@@ -59,7 +59,7 @@ export class Index {
     let entries: Value[][] = [[]];
     for (const [position, field] of fields.entries()) {
       const { kind, isList } = this.#types[position] as FieldType;
-      const elements = isList && Object.hasOwn(row, field) ? (row[field] ?? []) : [row[field]];
+      const elements = isList && row[field] !== null ? row[field] : [row[field]];
       if (!Array.isArray(elements)) throw refusal(`\`${field}\` must be a list`);
       if (elements.length > LIST_ELEMENTS) throw refusal(`\`${field}\` has more than ${LIST_ELEMENTS} elements`);
       const values = elements.map((json) => toValue(json, kind));
@@ -126,6 +126,8 @@ export class Index {
     const given = ['prefix', ...BOUNDS].filter((option) => (request[option] ?? null) !== null);
     const [next, field] = [this.#types[position], this.description.fields[position]];
     if (given.length > 0 && !next) throw invalid(`\`equals\` leaves no field for \`${given[0]}\``);
+    const strict = ['gt', 'lt'].find((option) => given.includes(option) && given.includes(`${option}e`));
+    if (strict) throw invalid(`give either \`${strict}\` or \`${strict}e\``);
     if (given.includes('prefix') && given.length > 1) throw invalid('`prefix` cannot be combined with bounds');
     if (given.includes('prefix') && next?.kind !== 'text')
       throw invalid(`\`prefix\` needs a text, and \`${field}\` is none`);

@@ -272,7 +272,7 @@ export class Tasks {
       task.cause = world.loops.current;
       task.resultSchema = grain.revision.signatures.methods.find(({ name }) => name === call.method)?.result;
       if (typeof reply === 'string') this.#accept(task, JSON.parse(reply), commit);
-      else if (reply.code !== 'trap') this.#finish(task, reply);
+      else if (reply.code !== 'trap' && reply.verdict !== 'trap') this.#finish(task, reply);
       else {
         task.isPaused = ++task.attempts >= TRAPS;
         world.deliveries.report(task, reply, task.isPaused ? 'paused' : 'retried');

@@ -290,7 +290,7 @@ export class World {
       if (fault) return CRASHED;
       if (typeof result !== 'string') return failureOf(result);
       const unfit = this.rows.endTurn(turn, instance);
-      if (unfit) return unfit;
+      if (unfit) return { ...unfit, verdict: 'trap' };
       this.#keepInstance(grain, instance);
       this.#commit(turn);
       return result;
