@@ -90,7 +90,10 @@ function condition(field) {
 /** @param {unknown} value */
 function cell(value) {
   if (typeof value === 'string') return element('span', { class: 'name' }, value);
-  return element('code', { class: value === null && 'empty' }, JSON.stringify(value));
+  const text = JSON.stringify(value);
+  if (value === null) return element('code', { class: 'empty' }, text);
+  // A number that was broken across lines would read as two.
+  return element('code', { class: !Number.isNaN(Number(text)) && 'number' }, text);
 }
 
 /** @param {string} type @param {Page} page */
