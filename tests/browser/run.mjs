@@ -56,14 +56,14 @@ if (suite === 'client') {
   rmSync(join(copy, 'tools/client/biome.json'));
   run('.', tool('biome'), 'ci', '--error-on-warnings', '--colors=off', 'tools/client', 'examples', 'tests/browser');
   run('examples', tool('tsc'));
-  test(...['client', 'tasks', 'visitors', 'package'].map((name) => `tools/client/test/${name}.test.mjs`));
+  test(...['client', 'lookups', 'tasks', 'visitors', 'package'].map((name) => `tools/client/test/${name}.test.mjs`));
 } else {
   install('tests/dashboard');
   const candidates = process.env.PATH.split(delimiter).map((path) => join(path, 'chromium'));
   process.env.CHROMIUM ??= candidates.find((path) => existsSync(path));
   if (process.env.GRANARY_SCREENSHOTS) mkdirSync(process.env.GRANARY_SCREENSHOTS, { recursive: true });
   if (suite !== 'agent') test(`tests/browser/${suite}.test.mjs`);
-  if (suite === 'short') test('tests/browser/direct.test.mjs');
+  if (suite === 'short') for (const name of ['direct', 'rows', 'indexes']) test(`tests/browser/${name}.test.mjs`);
   if (suite === 'long' || suite === 'agent') {
     stage('guest-sdk/typescript/templates/agent');
     test('tests/browser/agent.test.mjs');

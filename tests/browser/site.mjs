@@ -100,7 +100,7 @@ export class Site {
   /** A client in this process. @param {string} user @param {Host[]} hosts @param {object} options */
   client(user, hosts = this.hosts, options = {}) {
     const url = hosts.map(({ url }) => url);
-    const client = new Client({ url, token: () => this.#mint(user), WebSocket, ...options });
+    const client = new Client({ url, token: () => this.mint(user), WebSocket, ...options });
     this.#clients.push(client);
     return client;
   }
@@ -129,16 +129,17 @@ export class Site {
     assert.equal(readFileSync(join(root, file), 'utf8'), generated, `${file} is stale: run granary-types`);
   }
 
-  #mint(sub) {
+  /** A user's token. @param {string} sub @param {object} claims */
+  mint(sub, claims = {}) {
     const encode = (value) => Buffer.from(JSON.stringify(value)).toString('base64url');
     const exp = Math.ceil(Date.now() / 1000) + this.tokenSeconds;
-    const signed = `${encode({ alg: 'HS256', typ: 'JWT' })}.${encode({ iss: this.url, aud: 'examples', sub, exp })}`;
+    const signed = `${encode({ alg: 'HS256', typ: 'JWT' })}.${encode({ iss: this.url, aud: 'examples', sub, exp, ...claims })}`;
     return `${signed}.${createHmac('sha256', this.#secret).update(signed).digest('base64url')}`;
   }
 
   async #serve(request, response) {
     if (request.url.endsWith('/v1/dev/token')) {
-      response.end(JSON.stringify({ token: this.#mint((await json(request)).subject) }));
+      response.end(JSON.stringify({ token: this.mint((await json(request)).subject) }));
     } else {
       response.setHeader('content-type', CONTENT_TYPES[extname(request.url) || '.html'] ?? 'text/plain');
       response.end(this.#files.get(request.url));
