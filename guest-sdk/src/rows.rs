@@ -102,7 +102,7 @@ impl Context {
     /// ```
     #[doc = include_str!("rows/example.txt")]
     /// fn key_of(ctx: &Context, name: &str) -> Result<Option<String>, CallError> {
-    ///     let found = ctx.find::<Player>().by_name().equals(name).first()?;
+    ///     let found = ctx.find::<Player>().by_name().equals(name).one()?;
     ///     Ok(found.map(|found| found.key))
     /// }
     /// # assert_eq!(key_of(ctx, "bob").unwrap().unwrap(), "2");

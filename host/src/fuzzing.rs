@@ -13,5 +13,6 @@ pub use granary_postgres::{fuzz_chunk, fuzz_url};
 pub use granary_runtime::activation::{fuzz_floats, fuzz_strip, fuzz_unrepresentable};
 pub use granary_services::history::fuzz_bundle;
 pub use granary_services::query::fuzz_condition;
+pub use granary_services::rows::fuzz_rows;
 pub use granary_storage::fuzzing::{head_value, image_file, log_replay};
 pub use granary_wasm::fuzzing::{module, pool};

@@ -127,11 +127,13 @@ impl Host {
         let binary = (restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
         let services = Services::new(calls, member.clone(), binary, config.archive.clone(), background);
-        let tasks = background::start(&config, &services).map_err(StartError::Storage)?;
+        let mut tasks = background::start(&config, &services).map_err(StartError::Storage)?;
         let membership = match (&member, handle) {
             (Some(member), Some(handle)) => Some(take_part(&services, member, handle, &audit).await?),
             _ => None,
         };
+        // Only now is a shared store known, which keeps the rows in place of this host's storage.
+        tasks.spawn(granary_base::threads::task("rows", services.rows.clone().run()));
 
         let listening = restarting::listen(config.listen, before.map(Handover::port).transpose()).await;
         let (address, port) = listening.map_err(|error| StartError::Listen(config.listen, error))?;

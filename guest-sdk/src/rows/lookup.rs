@@ -249,12 +249,38 @@ impl<'c, R> Lookup<'c, R> {
 }
 
 impl<'c, R: DeserializeOwned> Lookup<'c, R> {
-    /// Returns the first row. With a value for each field of a unique index, that is the grain which has them.
+    /// Returns the only row, such as that of the grain which has a unique value.
     ///
     /// ```
     #[doc = include_str!("example.txt")]
-    /// let ann = ctx.find::<Player>().by_name().equals("ann").first()?.unwrap();
+    /// let ann = ctx.find::<Player>().by_name().equals("ann").one()?.unwrap();
     /// assert_eq!((ann.key.as_str(), ann.row.score), ("1", 7));
+    /// assert!(ctx.find::<Player>().by_team().equals("red").one().unwrap_err().is_duplicate());
+    /// # Ok::<(), CallError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// `duplicate` if several grains match, as they may in an index that has only just become unique. Otherwise as for
+    /// [`page`](Self::page).
+    pub fn one(self) -> Result<Option<Found<R>>, CallError> {
+        let (ctx, mut only) = (self.ctx, None::<Found<R>>);
+        // A grain is repeated for each element of a list that matches.
+        for found in self.rows() {
+            let found = found?;
+            if only.as_ref().is_some_and(|only| only.key != found.key) {
+                let (code, message) = ("duplicate".to_owned(), "several grains match this lookup".to_owned());
+                return ctx.causes.call(Err(CallError::Failed { code, message }));
+            }
+            only = Some(found);
+        }
+        Ok(only)
+    }
+
+    /// Returns the first row in the lookup's order. For a unique value, use [`one`](Self::one).
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// assert!(ctx.find::<Player>().by_team().equals("red").first()?.is_some());
     /// # Ok::<(), CallError>(())
     /// ```
     ///

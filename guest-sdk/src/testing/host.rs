@@ -235,7 +235,7 @@ impl Host {
         let upgraded = catch_unwind(AssertUnwindSafe(upgraded));
         let (state, mut instance) = upgraded.unwrap_or_else(|panic| Err(Fault::state(panic_text(panic.as_ref()))))?;
         let has_committed = place.catalog.known().rows.has_committed(name);
-        let row = place.next_row(name, kind, has_committed.then_some(&mut *instance));
+        let row = place.row_of(name, kind, has_committed.then_some(&mut *instance), true);
         let row = row.map_err(|failure| Fault {
             code: Some(failure.code),
             ..Fault::state(failure.message)

@@ -38,7 +38,7 @@ impl Host {
     ///
     /// ```
     #[doc = include_str!("../rows/example.txt")]
-    /// let ann = host.find::<Player>().by_name().equals("ann").first().unwrap();
+    /// let ann = host.find::<Player>().by_name().equals("ann").one().unwrap();
     /// assert_eq!(ann.unwrap().key, "1");
     /// ```
     pub fn find<G: Indexed>(&self) -> G::Indexes<'_> {
@@ -56,6 +56,17 @@ impl Place {
         kind: GrainKind,
         instance: Option<&mut dyn AnyInstance>,
     ) -> Result<Change, Failure> {
+        self.row_of(grain, kind, instance, false)
+    }
+
+    /// The same for a turn or an upgrade.
+    pub(super) fn row_of(
+        &self,
+        grain: &GrainName,
+        kind: GrainKind,
+        instance: Option<&mut dyn AnyInstance>,
+        is_upgrade: bool,
+    ) -> Result<Change, Failure> {
         let Some(instance) = instance.filter(|instance| instance.is_made()) else {
             return Ok(Change::Deleted);
         };
@@ -70,7 +81,7 @@ impl Place {
             .known()
             .rows
             .of(&grain.grain_type)
-            .check_unique(grain, &row)?;
+            .check_unique(grain, &row, is_upgrade)?;
         Ok(Change::Row(row))
     }
 
@@ -145,7 +156,7 @@ impl Caller {
         let grain = self.own_grain().map_err(refused)?;
         if grain.grain_type != call.key {
             let why = format!("{grain} can claim only values of its own type, not of `{}`", call.key);
-            return Err(failure("bad_arguments", &why));
+            return Err(failure("effect_not_allowed", &why));
         }
         if let Scope::Turn(buffer) = &self.scope {
             buffer.borrow_mut().write(|_| Ok(())).map_err(refused)?;

@@ -43,11 +43,40 @@ fn an_upgrade_changes_the_indexes() {
 }
 
 #[test]
-fn a_grain_whose_new_row_is_a_duplicate_stays_behind_and_is_missing() {
+fn an_upgrade_may_bring_a_duplicate_into_a_new_index() {
     let host = club();
-    let stay = host.upgrade::<Next>();
-    assert_eq!((stay.len(), stay["e"].code.as_deref()), (1, Some("duplicate")));
+    assert!(host.upgrade::<Next>().is_empty());
     let initials = host.find::<Next>().by_initial();
+    let missing = initials.page().unwrap().missing;
+    assert_eq!(
+        (&*missing[0].reason, missing[0].keys.concat()),
+        ("duplicates", "ae".into())
+    );
+    assert_eq!(code(initials.equals(&'a').one()), "duplicate");
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Shortened {
+    card: Option<Card>,
+}
+
+#[grain(name = "member", edition = 2)]
+impl Shortened {
+    #[row(unique(by_name(name)), index(by_initial(initial)))]
+    pub fn row(&self) -> Option<Row> {
+        let Card { name, team, .. } = self.card.clone()?;
+        let initial = name.as_ref().and_then(|name| name.chars().next());
+        let name = name.map(|name| name.chars().take(3).collect());
+        Some(Row { name, team, initial })
+    }
+}
+
+#[test]
+fn a_grain_whose_unique_value_would_change_to_a_taken_one_stays_behind_and_is_missing() {
+    let host = club();
+    let stay = host.upgrade::<Shortened>();
+    assert_eq!((stay.len(), stay["e"].code.as_deref()), (1, Some("duplicate")));
+    let initials = host.find::<Shortened>().by_initial();
     assert_eq!(code(initials.page()), "incomplete");
     let page = initials.clone().partial().page().unwrap();
     assert!(!page.complete && page.rows.len() == 4);

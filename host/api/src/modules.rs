@@ -11,6 +11,9 @@ reports! {
         pub version: u32,
         #[serde(default)]
         pub topics: Topics,
+        /// The description's `row`, if it has one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub row: Option<serde_json::Value>,
         /// Oldest first.
         pub revisions: Vec<Revision>,
     }

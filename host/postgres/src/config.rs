@@ -151,6 +151,12 @@ impl Config {
         })
     }
 
+    /// Opens one connection to the primary, for uses other than the store. It closes when the second value is dropped.
+    pub async fn connect(&self) -> Result<(tokio_postgres::Client, impl Send + use<>), crate::Error> {
+        let pool = crate::pool::Pool::start(self)?;
+        Ok((pool.clone().dedicated().await?, pool))
+    }
+
     /// A server's settings with the password that the file holds now, so that it can be rotated without a restart.
     pub(crate) fn server(&self, at: usize) -> tokio_postgres::Config {
         let mut server = self.servers[at].clone();

@@ -7,6 +7,7 @@
 
 mod cursors;
 mod feed;
+mod fuzzing;
 mod gaps;
 mod lookup;
 mod pages;
@@ -23,7 +24,7 @@ use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, HostId, ModuleHash, Revision};
 use granary_core::system::UniqueValue;
-use granary_protocol::rows::layout::Layout;
+use granary_protocol::rows::layout::{Index, Layout};
 use granary_protocol::rows::quorums::Topology;
 use granary_runtime::activation::{Finding, Rival, RowFinder};
 use granary_runtime::modules::Deployment;
@@ -31,9 +32,9 @@ use granary_storage::{RowSource, StorageError};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
-pub use self::cursors::fuzz_cursor;
 pub use self::feed::FeedRequest;
 pub(crate) use self::feed::Tail;
+pub use self::fuzzing::fuzz_rows;
 pub(crate) use self::gaps::Gaps;
 pub use self::lookup::{Prepared, parse_lookup};
 pub(crate) use self::pages::{Read, Reading};
@@ -165,5 +166,9 @@ impl RowFinder for RowService {
 
     fn rival(self: Arc<Self>, claimant: GrainName, value: UniqueValue, timeout: Duration) -> Finding<Option<Rival>> {
         Box::pin(async move { self.find_rival(&claimant, value, Instant::now() + timeout).await })
+    }
+
+    fn is_checked(self: Arc<Self>, kind: GrainType, index: Index, timeout: Duration) -> Finding<bool> {
+        Box::pin(async move { self.was_checked(&kind, &index, Instant::now() + timeout).await })
     }
 }

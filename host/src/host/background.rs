@@ -17,7 +17,6 @@ pub(super) fn start(config: &HostConfig, services: &Arc<Services>) -> Result<Joi
     tasks.spawn(threads::task("replies", parts.release.clone().run()));
     tasks.spawn(threads::task("idle", catalog.evict_idle(config.idle_timeout)));
     tasks.spawn(threads::task("streams", services.streams.clone().maintain()));
-    tasks.spawn(threads::task("rows", services.rows.clone().run()));
     tasks.spawn(threads::task("vacancies", services.vacancies.clone().run()));
     tasks.spawn(threads::task(
         "deleted types",

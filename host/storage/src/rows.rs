@@ -94,6 +94,14 @@ impl LocalRows {
     /// Sets the function that tells how much of the log is durable.
     pub(crate) fn follow(&self, durable: impl Fn() -> Lsn + Send + Sync + 'static) {
         self.durable.get_or_init(|| Box::new(durable));
+        let mut state = self.lock();
+        if let Some((name, Err(error))) = state.tree.as_mut().map(|it| (it.name(), it.begin(self.durable()))) {
+            self.fail(&mut state, name, &error);
+        }
+    }
+
+    fn durable(&self) -> Lsn {
+        self.durable.get().map_or(Lsn(0), |durable| durable())
     }
 
     /// Sets the function to call when the queue is no longer empty. It must not block.
@@ -154,12 +162,14 @@ impl LocalRows {
         undiscarded.map_or(Ok(()), |why| Err(std::io::Error::other(why).into()))
     }
 
-    /// Rewrites the tree, which verifies it and removes deleted rows from its files.
-    pub(crate) fn scrub(&self, damage: &Damage) {
+    /// Rewrites the tree, which verifies it and removes deleted rows from its files. The copy may take `room` bytes.
+    pub(crate) fn scrub(&self, damage: &Damage, room: u64) {
         let Some(view) = self.with_tree(|tree| Ok(tree.files())) else {
             return;
         };
-        if let Err(error) = view.compact() {
+        if view.bytes() > room {
+            tracing::warn!(bytes = view.bytes(), room, "not enough free space to scrub the indexes");
+        } else if let Err(error) = view.compact() {
             self.fail(&mut self.lock(), view.name(), &error);
             damage.file_repaired(tree::ROWS_DIR);
         }
@@ -171,14 +181,14 @@ impl LocalRows {
 
     /// Applies the durable part of the queue, and then runs `work`. Returns `None` without a tree, or if that has failed.
     fn with_tree<T>(&self, work: impl FnOnce(&mut Tree) -> Result<T, TreeError>) -> Option<T> {
-        let mut state = self.lock();
-        let durable = self.durable.get().map_or(Lsn(0), |durable| durable());
+        let (mut state, durable) = (self.lock(), self.durable());
         let mut by_grain: BTreeMap<GrainName, Vec<(Lsn, Update)>> = BTreeMap::new();
         let due = Vec::from_iter((self.queue.lock().expect(UNPOISONED)).extract_if(.., |(lsn, ..)| *lsn <= durable));
         for (lsn, grain, update) in due {
             by_grain.entry(grain).or_default().push((lsn, update));
         }
         let tree = state.tree.as_mut()?;
+        tree.durable = durable;
         let (name, result) = (tree.name(), apply(tree, by_grain).and_then(|()| work(tree)));
         result.inspect_err(|error| self.fail(&mut state, name, error)).ok()
     }

@@ -397,7 +397,8 @@ impl Storage for SledStorage {
         self.modules.sweep(|| self.revisions.records())?;
         if self.scrub_modules(pace)? && scrub::grains(self.sources(), pace)? {
             self.heads.scrub(pace)?;
-            self.rows().scrub(self.damage());
+            let (free, reserve) = self.room().bytes();
+            self.rows().scrub(self.damage(), free.saturating_sub(reserve));
         }
         Ok(())
     }

@@ -33,6 +33,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("module", fuzzing::module),
     ("pool", fuzzing::pool),
     ("request", fuzzing::fuzz_request),
+    ("row", fuzzing::fuzz_rows),
     ("secret", fuzzing::fuzz_secret),
     ("settings", fuzzing::settings),
     ("socket", fuzzing::socket_message),

@@ -98,6 +98,7 @@ replays! {
     database_chunks: "chunk";
     commits_and_patches: "commit";
     query_conditions: "condition";
+    rows_and_cursors: "row";
     cron_expressions: "cron";
     crypto_requests: "crypto";
     effects: "effects";

@@ -107,8 +107,10 @@ impl Table {
     }
 
     /// Fails if the row has a new value that another grain has, or has claimed.
-    pub(super) fn check_unique(&self, grain: &GrainName, row: &Row) -> Result<(), Failure> {
-        for entries in self.indexes.iter().filter(|entries| entries.index.is_unique) {
+    pub(super) fn check_unique(&self, grain: &GrainName, row: &Row, is_upgrade: bool) -> Result<(), Failure> {
+        // As on a host, an upgrade that brings a grain into a new index may bring a duplicate, which pages then report.
+        let is_joining = |entries: &Entries| is_upgrade && entries.lacking.contains(&grain.key);
+        for entries in self.indexes.iter().filter(|it| it.index.is_unique && !is_joining(it)) {
             let mut own = entries.index.entries(row).unwrap_or_default().into_iter();
             own.try_for_each(|values| self.check_free(grain, entries, values))?;
         }
@@ -119,7 +121,7 @@ impl Table {
         let entries = self.index(name)?;
         let index = &entries.index;
         let values = match (index.is_unique, values.len() == index.fields.len()) {
-            (false, _) => Err(format!("`{name}` is not a unique index")),
+            (false, _) => return Err(failure("unknown_index", &format!("`{name}` is not a unique index"))),
             (true, false) => Err(format!("a claim needs a value for each field of `{name}`")),
             (true, true) => index.read(values),
         };

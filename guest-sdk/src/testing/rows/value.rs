@@ -42,7 +42,7 @@ impl ValueKind {
         match self {
             Self::Boolean => text.as_deref().unwrap_or(json).parse().ok().map(Scalar::Boolean),
             Self::Number => Decimal::parse(text.as_deref().unwrap_or(json)).map(Scalar::Number),
-            Self::Instant => Some(Scalar::Instant(text?.parse::<jiff1::Timestamp>().ok()?.as_nanosecond())),
+            Self::Instant => nanoseconds(&text?).map(Scalar::Instant),
             Self::Text => text.map(Scalar::Text),
         }
     }
@@ -104,6 +104,14 @@ impl PartialOrd for Decimal {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
+}
+
+/// Not through `Timestamp`, which ends a day before 9999-12-31T23:59:59Z.
+fn nanoseconds(timestamp: &str) -> Option<i128> {
+    let pieces = jiff1::fmt::temporal::Pieces::parse(timestamp).ok()?;
+    let local = pieces.date().to_datetime(pieces.time()?);
+    let since = local.duration_since(jiff1::civil::datetime(1970, 1, 1, 0, 0, 0, 0));
+    Some(since.as_nanos() - i128::from(pieces.to_numeric_offset()?.seconds()) * 1_000_000_000)
 }
 
 #[cfg(test)]

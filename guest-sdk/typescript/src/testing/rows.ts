@@ -32,12 +32,14 @@ export class Rows {
   }
 
   /** Gives a grain the row of this instance, unless that fails. */
-  replace(grain: Grain, revision: Revision, instance: Instance, caller: Caller): Failure | undefined {
+  replace(grain: Grain, revision: Revision, instance: Instance, caller: Caller, isUpgrade = false): Failure | undefined {
     return orFailure(() => {
       const row = evaluate(grain, revision, instance);
       for (const index of this.#indexesOf(revision)) if (row) index.entriesOf(row);
       // A grain that a task keeps on an earlier revision must respect the current one's indexes.
       for (const index of this.#indexesOf(this.world.revisions.get(grain.type) as Revision)) {
+        // As on a host, an upgrade that brings a grain into a new index may bring a duplicate, which pages then report.
+        if (isUpgrade && lacks(index, grain)) continue;
         for (const values of (row && entriesIn(index, row)?.values()) ?? [])
           this.#reserve(grain, index, values, caller);
       }
@@ -53,12 +55,13 @@ export class Rows {
     return orFailure(() => {
       if (!turn.mayHaveEffects)
         throw new Refusal('effect_not_allowed', 'this turn commits nothing, so it cannot claim');
-      if (type !== turn.grain.type) throw invalid("a grain can only claim values of its own type's indexes");
+      if (type !== turn.grain.type)
+        throw new Refusal('effect_not_allowed', "a grain can only claim values of its own type's indexes");
       const request = parseExactly(args) as Request;
       const index = this.#index(type, request.index);
       const { name, unique, fields } = index.description;
       const values = index.values(request.values);
-      if (!unique) throw invalid(`the index \`${name}\` is not unique`);
+      if (!unique) throw new Refusal('unknown_index', `the index \`${name}\` is not unique`);
       if (values.length < fields.length) throw invalid(`a claim needs a value for each of ${fields.join(', ')}`);
       this.#reserve(turn.grain, index, values, turn.caller);
       turn.claims = (turn.claims ?? new Set()).add(index.idOf(values));
@@ -175,10 +178,12 @@ function entriesIn(index: Index, row: Row): Map<string, Value[]> | undefined {
   return entries instanceof Map ? entries : undefined;
 }
 
+function lacks(index: Index, { row, memory, revision }: Grain): boolean {
+  return row ? !entriesIn(index, row) : memory !== undefined && !revision.description.row;
+}
+
 function findMissing(index: Index, grains: Grain[]): Missing[] {
-  const outdated = grains.filter(({ row, memory, revision }) =>
-    row ? !entriesIn(index, row) : memory && !revision.description.row,
-  );
+  const outdated = grains.filter((grain) => lacks(index, grain));
   const holders = new Map<string, Grain[]>();
   for (const grain of index.description.unique ? grains : []) {
     for (const [id, values] of (grain.row && entriesIn(index, grain.row)) ?? []) {

@@ -307,18 +307,18 @@ export class World {
   }
 
   /** Gives a grain the current revision and this state. Throws if that is refused. */
-  load(grain: Grain, requestId: string, state: string, version: number | undefined): void {
+  load(grain: Grain, requestId: string, state: string, version: number | undefined, isUpgrade = false): void {
     const revision = this.revisions.get(grain.type) as Revision;
     const instance = this.instantiate(revision.module);
     succeeded(instance.handle('load', grain.key, requestId, version ?? revision.description.version, state));
     succeeded(instance.handle('check', grain.key, requestId));
-    const unfit = this.rows.replace(grain, revision, instance, { kind: 'service', name: null });
+    const unfit = this.rows.replace(grain, revision, instance, { kind: 'service', name: null }, isUpgrade);
     if (unfit) throw new Error(`${unfit.code}: ${unfit.message}`);
     Object.assign(grain, { revision, memory: instance.bytes, instance: undefined });
   }
 
   upgrade(grain: Grain): void {
-    if (grain.memory) this.load(grain, 'test', this.save(grain), grain.revision.description.version);
+    if (grain.memory) this.load(grain, 'test', this.save(grain), grain.revision.description.version, true);
     else grain.revision = this.revisions.get(grain.type) as Revision;
   }
 

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 
 use super::Limits;
 use crate::message::{Caller, Request, Token, Work};
+use crate::system::SystemWork;
 use crate::time::Time;
 
 /// How long deliveries may keep starting turns before the requests behind them get theirs.
@@ -49,7 +50,11 @@ impl Mailbox {
     }
 
     pub(super) fn push(&mut self, request: Request) {
-        self.queue_for(&request).push_back(request);
+        match &request.work {
+            // A turn ahead of it might claim the same value as the grain that asks, and wait for that one.
+            Work::System(work) if matches!(**work, SystemWork::ReadRow(_)) => self.push_front(request),
+            _ => self.queue_for(&request).push_back(request),
+        }
     }
 
     /// Puts a request back that was popped last.

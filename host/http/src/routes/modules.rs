@@ -49,6 +49,7 @@ pub(crate) async fn one(State(api): Shared, Path(kind): Path<String>, uri: Uri) 
         doc: description.doc.clone(),
         version: description.version,
         topics: description.topics.as_slice(),
+        row: description.row.as_ref().map(|row| serde_json::json!(row)),
         revisions: documents::history(&api, kind),
     };
     Ok(Json(shown).into_response())

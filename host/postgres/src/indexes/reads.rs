@@ -148,10 +148,10 @@ impl RowSource for Postgres {
         Ok((keys.collect::<Result<_, _>>()?, last.transpose()?))
     }
 
-    fn set_checked(&self, kind: &GrainType, index: IndexId, checked: Option<Revision>) -> Result<(), StorageError> {
+    fn set_checked(&self, kind: &GrainType, index: IndexId, checked: Revision) -> Result<(), StorageError> {
         let statement = "UPDATE granary.row_indexes i SET checked = $4 FROM granary.row_tables t \
             WHERE t.kind = $1 AND t.since = $2 AND i.tab = t.id AND i.id = $3";
-        let checked = argument(checked.map(|revision| i64::from(revision.0)), Type::INT8);
+        let checked = number(i64::from(checked.0));
         self.ask(kind, statement, |_| vec![number(index.0.cast_signed()), checked])?;
         Ok(())
     }
@@ -216,7 +216,6 @@ fn held(row: &Row, with_rows: bool) -> Result<Option<Held>, Error> {
     Ok(Some(Held {
         stamp: stamp(row.get("o_version")),
         is_empty: !is_wanting && content != UNKNOWN && content != ROW,
-        is_wanting,
         content: with_rows.then_some(whole),
     }))
 }

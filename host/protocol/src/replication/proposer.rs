@@ -78,6 +78,8 @@ pub struct Proposer {
     preempts: bool,
     window: Window,
     committed: Seq,
+    /// The last commit that was in flight when the slot got its present replicas, until a quorum of them has it.
+    moved_with: Seq,
     stamp: u64,
     /// The stamp of the last request about the ballot.
     asked: u64,
@@ -120,6 +122,7 @@ impl Proposer {
             preempts: false,
             window: Window::new(None),
             committed: Seq(0),
+            moved_with: Seq(0),
             stamp: 0,
             asked: 0,
             confirmed: ByHost::default(),
@@ -270,6 +273,11 @@ impl Proposer {
             return;
         }
         self.set = set;
+        self.moved_with = if self.window.last().seq > self.committed && self.is_active() {
+            self.window.last().seq
+        } else {
+            Seq(0)
+        };
         self.window.forget_replicas();
         self.absences = Absences::default();
         // Responses from two configurations make no quorum of either.
@@ -401,9 +409,10 @@ impl Proposer {
             return;
         }
         let held = self.window.held_by(&self.set.hosts, self.set.quorum());
-        if let Some(seq) = held.filter(|seq| *seq > self.committed) {
+        // A new replica that has copied a later commit acknowledges the earlier ones without having indexed their rows.
+        if let Some(seq) = held.filter(|seq| *seq > self.committed && *seq >= self.moved_with) {
             // Invariant 5: a quorum has it, durably, and not before.
-            self.committed = seq;
+            (self.committed, self.moved_with) = (seq, Seq(0));
             self.attempts = 0;
             out.push(Output::Committed(seq));
         }

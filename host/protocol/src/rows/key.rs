@@ -7,6 +7,7 @@
 
 use std::fmt;
 
+use jiff::fmt::temporal::Pieces;
 use serde::de::{Deserializer, Visitor};
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +61,11 @@ impl Kind {
         match self {
             Kind::Boolean => out.push(u8::from(text.parse::<bool>().ok()?)),
             Kind::Instant => {
-                let nanos = text.parse::<jiff::Timestamp>().ok()?.as_nanosecond();
+                // Not as a `Timestamp`, which ends a day before the usual "never", 9999-12-31T23:59:59Z.
+                let pieces = Pieces::parse(text.as_bytes()).ok()?;
+                let local = pieces.date().to_datetime(pieces.time()?);
+                let since = local.duration_since(jiff::civil::datetime(1970, 1, 1, 0, 0, 0, 0));
+                let nanos = since.as_nanos() - i128::from(pieces.to_numeric_offset()?.seconds()) * 1_000_000_000;
                 // Ten thousand years take 69 bits.
                 out.extend(&(nanos + (1 << 71)).to_be_bytes()[7..]);
             }
@@ -194,7 +199,8 @@ mod tests {
                 &[r#""1969-12-31T23:59:59.999Z""#],
                 &[r#""2026-01-01T00:00:00Z""#, r#""2026-01-01T01:00:00.000+01:00""#],
                 &[r#""2026-01-01T00:00:00.000000001Z""#],
-                &[r#""9999-01-01T00:00:00Z""#],
+                &[r#""9999-12-31T23:59:59Z""#],
+                &[r#""9999-12-31T23:59:59-23:00""#],
             ],
         );
     }
@@ -209,6 +215,7 @@ mod tests {
             (Kind::Number, "1e99999999999"),
             (Kind::Boolean, "1"),
             (Kind::Instant, "\"2026-01-01\""),
+            (Kind::Instant, "\"2026-01-01T00:00:00\""),
         ] {
             assert_eq!(encoded(kind, json), None, "{json}");
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::system::UniqueValue;
+use granary_protocol::rows::layout::Index;
 
 /// The result of a lookup.
 pub type Finding<T> = Pin<Box<dyn Future<Output = Result<T, CallFailure>> + Send>>;
@@ -29,4 +30,7 @@ pub trait RowFinder: Send + Sync {
 
     /// Checks once whether another grain has or wants a value that `claimant` has announced.
     fn rival(self: Arc<Self>, claimant: GrainName, value: UniqueValue, timeout: Duration) -> Finding<Option<Rival>>;
+
+    /// Whether a unique index has ever been found complete and without duplicates.
+    fn is_checked(self: Arc<Self>, kind: GrainType, index: Index, timeout: Duration) -> Finding<bool>;
 }

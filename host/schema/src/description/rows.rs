@@ -325,3 +325,6 @@ fn kind_of(alternatives: &[&Value]) -> Option<Kind> {
         .copied()
         .filter(|first| kinds.iter().all(|kind| kind == first))
 }
+
+#[cfg(test)]
+mod tests;

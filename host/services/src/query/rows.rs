@@ -10,6 +10,7 @@ use granary_protocol::query::{Completeness, Cut};
 use granary_protocol::rows::layout::{Index, Members};
 use granary_protocol::rows::page::{PageRow, Range};
 use granary_runtime::modules::Deployment;
+use granary_storage::LACKING_KEYS;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -107,10 +108,13 @@ impl Query {
         };
         let Gaps {
             lacking,
-            lacking_keys,
+            mut lacking_keys,
             silent,
             ..
         } = scan.gaps.clone();
+        // Hosts name only a few of the grains without a row, and count them roughly and whatever the prefix.
+        let is_counted = lacking_keys.len() < LACKING_KEYS && lacking <= lacking_keys.len() as u64;
+        lacking_keys.retain(|key| key.as_str().starts_with(&*self.order.prefix));
         let room = super::FAILURES.saturating_sub(self.failures.len());
         self.failures
             .extend(lacking_keys.iter().take(room).map(|key| QueryFailure {
@@ -118,9 +122,9 @@ impl Query {
                 code: Code::Incomplete.as_str().to_owned(),
                 detail: "the grain has no row until it is upgraded".to_owned(),
             }));
-        let failed = scan.failed + lacking;
+        let failed = scan.failed + lacking_keys.len() as u64;
         self.ended = Some(Completeness {
-            expected: (cut.is_none() && scan.gaps.is_covered()).then_some(scan.answered + failed),
+            expected: (cut.is_none() && scan.gaps.is_covered() && is_counted).then_some(scan.answered + failed),
             answered: scan.answered,
             failed,
             hosts: holders.max(silent.len()),

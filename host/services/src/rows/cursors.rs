@@ -64,8 +64,8 @@ fn open(context: &[u8], text: &str) -> Option<Vec<u8>> {
     (*found == tag(context, payload)).then(|| payload.to_vec())
 }
 
-/// Fuzz target: a cursor never widens its lookup's range, and a feed's cursor survives a round trip.
-pub fn fuzz_cursor(bytes: &[u8]) {
+/// For the fuzzer: a cursor never widens its lookup's range, and a feed's cursor survives a round trip.
+pub(super) fn fuzz_cursor(bytes: &[u8]) {
     let kind = GrainType::new("fuzz").expect("this is a type's name");
     for is_descending in [false, true] {
         let range = Range {

@@ -105,12 +105,7 @@ impl RowService {
                 return Ok(Cursor::scanning(&round.topology.holders, ends));
             }
             if Instant::now() >= until {
-                let gaps = Gaps {
-                    is_building: !round.unready.is_empty(),
-                    lacks_hosts: round.unready.is_empty(),
-                    ..Gaps::default()
-                };
-                return Err(incomplete(&gaps.missing(kind, false)));
+                return Err(incomplete(&round.shortfall().missing(kind, false)));
             }
             // A type's rows are loaded a moment after its deploy.
             tokio::time::sleep(WAIT_SLICE / 50).await;
@@ -214,7 +209,7 @@ impl RowService {
             contents,
             unread_ms: round.answers.iter().flatten().filter_map(|it| it.unread_ms).max(),
             is_covered: round.quorums().covers_all(),
-            is_whole: round.hosts.len() == round.topology.holders.len(),
+            is_whole: round.hosts.len() == round.topology.holders.len() && !round.topology.is_moving(),
         }))
     }
 

@@ -14,6 +14,8 @@ pub(crate) struct Gaps {
     pub(crate) lacks_hosts: bool,
     /// Hosts that were asked in vain, even if the others make up for them.
     pub(crate) silent: BTreeSet<HostId>,
+    /// Why one of them has failed.
+    pub(crate) error: Option<String>,
     pub(crate) is_building: bool,
     /// About how many grains lack the index's fields, and some of them.
     pub(crate) lacking: u64,
@@ -35,6 +37,7 @@ impl Gaps {
     pub(crate) fn add(&mut self, other: Gaps) {
         self.lacks_hosts |= other.lacks_hosts;
         self.silent.extend(other.silent);
+        self.error = self.error.take().or(other.error);
         self.is_building |= other.is_building;
         self.lacking = self.lacking.max(other.lacking);
         self.lacking_keys.extend(other.lacking_keys);
@@ -61,9 +64,13 @@ impl Gaps {
             format!("see `granary indexes {kind}`"),
         );
         if self.lacks_hosts {
+            let advice = self
+                .error
+                .as_ref()
+                .map_or_else(status, |it| format!("{it}; {}", status()));
             note(
                 "hosts",
-                ("too few replicas have responded", status()),
+                ("too few replicas have responded", advice),
                 &mut std::iter::empty(),
             );
         }

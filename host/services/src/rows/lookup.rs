@@ -214,7 +214,7 @@ impl RowService {
 }
 
 /// The entries that a lookup asks for.
-fn range(index: &Index, equals: &[&str], lookup: &Lookup) -> Result<Range, String> {
+pub(super) fn range(index: &Index, equals: &[&str], lookup: &Lookup) -> Result<Range, String> {
     let names = || Vec::from_iter(index.fields.iter().map(|it| it.name.as_str())).join(", ");
     if equals.len() > index.fields.len() {
         return Err(format!(

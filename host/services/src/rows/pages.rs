@@ -186,6 +186,7 @@ pub(super) fn agreed<'a>(
 fn gaps(round: &mut Round<Scanned>) -> Gaps {
     let mut gaps = Gaps {
         silent: round.silent.clone(),
+        error: round.error.take(),
         ..Gaps::default()
     };
     if !round.quorums().covers_all() {

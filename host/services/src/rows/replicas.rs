@@ -18,7 +18,7 @@ use granary_storage::{Held, RowSource, Scan, Scanned, StorageError, TableStatus}
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::RowService;
+use super::{Gaps, RowService};
 use crate::local_host::RPC_TIMEOUT;
 
 /// After this long a round asks further hosts, and ends as soon as it has enough answers.
@@ -52,7 +52,7 @@ pub(crate) struct CountRows(pub(super) GrainType);
 rpc!(CountRows => (Standing, Option<TableStatus>), Services(37, 38), since V7);
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct SetChecked(pub(super) GrainType, pub(super) IndexId, pub(super) Option<Revision>);
+pub(crate) struct SetChecked(pub(super) GrainType, pub(super) IndexId, pub(super) Revision);
 rpc!(SetChecked => (Standing, ()), Services(38, 39), since V7);
 
 pub(super) fn register(service: &Arc<RowService>, router: &mut Router) {
@@ -78,6 +78,8 @@ pub(super) struct Round<T> {
     pub(super) unready: Vec<(HostId, Standing, T)>,
     /// The holders that were needed or asked, and have not answered.
     pub(super) silent: BTreeSet<HostId>,
+    /// Why the first request has failed.
+    pub(super) error: Option<String>,
 }
 
 /// Whom a round asks at first.
@@ -90,6 +92,39 @@ pub(super) enum Reach {
 }
 
 impl<T> Round<T> {
+    /// Returns false if the host has a newer topology.
+    fn add(&mut self, host: HostId, response: Result<(Standing, T), RpcError>, is_ready: impl Fn(&T) -> bool) -> bool {
+        let (standing, answer) = match response {
+            Ok(response) => response,
+            Err(error) => {
+                tracing::debug!(%host, %error, "cannot read a host's rows");
+                self.error.get_or_insert_with(|| error.to_string());
+                return true;
+            }
+        };
+        self.silent.remove(&host);
+        if self.topology.is_outdated(&standing) {
+            return false;
+        }
+        if is_ready(&answer) {
+            self.hosts.push((host, standing));
+            self.answers.push(answer);
+        } else {
+            self.unready.push((host, standing, answer));
+        }
+        true
+    }
+
+    /// The gaps of a round that does not cover all slots.
+    pub(super) fn shortfall(&self) -> Gaps {
+        Gaps {
+            is_building: !self.unready.is_empty(),
+            lacks_hosts: self.unready.is_empty(),
+            error: self.error.clone(),
+            ..Gaps::default()
+        }
+    }
+
     pub(super) fn quorums(&self) -> Quorums<'_> {
         Quorums::new(
             &self.topology,
@@ -125,6 +160,7 @@ impl RowService {
                 answers: Vec::new(),
                 unready: Vec::new(),
                 silent: first.into_iter().collect(),
+                error: None,
             };
             let (hedge, mut is_outdated) = (Instant::now() + HEDGE, false);
             loop {
@@ -133,16 +169,8 @@ impl RowService {
                 } else {
                     deadline
                 };
-                if let Ok(Some((host, Ok((standing, answer))))) = tokio::time::timeout_at(until, pending.next()).await {
-                    round.silent.remove(&host);
-                    if topology.is_outdated(&standing) {
-                        is_outdated = true;
-                    } else if is_ready(&answer) {
-                        round.hosts.push((host, standing));
-                        round.answers.push(answer);
-                    } else {
-                        round.unready.push((host, standing, answer));
-                    }
+                if let Ok(Some((host, response))) = tokio::time::timeout_at(until, pending.next()).await {
+                    is_outdated |= !round.add(host, response, &is_ready);
                 }
                 if !pending.is_empty() && Instant::now() < hedge.min(deadline) {
                     continue;

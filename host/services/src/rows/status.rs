@@ -9,6 +9,7 @@ use granary_core::id::GrainType;
 use granary_protocol::rows::page::Range;
 use tokio::time::Instant;
 
+use super::gaps::incomplete;
 use super::replicas::{CountRows, Reach};
 use super::{Reading, RowService, unique};
 use crate::local_host::RPC_TIMEOUT;
@@ -43,6 +44,11 @@ impl RowService {
                 missing.push(unique::missing(kind, found.is_some(), false));
                 duplicates = found.unwrap_or_default();
             }
+            for entry in &mut missing {
+                // Whoever reads this has followed that advice.
+                let advice = format!(": see `granary indexes {kind}`");
+                entry.detail = entry.detail.trim_end_matches(&advice).to_owned();
+            }
             let status = IndexStatus {
                 name: spec.name.clone(),
                 fields: spec.fields.clone(),
@@ -58,6 +64,10 @@ impl RowService {
         let round = self
             .round((Reach::All, Instant::now() + RPC_TIMEOUT), request, Option::is_some)
             .await?;
+        // While all hosts are building, the indexes say so. Otherwise a count of 0 would be a lie.
+        if round.answers.is_empty() && round.unready.is_empty() {
+            return Err(incomplete(&round.shortfall().missing(kind, false)));
+        }
         let tables = || round.answers.iter().flatten();
         let rows = round.estimate(tables().map(|table| table.rows));
         for (status, id, _) in indexes.iter_mut().filter(|(.., is_behind)| *is_behind) {

@@ -14,6 +14,7 @@ use granary_runtime::activation::Rival;
 use granary_runtime::modules::Deployment;
 use granary_storage::LACKING_KEYS;
 use serde_json::value::RawValue;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::gaps::incomplete;
@@ -28,21 +29,42 @@ const DUPLICATES: usize = 100;
 /// After a check that has found duplicates, the next one waits this long, or this many times as long as it took.
 const REST: Duration = Duration::from_millis(500);
 const REST_FACTOR: u32 = 10;
+/// For how long after the beginning of a check callers wait for its result.
+const CHECK_WAIT: Duration = Duration::from_secs(1);
 
-/// The last check of each index that has had duplicates. Each lock is held while one runs.
+/// The last check of each index that has needed one.
 #[derive(Debug, Default)]
-pub(super) struct Checks(Mutex<HashMap<(GrainType, IndexId), LastCheck>>);
-
-type LastCheck = Arc<tokio::sync::Mutex<Option<Check>>>;
+pub(super) struct Checks(Mutex<HashMap<(GrainType, IndexId), watch::Sender<Check>>>);
 
 #[derive(Debug)]
 struct Check {
     revision: Revision,
-    valid_until: Instant,
-    duplicates: Vec<Duplicate>,
+    began: Instant,
+    /// When the next check may begin; `None` while this one runs.
+    next: Option<Instant>,
+    /// The result, and meanwhile that of the previous check. `None` after a failure.
+    duplicates: Option<Vec<Duplicate>>,
 }
 
 impl Checks {
+    /// Follows an index's check. Returns a sender as well if the caller has to run it.
+    fn join(&self, deployment: &Deployment, index: IndexId) -> (watch::Receiver<Check>, Option<watch::Sender<Check>>) {
+        let (mut all, now) = (self.0.lock().expect("no panic under this lock"), Instant::now());
+        let (key, revision) = ((deployment.kind.clone(), index), deployment.revision);
+        let last = all.get(&key).filter(|last| last.borrow().revision == revision);
+        if let Some(last) = last.filter(|last| last.borrow().next.is_none_or(|next| now < next)) {
+            return (last.subscribe(), None);
+        }
+        let (sender, receiver) = watch::channel(Check {
+            revision,
+            began: now,
+            next: None,
+            duplicates: last.and_then(|last| last.borrow().duplicates.clone()),
+        });
+        all.insert(key, sender.clone());
+        (receiver, Some(sender))
+    }
+
     /// Forgets the indexes for which `is_current` is false.
     pub(super) fn retain(&self, is_current: impl Fn(&GrainType, IndexId) -> bool) {
         let mut all = self.0.lock().expect("no panic under this lock");
@@ -76,7 +98,9 @@ impl RowService {
             if let Some(holder) = holders.find(|key| *key != claimant.key) {
                 return Ok(Some(Rival::Holder(holder)));
             }
-            if !read.gaps.is_covered() {
+            // Any grain that a new index lacks may have the value. Once it is checked, such a grain has to claim too.
+            let lacks_others = read.gaps.lacking > u64::from(read.gaps.lacking_keys.contains(&claimant.key));
+            if !read.gaps.is_covered() || lacks_others && read.checked.iter().all(Option::is_none) {
                 return Err(incomplete(&read.gaps.missing(kind, true)));
             }
             for key in read
@@ -119,45 +143,52 @@ impl RowService {
         if checked.iter().all(Option::is_some) || checked.contains(&Some(deployment.revision)) {
             return None;
         }
-        let key = (deployment.kind.clone(), index.id);
-        let last = self
-            .checks
-            .0
-            .lock()
-            .expect("no panic under this lock")
-            .entry(key)
-            .or_default()
-            .clone();
-        let Ok(mut last) = tokio::time::timeout_at(until, last.lock_owned()).await else {
-            return Some(None);
-        };
-        let (this, deployment, index) = (self.clone(), deployment.clone(), index.clone());
-        // In a task of its own, because a large index takes longer than any one caller waits.
-        let check = tokio::spawn(async move {
-            let began = Instant::now();
-            if last
-                .as_ref()
-                .is_none_or(|it| it.valid_until <= began || it.revision != deployment.revision)
-            {
-                let found = this.check(&deployment, &index).await;
-                let failed = |failure: &CallFailure| tracing::debug!(kind = %deployment.kind, %failure, "cannot check a unique index yet");
-                *last = found.inspect_err(failed).ok().map(|duplicates| Check {
-                    revision: deployment.revision,
-                    valid_until: Instant::now() + REST.max(began.elapsed() * REST_FACTOR),
-                    duplicates,
-                });
-            }
-            last.as_ref().map(|check| check.duplicates.clone())
-        });
-        let duplicates = tokio::time::timeout_at(until, check)
-            .await
-            .ok()
-            .and_then(Result::ok)
-            .flatten();
+        let (mut progress, is_new) = self.checks.join(deployment, index.id);
+        if let Some(progress) = is_new {
+            let (this, deployment, index) = (self.clone(), deployment.clone(), index.clone());
+            // In a task of its own, because a large index takes longer than any one caller waits.
+            tokio::spawn(async move {
+                let (began, found) = (Instant::now(), this.check(&deployment, &index).await);
+                if let Err(failure) = &found {
+                    tracing::debug!(kind = %deployment.kind, %failure, "cannot check a unique index yet");
+                }
+                let rest = match found {
+                    Ok(_) => REST.max(began.elapsed() * REST_FACTOR),
+                    Err(_) => began.elapsed(),
+                };
+                progress.send_modify(|it| (it.next, it.duplicates) = (Some(Instant::now() + rest), found.ok()));
+            });
+        }
+        // A small index is checked at once. A large one must not hold up every lookup for as long as its check runs.
+        let until = until.min(progress.borrow().began + CHECK_WAIT);
+        (tokio::time::timeout_at(until, progress.wait_for(|check| check.next.is_some())).await).ok();
+        let check = progress.borrow();
+        // Only a check that has just ended vouches for the index.
+        let duplicates = check
+            .duplicates
+            .clone()
+            .filter(|it| !it.is_empty() || check.next.is_some());
         duplicates
             .as_ref()
             .is_none_or(|it| !it.is_empty())
             .then_some(duplicates)
+    }
+
+    /// See [`RowFinder::is_checked`](granary_runtime::activation::RowFinder::is_checked).
+    pub(super) async fn was_checked(
+        self: &Arc<Self>,
+        kind: &GrainType,
+        index: &Index,
+        deadline: Instant,
+    ) -> Result<bool, CallFailure> {
+        // No entry begins with a zero, so only the index's state comes back.
+        let mut state = reading(kind, index, &[0], deadline);
+        (state.wait_until, state.waits_for_grains) = (Instant::now(), false);
+        let read = self.scan(&state).await?;
+        match read.gaps.lacks_hosts {
+            true => Err(incomplete(&read.gaps.missing(kind, true))),
+            false => Ok(read.checked.iter().any(Option::is_some)),
+        }
     }
 
     /// Goes through a unique index, and tells the hosts if it has no duplicates.
@@ -198,7 +229,7 @@ impl RowService {
             whole.range = whole.range.after(&bound);
         }
         if duplicates.is_empty() {
-            let request = |_, _| SetChecked(kind.clone(), index.id, Some(deployment.revision));
+            let request = |_, _| SetChecked(kind.clone(), index.id, deployment.revision);
             self.round((Reach::All, soon()), request, |()| true).await?;
         }
         Ok(duplicates)

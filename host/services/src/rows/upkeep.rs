@@ -22,6 +22,8 @@ use crate::local_host::RPC_TIMEOUT;
 const WRITE_INTERVAL: Duration = Duration::from_millis(250);
 /// How often all other work is looked for.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a failed read, which has been logged.
+const RETRY: Duration = Duration::from_secs(5);
 /// A row that has been durable here for this long is on a quorum, unless something is wrong.
 const SETTLE_AGE: Duration = Duration::from_millis(500);
 /// When the rows are tried again that were not.
@@ -51,15 +53,20 @@ impl RowService {
 
     /// Follows the deploys, and does storage's work.
     async fn build(self: &Arc<Self>) {
-        let mut defined = HashMap::new();
+        let (mut defined, mut retry_at) = (HashMap::new(), Instant::now());
         loop {
-            let redefined = self.redefined.notified();
+            let (redefined, mut has_failed) = (self.redefined.notified(), false);
             for current in self.host.parts.modules.all() {
                 let version = (current.module, current.revision);
-                if defined.get(&current.kind) != Some(&version) && self.read(&current.kind, |_, _| Ok(())).await.is_ok()
-                {
-                    defined.insert(current.kind.clone(), version);
+                if defined.get(&current.kind) != Some(&version) && retry_at <= Instant::now() {
+                    match self.read(&current.kind, |_, _| Ok(())).await {
+                        Ok(()) => drop(defined.insert(current.kind.clone(), version)),
+                        Err(_) => has_failed = true,
+                    }
                 }
+            }
+            if has_failed {
+                retry_at = Instant::now() + RETRY;
             }
             let has_rows = !self.with_rows().is_empty();
             let has_more =
@@ -111,12 +118,10 @@ impl RowService {
             let (quorums, mut at) = (round.quorums(), 0..);
             found.records.retain(|(key, stamp)| {
                 let (grain, at) = (GrainName::new(kind.clone(), key.clone()), at.next().unwrap_or_default());
-                match agreed(&quorums, &grain, &round.answers, at) {
-                    Some(Some(held)) => held.stamp.id == stamp.id,
-                    // A quorum has no row that could still win.
-                    Some(None) => true,
-                    None => false,
-                }
+                // That a quorum has no record yet says nothing: it may still accept one of the replaced rows.
+                agreed(&quorums, &grain, &round.answers, at)
+                    .flatten()
+                    .is_some_and(|held| held.stamp.id == stamp.id)
             });
         }
         if after.is_some() || found.records.len() < count {
@@ -155,6 +160,7 @@ impl RowService {
                     .read(&current.kind, move |source, kind| source.outdated(kind, from.as_ref()))
                     .await
                 else {
+                    *at = Instant::now() + RETRY;
                     continue;
                 };
                 if next.is_none() && (after.is_some() || !keys.is_empty()) {
@@ -191,7 +197,7 @@ impl RowService {
                 return;
             }
             let envelope = calls.envelope(RequestId([0; 16]), grain.clone(), Work::Upgrade, None, UPGRADE_TIMEOUT);
-            // The grain's log and `granary deploy --status` have the reason of a failure.
+            // The grain's log and `granary status` have the reason of a failure.
             let reply = calls.serve(envelope).await;
             if let Some(driver) = self.host.catalog.find(grain.id()).filter(|_| !was_here) {
                 driver.evict();

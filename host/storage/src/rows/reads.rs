@@ -12,7 +12,9 @@ use granary_protocol::rows::record::{Content, Record, module_tag};
 
 use super::source::{Held, IndexState, LACKING_KEYS, RESPONSE_BYTES, RowSource, Scan, Scanned, TableStatus};
 use super::table::{EntryValue, Writer};
-use super::tree::{IndexTable, KEY_PREFIX, Part, Progress, Slot, Table, TreeError, View, grain_key, key, keys_after};
+use super::tree::{
+    Catalog, IndexTable, KEY_PREFIX, Part, Progress, Slot, Table, TreeError, View, grain_key, key, keys_after,
+};
 use super::{LocalRows, UNPOISONED};
 use crate::StorageError;
 
@@ -88,7 +90,6 @@ impl RowSource for LocalRows {
                 all.push(record.map(|record| Held {
                     stamp: record.stamp,
                     is_empty: record.is_empty(),
-                    is_wanting: !record.wanted.is_empty(),
                     content: with_rows.then_some(record.content),
                 }));
                 if with_rows && bytes >= RESPONSE_BYTES {
@@ -109,7 +110,9 @@ impl RowSource for LocalRows {
             let mut changed = Changed::default();
             (changed.next.list, changed.next.after) = (table.list, table.last);
             let Some(after) = after else { return Ok(changed) };
-            changed.is_lost = ![0, table.list].contains(&after.list) || after.after < table.purged;
+            let catalog: Catalog = view.get(&key(0, Part::Catalog, &[]))?.unwrap_or_default();
+            changed.is_lost =
+                ![0, table.list].contains(&after.list) || after.after < table.purged || catalog.is_undone(after.after);
             if changed.is_lost {
                 return Ok(changed);
             }
@@ -172,13 +175,13 @@ impl RowSource for LocalRows {
         Ok(self.view(kind, read).unwrap_or_default())
     }
 
-    fn set_checked(&self, kind: &GrainType, id: IndexId, checked: Option<Revision>) -> Result<(), StorageError> {
+    fn set_checked(&self, kind: &GrainType, id: IndexId, checked: Revision) -> Result<(), StorageError> {
         self.with_tree(|tree| {
             let Some(mut writer) = Writer::new(tree, kind) else {
                 return Ok(());
             };
             let index = writer.table.indexes.iter_mut().filter(|index| index.id == id);
-            index.for_each(|index| index.checked = checked);
+            index.for_each(|index| index.checked = Some(checked));
             writer.commit()
         });
         Ok(())

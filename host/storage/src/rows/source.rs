@@ -55,9 +55,8 @@ pub trait RowSource: Send + Sync {
         after: Option<&GrainKey>,
     ) -> Result<(Vec<GrainKey>, Option<GrainKey>), StorageError>;
 
-    /// Records under which revision a unique index was found to have no duplicates, or that it has some. This lasts
-    /// until the index is dropped.
-    fn set_checked(&self, kind: &GrainType, index: IndexId, checked: Option<Revision>) -> Result<(), StorageError>;
+    /// Records under which revision a unique index was found to have no duplicates. This lasts until the index is dropped.
+    fn set_checked(&self, kind: &GrainType, index: IndexId, checked: Revision) -> Result<(), StorageError>;
 }
 
 /// A request for entries.
@@ -101,8 +100,6 @@ pub struct Held {
     pub stamp: Stamp,
     /// Whether the grain has no entry in any index, not even as a candidate.
     pub is_empty: bool,
-    /// Whether a turn has announced values.
-    pub is_wanting: bool,
     /// `None` if rows were not asked for.
     pub content: Option<Content>,
 }

@@ -170,9 +170,7 @@ impl<'a> Writer<'a> {
             }
         }
         if is_news {
-            let (start, count) = self.table.last;
-            let now = u64::from(self.tree.incarnation);
-            self.table.last = if start < now { (now, 1) } else { (start, count + 1) };
+            self.table.last = self.tree.place_after(self.table.last);
             new.place = Some(self.table.last);
             let change = Change {
                 key: grain.clone(),

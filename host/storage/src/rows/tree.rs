@@ -2,9 +2,11 @@
 //!
 //! ```text
 //! rows/current     the format, the tree's name, and the start that has last opened it
+//! rows/syncs       how often the tree has been synced, at least
 //! rows/NAME/       the tree (fjall)
 //!
 //! 0 catalog        the next number, and the numbers whose keys are being removed
+//! 0 scrub          nothing; a scrub writes it to make fjall flush
 //! 0 table TYPE     a `Table`
 //! N record KEY     a `Slot`, for the table with the number N
 //! N change POS     a `Change`
@@ -16,7 +18,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, ops};
 
@@ -30,6 +32,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) const ROWS_DIR: &str = "rows";
 const CURRENT: &str = "current";
+const SYNCS: &str = "syncs";
 /// A tree of another format is not migrated, but loaded anew.
 const FORMAT: u32 = 1;
 /// With the memtables, this is all the memory that the tree takes, however many rows it has.
@@ -56,11 +59,20 @@ pub(super) enum Part {
     Change,
     Entry,
     Lacking,
+    Scrub,
 }
 
 /// A place in a table's list of changes: a start of the host, and a count within it. A crash may lose changes that a
 /// consumer has read, and their places must not be used again.
+///
+/// A start has a random part, and a count begins with the log's durable position. So a place shows whether it was read
+/// before the data directory was put back from a copy.
 pub(super) type Place = (u64, u64);
+
+/// The bits of a count below the log's position. Loading a table makes changes without commits.
+const COUNT_BITS: u32 = 24;
+/// The starts that are remembered. The places of earlier ones are trusted.
+const STARTS: usize = 64;
 
 /// What is known about one type.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -128,12 +140,26 @@ pub(super) struct Catalog {
     pub(super) last_number: u32,
     /// Each with the key after which its removal continues.
     pub(super) dropped: Vec<(u32, Vec<u8>)>,
+    syncs: u64,
+    /// The last starts, each with a count that none of its places has reached.
+    starts: Vec<Place>,
+}
+
+impl Catalog {
+    /// Whether this place is from a history that the data directory no longer has.
+    pub(super) fn is_undone(&self, (start, count): Place) -> bool {
+        let is_known = |(known, end): &Place| *known == start && count < *end;
+        self.starts.first().is_some_and(|(oldest, _)| start >= *oldest) && !self.starts.iter().any(is_known)
+    }
 }
 
 /// An open tree. Whoever has it mutably is its only writer.
 pub(super) struct Tree {
     files: Files,
-    pub(super) incarnation: u32,
+    root: Option<PathBuf>,
+    incarnation: u32,
+    /// How much of the log is durable. No later commit has been applied.
+    pub(super) durable: Lsn,
     pub(super) catalog: Catalog,
     pub(super) tables: BTreeMap<GrainType, Arc<Table>>,
 }
@@ -263,12 +289,19 @@ impl Tree {
         let keys = db.keyspace("rows", options)?;
         let mut tree = Tree {
             files: Files { name, keys, db },
+            root: root.map(Path::to_owned),
             incarnation,
+            durable: Lsn(0),
             catalog: Catalog::default(),
             tables: BTreeMap::new(),
         };
         let view = tree.view();
         tree.catalog = view.get(&key(0, Part::Catalog, &[]))?.unwrap_or_default();
+        // fjall takes some kinds of damage to its journal for a torn write, and silently drops everything after it.
+        let syncs = root.and_then(|root| fs::read_to_string(root.join(SYNCS)).ok()?.parse().ok());
+        if syncs > Some(tree.catalog.syncs) {
+            return Err(io::Error::other("the tree has lost writes that were synced").into());
+        }
         view.scan(keys_after(0, Part::Table, None), false, |key, value| {
             let kind = GrainType::new(&String::from_utf8_lossy(&key[KEY_PREFIX..])).map_err(io::Error::other)?;
             tree.tables.insert(kind, Arc::new(postcard::from_bytes(value)?));
@@ -276,6 +309,23 @@ impl Tree {
         })?;
         root.map_or(Ok(()), |root| write_current(root, &label(name, incarnation)))?;
         Ok(tree)
+    }
+
+    /// Records this start, which must precede its changes.
+    pub(super) fn begin(&mut self, durable: Lsn) -> Result<(), TreeError> {
+        let starts = &mut self.catalog.starts;
+        if let Some((_, end)) = starts.last_mut() {
+            *end = (durable.0 + 1) << COUNT_BITS;
+        }
+        let after = starts.last().map_or(0, |(start, _)| start + 1);
+        starts.push((after.max(u64::from(self.incarnation) << 32 | random()? >> 33), u64::MAX));
+        starts.drain(..starts.len().saturating_sub(STARTS));
+        self.sync()
+    }
+
+    pub(super) fn place_after(&self, last: Place) -> Place {
+        let start = self.catalog.starts.last().map_or(0, |(start, _)| *start);
+        (last.0, last.1 + 1).max((start, self.durable.0 << COUNT_BITS))
     }
 
     pub(super) fn name(&self) -> u64 {
@@ -297,8 +347,15 @@ impl Tree {
         Batch(self.files.db.batch().durability(None), self.files.keys.clone())
     }
 
-    pub(super) fn sync(&self) -> Result<(), TreeError> {
-        Ok(self.files.db.persist(PersistMode::SyncData)?)
+    pub(super) fn sync(&mut self) -> Result<(), TreeError> {
+        let mut batch = self.batch();
+        self.catalog.syncs += 1;
+        batch.put(key(0, Part::Catalog, &[]), &self.catalog)?;
+        batch.commit()?;
+        self.files.db.persist(PersistMode::SyncData)?;
+        // Not synced itself: if a power cut loses it, the next start only checks less.
+        let note = |root: &PathBuf| fs::write(root.join(SYNCS), self.catalog.syncs.to_string());
+        Ok(self.root.as_ref().map_or(Ok(()), note)?)
     }
 }
 
@@ -326,9 +383,27 @@ impl Files {
         self.name
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.keys.disk_space()
+    }
+
+    /// Rewrites all files, without what has been deleted.
     pub(super) fn compact(&self) -> Result<(), TreeError> {
-        self.keys.rotate_memtable_and_wait()?;
-        Ok(self.keys.major_compact()?)
+        self.flush()?;
+        self.keys.major_compact()?;
+        self.flush()
+    }
+
+    /// Only when fjall replaces a memtable that is not empty does it give up old versions and remove obsolete files.
+    fn flush(&self) -> Result<(), TreeError> {
+        self.keys.insert(key(0, Part::Scrub, &[]), [])?;
+        self.keys.rotate_memtable()?;
+        while self.keys.sealed_memtable_count() > 0 {
+            // Fails if the flush has. `rotate_memtable_and_wait` would wait for ever then.
+            self.db.persist(PersistMode::Buffer)?;
+            std::thread::sleep(std::time::Duration::from_millis(10));
+        }
+        Ok(())
     }
 }
 

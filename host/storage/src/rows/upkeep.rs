@@ -53,7 +53,8 @@ impl LocalRows {
     pub(super) fn define_tables(&self, state: &mut State) {
         let layouts = self.layouts.read().expect(UNPOISONED).clone();
         if state.tree.is_none() && !layouts.is_empty() && state.failed_at.is_none_or(|at| at.elapsed() > REOPEN_AFTER) {
-            let created = Tree::create(self.dir.as_deref(), self.incarnation);
+            let created = Tree::create(self.dir.as_deref(), self.incarnation)
+                .and_then(|mut tree| tree.begin(self.durable()).map(|()| tree));
             state.failed_at = created.as_ref().err().map(|_| Instant::now());
             state.tree =
                 (created.inspect_err(|error| tracing::error!(%error, "cannot create this host's indexes"))).ok();

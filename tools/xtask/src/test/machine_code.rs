@@ -44,7 +44,8 @@ pub(super) fn folder(workspace: &Workspace) -> Result<PathBuf, String> {
     let url = format!("http://{}", host.address());
     for module in &modules {
         let mut deploy = Command::new(workspace.granary());
-        deploy.arg("deploy").arg(module).args(["--host", &url]);
+        // Some guests are revisions of each other.
+        (deploy.arg("deploy").arg(module)).args(["--allow-breaking", "--host", &url]);
         let name = module.file_stem().unwrap_or_default().to_string_lossy();
         run_quietly(&format!("machine code of {name}"), &mut deploy)?;
     }

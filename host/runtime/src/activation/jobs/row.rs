@@ -12,7 +12,7 @@ use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId};
 use granary_core::system::{ROW_LIMIT, Row, TurnEffects, UniqueValue};
-use granary_protocol::rows::layout::{Index, Members};
+use granary_protocol::rows::layout::{Index, IndexId, Members};
 use granary_schema::description::RowContract;
 
 pub(super) use self::claims::Claimer;
@@ -36,7 +36,7 @@ pub(super) async fn after_turn(
     let old = effects.committed_row().cloned();
     let result = async {
         let row = evaluate(&grain.parts, (&grain.name, id), resident, old.as_deref()).await?;
-        let values = new_values(grain, old.as_deref(), row.as_ref(), false);
+        let values = new_values(grain, old.as_deref(), row.as_ref(), &[]);
         claimer.claim(grain, values).await.map(|()| row)
     };
     match result.await {
@@ -58,9 +58,6 @@ pub(super) async fn after_turn(
 }
 
 /// The row of an instance that takes the place of the grain's, with `old` as the committed one.
-///
-/// An upgrade claims nothing in an index that the old row was not in: those values are not new to the application. If two
-/// grains have the same one, the index lists them as duplicates.
 pub(in crate::activation) async fn of_new_memory(
     grain: &Grain,
     resident: &mut ResidentInstance,
@@ -68,15 +65,41 @@ pub(in crate::activation) async fn of_new_memory(
     is_upgrade: bool,
 ) -> Result<Option<Row>, CallFailure> {
     let row = evaluate(&grain.parts, (&grain.name, RequestId([0; 16])), resident, None).await?;
+    let exempt = match row.as_ref().is_some_and(|row| is_upgrade && row.json.is_some()) {
+        true => joined_indexes(grain, old).await?,
+        false => Vec::new(),
+    };
     let claimer = Claimer {
         deadline: grain.parts.clock.time().plus_nanos(CLAIM_TIMEOUT.as_nanos() as u64),
         waiting: &[],
         names_holder: true,
     };
     claimer
-        .claim(grain, new_values(grain, old, row.as_ref(), is_upgrade))
+        .claim(grain, new_values(grain, old, row.as_ref(), &exempt))
         .await?;
     Ok(row.map(|row| with_chosen(grain, row)))
+}
+
+/// The new unique indexes that an upgrade brings a grain into. It claims nothing there, because its values are not new
+/// to the application: if two grains have the same one, the index's check lists them. After that check every grain claims.
+async fn joined_indexes(grain: &Grain, old: Option<&Row>) -> Result<Vec<IndexId>, CallFailure> {
+    let (current, before) = (
+        grain.revisions.current(),
+        old.and_then(|it| Members::of(it.json.as_deref()?)),
+    );
+    let was_in = |index: &Index| match &before {
+        Some(before) => index.values(before).is_ok(),
+        None => old.is_some_and(|old| old.shape != 0),
+    };
+    let mut joined = Vec::new();
+    for index in current.contract.row.iter().flat_map(|row| &row.indexes) {
+        if index.is_unique && !was_in(index) {
+            let (finder, kind) = (grain.parts.row_finder()?, grain.name.kind.clone());
+            let is_checked = finder.is_checked(kind, index.clone(), CLAIM_TIMEOUT).await?;
+            joined.extend((!is_checked).then_some(index.id));
+        }
+    }
+    Ok(joined)
 }
 
 fn with_chosen(grain: &Grain, row: Row) -> Row {
@@ -163,7 +186,7 @@ fn checked(contract: &RowContract, json: &str) -> Result<Arc<str>, String> {
 }
 
 /// The unique values that `new` has and `old` has not. The current revision's indexes count, whichever one the grain runs.
-fn new_values(grain: &Grain, old: Option<&Row>, new: Option<&Row>, is_upgrade: bool) -> Vec<UniqueValue> {
+fn new_values(grain: &Grain, old: Option<&Row>, new: Option<&Row>, exempt: &[IndexId]) -> Vec<UniqueValue> {
     let (old_json, new_json) = (
         old.and_then(|it| it.json.as_deref()),
         new.and_then(|it| it.json.as_deref()),
@@ -178,12 +201,8 @@ fn new_values(grain: &Grain, old: Option<&Row>, new: Option<&Row>, is_upgrade: b
         return Vec::new();
     };
     let before = old_json.and_then(Members::of);
-    let was_in = |index: &&Index| match &before {
-        Some(before) => index.values(before).is_ok(),
-        None => old.is_some_and(|old| old.shape != 0),
-    };
     let mut values = Vec::new();
-    for index in indexes.filter(|index| !is_upgrade || was_in(index)) {
+    for index in indexes.filter(|index| !exempt.contains(&index.id)) {
         let had = Vec::from_iter(before.iter().flat_map(|row| index.unique_values(row)));
         values.extend(index.unique_values(&after).filter(|value| !had.contains(value)));
     }
