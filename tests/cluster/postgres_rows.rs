@@ -1,0 +1,231 @@
+//! What is special about rows in PostgreSQL: tables on first use, transaction IDs in the feed, and cleaning up.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use granary_tests::postgres::{self, PASSWORD, Postgres};
+use granary_tests::{Host, Request, built, cli, recovery, wait};
+use serde_json::{Value, json};
+
+fn start(url: &str) -> Host {
+    Host::start_with(&["--storage", url, "--no-balance"])
+}
+
+fn join(host: &Host, key: &str, team: &str) {
+    let profile = json!([null, team, 0, ["tag"], ""]);
+    host.served(&format!("member/{key}/set"), &profile.to_string());
+}
+
+fn keys(rows: &Value) -> BTreeSet<String> {
+    let key = |row: &Value| row["key"].as_str().unwrap().to_owned();
+    rows.as_array().unwrap().iter().map(key).collect()
+}
+
+fn set(keys: &[&str]) -> BTreeSet<String> {
+    keys.iter().map(|key| (*key).to_owned()).collect()
+}
+
+/// The first answer that is no error.
+fn answer(host: &Host, path: &str) -> Value {
+    let ask = || Some(host.client().fetch(path)).filter(|reply| reply.status == 200);
+    wait::until(path, ask).json()
+}
+
+fn team(host: &Host, team: &str) -> BTreeSet<String> {
+    keys(&answer(host, &format!("/v1/find/member/by_team?equals={team}&limit=1000"))["rows"])
+}
+
+/// A consumer of the change feed.
+#[derive(Clone, Default)]
+struct Consumer(Option<String>);
+
+impl Consumer {
+    fn next(&mut self, host: &Host, limit: usize) -> Value {
+        let cursor = self.0.as_ref().map(|it| format!("&cursor={it}")).unwrap_or_default();
+        let page = answer(host, &format!("/v1/changes/member?limit={limit}{cursor}"));
+        self.0 = page["cursor"].as_str().map(str::to_owned);
+        page
+    }
+
+    /// Returns whether the feed was reset, and the keys in it.
+    fn catch_up(&mut self, host: &Host) -> (bool, BTreeSet<String>) {
+        let (mut is_reset, mut seen) = (false, BTreeSet::new());
+        wait::until("the feed is current", || {
+            let page = self.next(host, 7);
+            is_reset |= page["reset"] == true;
+            seen.extend(keys(&page["changes"]));
+            (page["current"] == true).then_some(())
+        });
+        (is_reset, seen)
+    }
+}
+
+#[test]
+fn rows_from_before_their_tables_are_found_once_the_owner_has_created_those() {
+    if !postgres::is_there("rows_from_before_their_tables_are_found_once_the_owner_has_created_those") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let url = postgres.url(&database);
+    let mut owner = start(&url);
+    owner.deploy("counter");
+    owner.served("counter/a/add", "[1]");
+    owner.stop();
+    assert_eq!(postgres.sql(&database, "SELECT to_regclass('granary.rows')"), "");
+    let grants = format!(
+        "CREATE ROLE worker LOGIN PASSWORD '{PASSWORD}'; GRANT USAGE ON SCHEMA granary TO worker; \
+         GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA granary TO worker; \
+         GRANT USAGE ON ALL SEQUENCES IN SCHEMA granary TO worker"
+    );
+    postgres.sql(&database, &grants);
+
+    let mut worker = start(&url.replace("//app:", "//worker:"));
+    worker.deploy("member");
+    join(&worker, "a", "red");
+    join(&worker, "nul%00", "red");
+    worker.has_logged("start one host as the owner of the schema granary");
+    assert_eq!(worker.client().fetch("/v1/find/member/by_team").status, 503);
+
+    owner.start_again();
+    assert_eq!(team(&owner, "red"), set(&["a", "nul\0"]));
+    owner.stop();
+    join(&worker, "b", "red");
+    assert_eq!(team(&worker, "red"), set(&["a", "b", "nul\0"]));
+    worker.stop();
+    worker.start_again();
+    assert_eq!(team(&worker, "red").len(), 3);
+    // Hosts of earlier releases refuse any other.
+    let version = postgres.sql(&database, "SELECT max(version) FROM granary.migrations");
+    assert_eq!(version, "1");
+}
+
+#[test]
+fn the_feed_waits_for_an_open_transaction_and_resets_a_consumer_behind_purged_deletions() {
+    if !postgres::is_there("the_feed_waits_for_an_open_transaction_and_resets_a_consumer_behind_purged_deletions") {
+        return;
+    }
+    let postgres = Postgres::start().pooled();
+    let database = postgres.create();
+    let sql = |statements: &str| postgres.sql(&database, statements);
+    let (host, mut consumer) = (start(&postgres.url(&database)), Consumer::default());
+    host.deploy("member");
+    join(&host, "a", "red");
+    assert_eq!(consumer.catch_up(&host), (true, set(&["a"])));
+
+    sql("CREATE TABLE gate ()");
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            sql("DO $$ BEGIN PERFORM pg_current_xact_id(); FOR i IN 1 .. 3000 LOOP \
+                 EXIT WHEN EXISTS (SELECT FROM gate); PERFORM pg_sleep(0.02); END LOOP; END $$")
+        });
+        wait::until_equal("the transaction is open", "1".to_owned(), || {
+            sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+        });
+        join(&host, "b", "red");
+        assert_eq!(team(&host, "red"), set(&["a", "b"]));
+        let page = consumer.next(&host, 7);
+        assert_eq!((&page["changes"], &page["current"]), (&json!([]), &json!(false)));
+        sql("INSERT INTO gate DEFAULT VALUES");
+    });
+    assert_eq!(consumer.catch_up(&host), (false, set(&["b"])));
+
+    let mut behind = consumer.clone();
+    host.served("member/a/leave", "[]");
+    assert_eq!(consumer.catch_up(&host), (false, set(&["a"])));
+    sql("UPDATE granary.rows SET changed_at = changed_at - interval '8 days'; \
+         UPDATE granary.row_tables SET purged_at = purged_at - interval '1 hour'");
+    wait::until_equal("the deletion is purged", "1".to_owned(), || {
+        sql("SELECT count(*) FROM granary.rows")
+    });
+    assert_eq!(consumer.catch_up(&host), (false, set(&[])));
+    assert_eq!(behind.catch_up(&host), (true, set(&["b"])));
+}
+
+#[test]
+fn a_failover_a_dump_and_a_restore_keep_the_rows_and_reset_the_feed() {
+    if !postgres::is_there("a_failover_a_dump_and_a_restore_keep_the_rows_and_reset_the_feed") {
+        return;
+    }
+    let primary = Postgres::start();
+    let (database, standby) = (primary.create(), primary.standby(false));
+    let both = format!("{},{}", primary.address(), standby.address());
+    let host = start(&primary.url(&database).replace(&primary.address(), &both));
+    host.deploy("member");
+    // More than one batch of a load, whose changes share a transaction.
+    let mut all = BTreeSet::from_iter((0..300).map(|n| format!("m{n}")));
+    all.iter().for_each(|key| join(&host, key, "red"));
+    let written = primary.sql(&database, "SELECT pg_current_wal_flush_lsn()");
+    wait::until_equal("the standby has the rows", "t".to_owned(), || {
+        standby.sql("postgres", &format!("SELECT pg_last_wal_replay_lsn() >= '{written}'"))
+    });
+    standby.kill();
+    join(&host, "lost", "red");
+    let mut consumer = Consumer::default();
+    assert!(consumer.catch_up(&host).1.contains("lost"));
+    primary.kill();
+    standby.start_again();
+    standby.promote();
+    // Enough to take the new primary past the consumer's transaction ID.
+    standby.sql(
+        &database,
+        "DO $$ BEGIN FOR i IN 1 .. 1000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$",
+    );
+    join(&host, "m0", "blue");
+    assert_eq!(consumer.catch_up(&host), (true, all.clone()));
+
+    // A new server has lower transaction IDs than those in the dump.
+    let other = Postgres::start();
+    let copy = other.create();
+    other.load(&copy, &other.write("dump.sql", &standby.dump(&database)));
+    let copied = start(&other.url(&copy));
+    assert_eq!(consumer.catch_up(&copied), (true, all.clone()));
+    join(&copied, "m1", "blue");
+    assert_eq!(consumer.catch_up(&copied), (false, set(&["m1"])));
+
+    let (backup, data) = (copied.scratch().join("backup").display().to_string(), copied.data());
+    cli::granary(&copied, &["backup", &backup, "--data", data.to_str().unwrap()]).ok();
+    let url = other.url(&other.create());
+    cli::run(Command::new(built::granary()).args(["restore", &backup, "--storage", &url])).ok();
+    let restored = start(&url);
+    assert_eq!(consumer.catch_up(&restored), (true, all.clone()));
+    all.retain(|key| key != "m0" && key != "m1");
+    assert_eq!(team(&restored, "red"), all);
+    recovery::resume(&restored);
+}
+
+#[test]
+fn rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_removed() {
+    if !postgres::is_there("rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_removed") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let sql = |statements: &str| postgres.sql(&database, statements);
+    let host = start(&postgres.url(&database));
+    let module = built::module_bytes("member");
+    host.client().deploy("gone", &module).expect(201);
+    host.served("gone/a/add", "[1]");
+    host.deploy("member");
+    ["a", "b"].iter().for_each(|key| join(&host, key, "red"));
+    assert_eq!(team(&host, "red"), set(&["a", "b"]));
+
+    sql(
+        "SELECT granary.move_entries(tab, key, entries, entries[1:1]) FROM granary.rows WHERE key = 'b' FOR UPDATE; \
+         UPDATE granary.rows SET indexes = '{}', entries = entries[1:1] WHERE key = 'b'",
+    );
+    assert_eq!(team(&host, "red"), set(&["a", "b"]));
+
+    let deletion = Request::new("DELETE", "/v1/modules/gone?confirm=gone");
+    assert!(host.client().send(&deletion).status < 300);
+    let second = built::module_bytes("member-2");
+    host.client().deploy("member?allow_breaking=true", &second).expect(201);
+    // One table with five indexes, and two rows with an entry in each of those and in the primary one.
+    let counts = "SELECT (SELECT count(*) FROM granary.row_tables), (SELECT count(*) FROM granary.row_indexes), \
+        (SELECT count(*) FROM granary.rows), (SELECT count(*) FROM granary.row_entries)";
+    wait::within(2 * wait::PATIENCE, "only what is used is left", || {
+        // The wait is long, and each look starts a process.
+        (sql(&format!("DO 'BEGIN PERFORM pg_sleep(0.2); END'; {counts}")) == "1|5|2|12").then_some(())
+    });
+    assert_eq!(team(&host, "red"), set(&["a", "b"]));
+}
