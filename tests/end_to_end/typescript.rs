@@ -111,6 +111,7 @@ fn a_project_with_rows_is_looked_up_and_keeps_its_values_unique() {
     let folder = TempDir::new().unwrap();
     let project = new(folder.path(), &["tickets", "--lang", "typescript"]);
     link_packages(&project, "project", &["package.json"]);
+    fs::create_dir(project.join("web")).unwrap();
     fs::copy(sdk().join("test/guests/tickets.ts"), project.join("src/index.ts")).unwrap();
     let (_dev, _, mut client) = serve(&project);
     for (key, second) in [("a", 3), ("b", 1), ("c", 2)] {
