@@ -13,6 +13,7 @@ use crate::replication::messages::{
 use crate::replication::mutation::Mutation;
 use crate::replication::record::ReplicaRecord;
 use crate::replication::register::{Holder, Register, Step};
+use crate::replication::replica_set::Assignment;
 
 /// A Prepare's arguments.
 struct Preparation {
@@ -234,7 +235,9 @@ impl Replica {
 
     /// Forgets a deleted grain, and leaves its promise to the floor.
     fn forget(&mut self, grain: GrainId, ballot: Ballot, hash: CommitHash, out: &mut Vec<Output>) {
-        let register = self.grains.get(grain);
+        // Until the slot is settled, its next replicas would ask the earlier ones too, and copy the grain back.
+        let has_earlier = |it: &Assignment| it.sources.iter().any(|source| source.n < it.set.n);
+        let register = self.grains.get(grain).filter(|_| !self.assigned.as_ref().is_some_and(has_earlier));
         if register.is_some_and(|register| register.forgets(ballot, hash)) {
             self.drop_register(grain, out);
         }

@@ -376,6 +376,44 @@ fn a_deleted_grain_is_forgotten_everywhere_and_begins_again() {
     }
 }
 
+#[test]
+fn a_grain_that_is_deleted_between_two_handovers_stays_deleted() {
+    let mut cluster = Cluster::new(0);
+    cluster.is_bad = false;
+    let sets = [set(1, &[1, 2, 3]), set(2, &[1, 2, 4]), set(3, &[1, 3, 4])];
+    let assign = |cluster: &mut Cluster, at: usize, sources: std::ops::Range<usize>| {
+        let (set, sources) = (sets[at].clone(), sets[sources].to_vec());
+        cluster.assign(&Assignment { set, sources });
+        cluster.run(3000);
+    };
+    // Returns whether the grain had a commit, and whether that was a deletion.
+    let visit = |cluster: &mut Cluster, commit: Option<Proposal>| {
+        cluster.hosts.get_mut(&host(1)).unwrap().told.clear();
+        cluster.activate(1, true);
+        cluster.until(1, is_active);
+        let head = cluster.hosts[&host(1)].told.iter().find_map(|output| match output {
+            proposer::Output::Active { head, .. } => *head,
+            _ => None,
+        });
+        if let Some(commit) = commit {
+            cluster.proposer(host(1), proposer::Input::Propose(commit));
+        }
+        cluster.proposer(host(1), proposer::Input::Release { to: None });
+        cluster.run(3000);
+        head.map(|head| head.deleted)
+    };
+    visit(&mut cluster, Some(proposal(1, 0, 1)));
+    assign(&mut cluster, 1, 0..1);
+    assert_eq!(visit(&mut cluster, Some(tombstone(2, 1, 2))), Some(false));
+    // Host 3 still has the grain, and is a source as long as nobody knows that the second set has served.
+    assign(&mut cluster, 2, 0..2);
+    cluster.cut.insert(host(4));
+    assert_eq!(visit(&mut cluster, None), Some(true));
+    cluster.cut.clear();
+    assign(&mut cluster, 2, 2..3);
+    assert_eq!([(); 2].map(|()| visit(&mut cluster, None)), [Some(true), None]);
+}
+
 /// The first attempt of a keyed write is on one replica, and its retry has found no stored reply on the other two.
 #[test]
 fn a_commit_on_one_replica_can_win_until_the_next_activation_is_sealed() {
