@@ -176,6 +176,8 @@ impl Host {
         let mut command = Command::new(words.next().unwrap());
         command
             .args(words)
+            // The seed of a test, which a host would take for the address of another.
+            .env_remove("GRANARY_SEED")
             .envs(self.variables.iter().copied())
             .envs(self.sabotage.map(|fault| ("GRANARY_SABOTAGE", fault)))
             .arg("up")

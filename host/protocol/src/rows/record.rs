@@ -160,6 +160,7 @@ pub struct Record {
     /// The values that a turn has announced.
     pub wanted: Vec<UniqueValue>,
     /// Replaced rows that may still be the last ones that a quorum has, each with the number of the commit that replaced it.
+    /// Also those that have no entries of their own, because they may have some in the next deploy's indexes.
     pub formers: Vec<(u64, Arc<str>)>,
 }
 
@@ -226,13 +227,5 @@ impl Record {
             Entries { values, is_lacking }
         };
         indexes.into_iter().map(entries).collect()
-    }
-
-    /// Drops the replaced rows if they add no entry to these `entries` of the record, so that it needs no settling.
-    pub fn drop_needless_formers(&mut self, entries: &[Entries]) {
-        let is_own = |entries: &Entries| entries.values.values().all(|is_own| *is_own);
-        if self.content.json().is_some() && entries.iter().all(is_own) {
-            self.formers.clear();
-        }
     }
 }

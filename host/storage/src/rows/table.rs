@@ -163,7 +163,6 @@ impl<'a> Writer<'a> {
         let primary = Index::PRIMARY;
         let indexes = || [&primary].into_iter().chain(&layout.indexes);
         let (before, after) = (old.record.entries(indexes()), new.record.entries(indexes()));
-        new.record.drop_needless_formers(&after);
         for (at, (before, after)) in before.iter().zip(&after).enumerate() {
             if self.table.indexes[at].built.includes(grain) {
                 self.write_entries(at, grain, &new.record, (before, after))?;

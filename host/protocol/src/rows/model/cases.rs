@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::plans::{ALL_REPLACED, LAYOUTS, ONE_REPLACED, Stage, THIRD_ADDED, TWO_REPLACED};
 use super::service::Consumer;
 use super::world::Event::{ContinueTurn, Install, Learn, Replicate};
-use super::world::{Gap, World};
+use super::world::World;
 use crate::rows::key::Kind;
 use crate::rows::page::Range;
 use crate::rows::rules::{BROKEN, Rule};
@@ -37,9 +37,9 @@ impl World {
 }
 
 /// The kinds of violations that a case has with any seed. At first all replicas have a row of zeros.
-fn violations(plan: &'static [Stage], gap: Option<Gap>, case: fn(&mut World)) -> Vec<String> {
+fn violations(plan: &'static [Stage], case: fn(&mut World)) -> Vec<String> {
     let run = |seed| {
-        let mut world = World::new(seed, plan, &[], gap);
+        let mut world = World::new(seed, plan, &[], None);
         world.activate(0);
         world.set(0, 0);
         world.only(&[0, 1, 2], &[Replicate]);
@@ -53,9 +53,9 @@ fn violations(plan: &'static [Stage], gap: Option<Gap>, case: fn(&mut World)) ->
 }
 
 fn assert_needed(rule: Rule, plan: &'static [Stage], expected: &str, case: fn(&mut World)) {
-    assert_eq!(violations(plan, None, case), [""; 0]);
+    assert_eq!(violations(plan, case), [""; 0]);
     BROKEN.set(Some(rule));
-    assert_eq!(violations(plan, None, case), [expected]);
+    assert_eq!(violations(plan, case), [expected]);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn ignoring_a_host_that_has_left_is_found() {
 }
 
 #[test]
-fn a_new_index_can_miss_a_row_whose_successor_is_in_doubt() {
+fn a_new_index_has_a_row_whose_successor_is_in_doubt() {
     let case = |world: &mut World| {
         world.set(0, 1);
         world.only(&[0, 2], &[Replicate]);
@@ -209,6 +209,5 @@ fn a_new_index_can_miss_a_row_whose_successor_is_in_doubt() {
         world.hosts.iter_mut().for_each(|host| host.store.revision = 2);
         world.find_ones(&[0, 1], 0);
     };
-    assert_eq!(violations(&*ONE_REPLACED, None, case), [""; 0]);
-    assert_eq!(violations(&*ONE_REPLACED, Some(Gap::NewIndex), case), ["missed"]);
+    assert_eq!(violations(&*ONE_REPLACED, case), [""; 0]);
 }

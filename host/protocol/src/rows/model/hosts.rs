@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use granary_core::commit::{Commit, NOTHING};
 
 use super::history::{Accepted, Makes};
-use super::plans::{GRAINS, LAYOUTS, NAMES, SHARDS, Stage, host_id, hosts_of, shard};
+use super::plans::{GRAINS, NAMES, SHARDS, Stage, host_id, hosts_of, shard};
 use super::store::Store;
 use super::world::{Gap, World};
 use crate::configuration::config::{ConfigNumber, SlotReplicas};
@@ -143,14 +143,7 @@ impl World {
             return;
         }
         host.logged[grain] = Some(accepted);
-        let is_exposed = self.gap == Some(Gap::NewIndex) || self.history.is_chosen(accepted.1);
-        let foreseen = if is_exposed {
-            host.store.revision
-        } else {
-            LAYOUTS.len() - 1
-        };
-        host.store
-            .apply(grain, self.history.stored(accepted, is_copy), foreseen);
+        host.store.apply(grain, self.history.stored(accepted, is_copy));
         let content = host.store.records[grain].as_ref().map(|record| &record.content);
         if *content.unwrap_or(&Content::None) != version.content() {
             let violation = format!("wrong record: {content:?} for {version:?}");

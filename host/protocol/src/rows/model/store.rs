@@ -30,8 +30,7 @@ impl Store {
         }
     }
 
-    /// Replaced rows are dropped if they have no entries of their own in the indexes of the revision `foreseen`.
-    pub(super) fn apply(&mut self, grain: usize, (commit, hash): (Commit, [u8; 16]), foreseen: usize) {
+    pub(super) fn apply(&mut self, grain: usize, (commit, hash): (Commit, [u8; 16])) {
         let Some(update) = Update::of(&commit, hash, &LAYOUTS[self.revision]) else {
             return;
         };
@@ -39,9 +38,6 @@ impl Store {
         if record.apply(update) {
             self.last += 1;
             self.places[grain] = self.last;
-        }
-        if !record.formers.is_empty() {
-            record.drop_needless_formers(&record.entries(&LAYOUTS[foreseen].indexes));
         }
         self.records[grain].take_if(|it| !it.exists && it.is_empty() && self.places[grain] == 0);
     }

@@ -15,9 +15,6 @@ pub(super) enum Gap {
     /// A handover copies a commit that is not chosen, although a later activation has taken over without it. A quorum
     /// then has it under one ballot, and that activation can still overwrite it.
     OutrankedCopy,
-    /// A replica drops a replaced row that has no entries of its own before its successor is chosen, and then a deploy
-    /// adds an index in which it has one.
-    NewIndex,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
