@@ -106,6 +106,11 @@ impl Session<'_> {
         Outcome::of(result)
     }
 
+    /// Adds a line to the log.
+    pub(crate) fn note(&self, line: &str) {
+        self.clients.note(line);
+    }
+
     /// A random host, which may not be running.
     pub(crate) fn any_host(&mut self) -> usize {
         self.random.below(self.clients.hosts as u64) as usize

@@ -259,16 +259,22 @@ fn stop_drained(testbed: &mut Testbed<'_>) {
     assert!(status.success(), "the drained host ended with {status}");
 }
 
-/// Deploys a revision that every host has to compile, and then rolls it back through another host.
+/// Deploys revisions that every host has to compile, and then rolls them back through another host.
 fn deploy(testbed: &mut Testbed<'_>) -> Reach {
-    // An empty custom section named `x` changes the module's hash and nothing else.
-    let module = [&built::module_bytes(GUEST)[..], b"\0\x02\x01x"].concat();
+    // An upgrade of the second type also renews its row and its unique values.
+    let guests = [GUEST, "member"];
     let client = |position: usize| testbed.cluster.hosts[testbed.order[position]].client();
-    client(0).deploy(GUEST, &module).expect(201);
+    for guest in guests {
+        // An empty custom section named `x` changes the module's hash and nothing else.
+        let module = [&built::module_bytes(guest)[..], b"\0\x02\x01x"].concat();
+        client(0).deploy(guest, &module).expect(201);
+    }
     // Lets the clients upgrade their grains.
     std::thread::sleep(Duration::from_secs(3));
-    let rollback = Request::new("POST", format!("/v1/modules/{GUEST}/rollback"));
-    client(1).send(&rollback).expect(200);
+    for guest in guests {
+        let rollback = Request::new("POST", format!("/v1/modules/{guest}/rollback"));
+        client(1).send(&rollback).expect(200);
+    }
     everyone(testbed)
 }
 

@@ -3,6 +3,7 @@
 mod bank;
 mod checkout;
 mod counters;
+mod names;
 mod streams;
 mod tasks;
 
@@ -34,6 +35,7 @@ pub(crate) fn all() -> Vec<Box<dyn Workload>> {
         Box::<checkout::Checkout>::default(),
         Box::<streams::Streams>::default(),
         Box::<tasks::Tasks>::default(),
+        Box::<names::Names>::default(),
     ]
 }
 
