@@ -161,7 +161,7 @@ pub(crate) fn run(load: &Load) -> Outcome<Measured> {
     run_on(load, None)
 }
 
-/// Like [`run`], but random keys are chosen among `subset`, if that is given.
+/// Like [`run`], but only on the keys in `subset`, if that is given.
 pub(crate) fn run_on(load: &Load, subset: Option<&[usize]>) -> Outcome<Measured> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, async {
@@ -240,8 +240,9 @@ impl Run {
         loop {
             let number = self.next.replace(self.next.get() + 1);
             let key = match (self.load.until, &self.subset) {
-                (Until::EachKey, _) if number >= self.load.keys => return Ok(()),
-                (Until::EachKey, _) => number,
+                (Until::EachKey, Some(subset)) if number < subset.len() => subset[number],
+                (Until::EachKey, None) if number < self.load.keys => number,
+                (Until::EachKey, _) => return Ok(()),
                 (_, Some(subset)) => subset[chance.below(subset.len())],
                 _ => chance.below(self.load.keys),
             };

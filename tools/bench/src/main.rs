@@ -19,6 +19,7 @@ mod footprint;
 mod gate;
 mod host;
 mod idle;
+mod indexes;
 mod join;
 mod load;
 mod memory;
@@ -122,7 +123,7 @@ fn usage() -> String {
          --quick        a tenth of the time and of the grains, to see that it works\n  \
          --only NAME    one of these; can be repeated. Without it, all cases and no details",
         names(cases::ALL.iter().map(|case| case.0).collect()),
-        names(DETAILS.iter().map(|detail| detail.0).collect()),
+        names(DETAILS.iter().map(|detail| detail.0).chain(indexes::NAMES).collect()),
         names(peers::ALL.iter().map(|peer| peer.name).collect()),
     )
 }
@@ -142,7 +143,9 @@ impl Wanted {
             if is_peers {
                 return peers::ALL.iter().any(|peer| peer.name == name);
             }
-            cases::ALL.iter().any(|case| case.0 == name) || DETAILS.iter().any(|detail| detail.0 == name)
+            cases::ALL.iter().any(|case| case.0 == name)
+                || DETAILS.iter().any(|detail| detail.0 == name)
+                || indexes::NAMES.contains(&name)
         };
         let mut wanted = Wanted {
             effort: Effort { is_quick: false },
@@ -187,7 +190,7 @@ impl Wanted {
             eprintln!("measuring {name}");
             measure(self.effort.is_quick)?;
         }
-        Ok(())
+        indexes::measure(self.effort, &self.only)
     }
 }
 

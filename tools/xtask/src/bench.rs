@@ -46,6 +46,11 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
 /// Builds the guests that the bench needs for `args` with the `dist` binary, and returns their directory.
 pub(crate) fn build_all_guests(workspace: &Workspace, args: &[&str]) -> Result<PathBuf, String> {
     let modules = build_guests(workspace)?;
+    if args.iter().any(|arg| arg.starts_with("indexes")) {
+        for guest in ["ticket", "ticket-plain"] {
+            build_guest(workspace, guest, &workspace.root)?;
+        }
+    }
     if args.contains(&"density") {
         build_density_guests(workspace, &modules)?;
     }
@@ -62,11 +67,16 @@ fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
     let of_bench = workspace.root.join("tools/bench/guests");
     let of_root = GUESTS.into_iter().map(|guest| (guest, &workspace.root));
     for (guest, directory) in of_root.chain([("lounge", &of_bench)]) {
-        let mut build = Command::new(workspace.shipped());
-        build.args(["build", "--package", guest]).current_dir(directory);
-        run_quietly(guest, build.env("CARGO_TARGET_DIR", &target))?;
+        build_guest(workspace, guest, directory)?;
     }
     Ok(target.join(GUEST_TARGET).join("release"))
+}
+
+fn build_guest(workspace: &Workspace, guest: &str, directory: &Path) -> Result<(), String> {
+    let mut build = Command::new(workspace.shipped());
+    build.args(["build", "--package", guest]).current_dir(directory);
+    build.env("CARGO_TARGET_DIR", workspace.shipped().with_file_name("guests"));
+    run_quietly(guest, &mut build)
 }
 
 /// Builds the TypeScript template, and the guests that `tools/bench/guests/script` adds to it, in `modules/script`.
