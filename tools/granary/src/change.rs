@@ -17,7 +17,7 @@ use crate::client::{Answer, COMPILE_TIME_LIMIT, Client, parse};
 use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::progress::Progress;
-use crate::{Failure, Target, bulk_upgrade, footprint, units};
+use crate::{Failure, Target, bulk_upgrade, footprint, indexes, units};
 
 type Changed = TypeChange<Document<Module>, Document<DryRunReport>>;
 
@@ -258,6 +258,9 @@ impl Change<'_> {
             .then(|| bulk_upgrade::run(client, kind, self.format))
             .transpose()?;
         let verdict = upgrade.as_deref().map_or(Ok(()), bulk_upgrade::verdict);
+        if let Some(line) = indexes::note_after_deploy(client, kind) {
+            note!("granary: {line}");
+        }
         if self.format.is_json() {
             if is_deploy {
                 current.json["footprint"] = footprint.map(|it| it.json).into();

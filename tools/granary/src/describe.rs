@@ -1,16 +1,16 @@
-//! `granary describe`: a type's methods and topics, and who may use them.
+//! `granary describe`: a type's methods, topics and indexes, and who may use them.
 
 use clap::Args;
-use granary_api::modules::ModuleDetails;
-use granary_host::description::{Method, MethodKind, Topic, UserRule};
+use granary_host::description::{MethodKind, UserRule};
 
 use crate::address::segment;
 use crate::client::Client;
 use crate::document::Document;
 use crate::output::Format;
+use crate::row_schema::Described;
 use crate::{Failure, Target, escape};
 
-/// Show a type's methods and topics, and who may use them
+/// Show a type's methods, topics and indexes, and who may use them
 #[derive(Args, Debug)]
 pub(crate) struct Describe {
     /// Grain type
@@ -21,8 +21,6 @@ pub(crate) struct Describe {
     #[command(flatten)]
     target: Target,
 }
-
-type Described = ModuleDetails<Vec<Method>, Vec<Topic>>;
 
 impl Describe {
     pub(crate) fn run(self) -> Result<(), Failure> {
@@ -38,7 +36,7 @@ fn table(described: &Described) -> String {
         Some(rule) => format!("services, and {rule}"),
         None => "services".to_owned(),
     };
-    let methods = described.module.methods.iter().map(|method| {
+    let methods = described.details.module.methods.iter().map(|method| {
         let kind = match method.kind {
             _ if method.http => "http",
             MethodKind::Read => "read",
@@ -52,12 +50,32 @@ fn table(described: &Described) -> String {
         };
         (kind, escape::line(&format!("{}({params})", method.name)), callers)
     });
-    let topics = described.topics.iter();
+    let topics = described.details.topics.iter();
     let topics = topics.map(|topic| ("topic", escape::line(&topic.name), callers(&topic.users)));
-    let rows: Vec<_> = methods.chain(topics).collect();
+    let rows: Vec<_> = methods.chain(topics).chain(row_and_indexes(described)).collect();
     let width = rows.iter().map(|(_, name, _)| name.chars().count()).max().unwrap_or(0);
     let lines = rows
         .iter()
         .map(|(kind, name, callers)| format!("{kind:<6} {name:<width$}  {callers}"));
     Vec::from_iter(lines).join("\n")
+}
+
+fn row_and_indexes(described: &Described) -> Vec<(&'static str, String, String)> {
+    let Some(row) = &described.row else { return Vec::new() };
+    let properties = described.properties().unwrap_or_default();
+    let names = Vec::from_iter(properties.iter().map(|(name, _)| *name)).join(", ");
+    let first = ("row", escape::line(&format!("{{{names}}}")), "services".to_owned());
+    let indexes = row.indexes.iter().map(|index| {
+        let kind = if index.unique { "unique" } else { "index" };
+        let callers = match &index.users {
+            Some(rule) => escape::line(&format!("services, and {rule}")),
+            None => "services".to_owned(),
+        };
+        (
+            kind,
+            escape::line(&format!("{}({})", index.name, index.fields.join(", "))),
+            callers,
+        )
+    });
+    [first].into_iter().chain(indexes).collect()
 }

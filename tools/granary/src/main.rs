@@ -16,6 +16,7 @@ mod build;
 mod bulk_upgrade;
 mod call;
 mod change;
+mod changes;
 mod client;
 #[cfg(test)]
 mod command_reference;
@@ -35,7 +36,9 @@ mod early_answer;
 mod embedded;
 mod escape;
 mod export;
+mod feed;
 mod file;
+mod find;
 mod flags;
 mod footprint;
 mod fork;
@@ -43,6 +46,7 @@ mod grain_toml;
 mod history;
 mod http_limits;
 mod import;
+mod indexes;
 mod init_hook;
 mod inspect;
 mod interrupt;
@@ -70,6 +74,7 @@ mod resume;
 mod rm;
 mod rollback;
 mod rollout;
+mod row_schema;
 mod script;
 mod secret;
 mod send;
@@ -81,6 +86,7 @@ mod static_dir;
 mod status;
 mod streams;
 mod supervisor;
+mod sync;
 mod task_result;
 mod tasks;
 mod tls;
@@ -165,9 +171,17 @@ enum Verb {
     Bench(bench::Bench),
     /// Run a read method on every grain of a type and aggregate the results
     Query(query::Query),
+    /// Look up rows in an index
+    Find(Box<find::Find>),
+    /// Show whether a type's indexes are complete, and what they lack
+    Indexes(indexes::Indexes),
+    /// Print the rows of a type that have changed, as JSON lines with cursors
+    Changes(changes::Changes),
+    /// Keep a PostgreSQL table current with the rows of a type
+    Sync(sync::SyncTable),
     /// List grain types, or the keys of one type
     Ls(ls::Ls),
-    /// Show a type's methods and topics, and who may use them
+    /// Show a type's methods, topics and indexes, and who may use them
     Describe(describe::Describe),
     /// Show a grain's status or state
     Inspect(inspect::Inspect),
@@ -344,6 +358,10 @@ fn main() -> ExitCode {
         Verb::Deliveries(deliveries) => deliveries.run(),
         Verb::Bench(bench) => bench.run(),
         Verb::Query(query) => query.run(),
+        Verb::Find(find) => find.run(),
+        Verb::Indexes(indexes) => indexes.run(),
+        Verb::Changes(changes) => changes.run(),
+        Verb::Sync(sync) => sync.run(),
         Verb::Balance(balance) => balance.run(),
         Verb::Ls(ls) => ls.run(),
         Verb::Describe(describe) => describe.run(),
@@ -415,6 +433,11 @@ mod tests {
             "granary call counter/a get --json",
             "granary bench counter/a add n=1 --connections 8 --seconds 2 --keys 100 --json",
             "granary query player summary n=1 --reduce top(5) --path /score --where /level>2 --deadline 2s --json",
+            "granary find ticket byOwner ann -5 --gte -1.5 --lt 9 --desc --limit 5 --cursor -a --partial --json",
+            "granary find ticket byTag --prefix a --watch --count 1",
+            "granary indexes ticket --wait --json",
+            "granary changes ticket --cursor -a --follow",
+            "granary sync ticket postgres://h/d --table reports.tickets --once --json",
             "granary ls counter --prefix a --json",
             "granary ls player --where summary/level>2",
             "granary inspect counter/a --json",

@@ -61,28 +61,43 @@ impl Watch {
         let pair = |(name, json): (&String, &&RawValue)| format!("{}.json={}", segment(name), segment(json.get()));
         let query = by_name.iter().map(pair).collect::<Vec<_>>().join("&");
         let path = format!("/v1/watch/{}/{}?{query}", self.grain.segments(), segment(&self.method));
-        Printer::new(None, self.count).run(&client, &path)
+        watch(&client, &path, self.count, &print_line)
     }
 }
 
 impl Subscribe {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let path = format!("/v1/events/{}/{}", self.grain.segments(), segment(&self.topic));
-        Printer::new(self.cursor, self.count).run(&Client::new(&self.target), &path)
+        Printer::new(self.cursor, self.count, &print_line).run(&Client::new(&self.target), &path)
     }
 }
 
+/// Prints one value or event.
+type Print<'a> = &'a dyn Fn(&str) -> Result<(), Failure>;
+
+/// Prints the values of a live read or lookup, up to `count` of them.
+pub(crate) fn watch(client: &Client, path: &str, count: Option<u64>, print: Print<'_>) -> Result<(), Failure> {
+    Printer::new(None, count, print).run(client, path)
+}
+
+fn print_line(data: &str) -> Result<(), Failure> {
+    out!("{data}");
+    Ok(())
+}
+
 /// Prints a stream across reconnections.
-struct Printer {
+struct Printer<'a> {
+    print: Print<'a>,
     cursor: Option<String>,
     left: u64,
     /// A live read starts with its current value after each reconnection.
     last_value: Option<String>,
 }
 
-impl Printer {
-    fn new(cursor: Option<String>, count: Option<u64>) -> Printer {
+impl<'a> Printer<'a> {
+    fn new(cursor: Option<String>, count: Option<u64>, print: Print<'a>) -> Printer<'a> {
         Printer {
+            print,
             cursor,
             left: count.unwrap_or(u64::MAX),
             last_value: None,
@@ -132,7 +147,7 @@ impl Printer {
             // Only subscriptions have a cursor, and their events may repeat.
             None if self.cursor.is_none() && self.last_value.as_ref() == Some(&data) => {}
             None => {
-                out!("{data}");
+                (self.print)(&data)?;
                 (self.left, self.last_value) = (self.left - 1, Some(data));
             }
             Some("failed") => {

@@ -1,0 +1,212 @@
+//! `granary indexes`: the state of a type's indexes, and waiting until they are complete.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use granary_api::modules::UpgradeStatus;
+use granary_api::rows::{Duplicate, IndexStatus, Indexes as Status, Missing};
+use ureq::http::Method;
+
+use crate::address::segment;
+use crate::client::{Answer, Client};
+use crate::output::{Format, counted};
+use crate::progress::Progress;
+use crate::workers::{retrying, when_ready};
+use crate::{Failure, Target, escape, units};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+/// How long indexes may stand still if duplicates or stuck grains explain that. The report of those may be stale.
+const BLOCKED_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same without a known cause, so that a script never waits for ever.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Show whether a type's indexes are complete, and what they lack
+#[derive(Args, Debug)]
+pub(crate) struct Indexes {
+    /// Grain type
+    #[arg(value_name = "TYPE")]
+    kind: String,
+    /// Wait until all indexes are complete; fail if duplicates or stuck grains prevent that, or after two minutes without progress
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Indexes {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let client = Client::new(&self.target);
+        let mut answer = when_ready(|| fetch(&client, &self.kind))?;
+        let obstacle = match self.wait {
+            true => self.wait_until_complete(&client, &mut answer)?,
+            false => None,
+        };
+        let status: Status = answer.read()?;
+        self.format.print(&answer.text, || report(&status).join("\n"));
+        obstacle.map_or(Ok(()), |obstacle| Err(Failure::Refused(obstacle)))
+    }
+
+    /// Leaves the last status in `answer`. Returns why the indexes will not become complete, if so.
+    fn wait_until_complete(&self, client: &Client, answer: &mut Answer) -> Result<Option<String>, Failure> {
+        let progress = Progress::new(format!("waiting for the indexes of {}", self.kind));
+        let (mut last, mut advanced) = (None, Instant::now());
+        loop {
+            let status: Status = answer.read()?;
+            let Some(summary) = incomplete(&status) else {
+                return Ok(None);
+            };
+            let position = Some(position(&status));
+            if position != last {
+                (last, advanced) = (position, Instant::now());
+            }
+            if advanced.elapsed() >= BLOCKED_TIMEOUT
+                && let Some(obstacle) = obstacle(client, &status)
+            {
+                return Ok(Some(obstacle));
+            }
+            if advanced.elapsed() >= STALL_TIMEOUT {
+                let time = units::span(STALL_TIMEOUT);
+                return Ok(Some(format!("no progress for {time}: {summary}")));
+            }
+            progress.say(format!("indexing {}: {summary}", self.kind));
+            std::thread::sleep(INTERVAL);
+            *answer = retrying(|| fetch(client, &self.kind))?;
+        }
+    }
+}
+
+/// The line for a deploy that leaves indexes incomplete. `None` also for a type without a row, or an older host.
+pub(crate) fn note_after_deploy(client: &Client, kind: &str) -> Option<String> {
+    let status: Status = fetch(client, kind).ok()?.read().ok()?;
+    // The indexes of a new type are incomplete only for the moment that hosts take to create them.
+    let summary = incomplete(&status).filter(|_| status.revision > 1 || status.rows > 0)?;
+    Some(format!(
+        "indexes are still incomplete: {summary}; follow them with `granary indexes {kind} --wait`"
+    ))
+}
+
+/// Why an index is incomplete, on one line.
+pub(crate) fn reason(missing: &Missing) -> String {
+    let detail = escape::line(&missing.detail);
+    match missing.keys.is_empty() {
+        true => detail,
+        false => format!("{detail} (such as {})", keys(&missing.keys)),
+    }
+}
+
+fn fetch(client: &Client, kind: &str) -> Result<Answer, Failure> {
+    client.send(Method::GET, &format!("/v1/indexes/{}", segment(kind)), Vec::new())
+}
+
+/// What changes as long as the work advances. Not `progress` of an index that waits for grains, which new rows raise too.
+fn position(status: &Status) -> (u64, Vec<(bool, usize, Option<u64>)>) {
+    let of_index = |index: &IndexStatus| {
+        let built = lacks(index, "building").then(|| index.progress.to_bits());
+        (index.complete, index.duplicates.len(), built)
+    };
+    (status.outdated, status.indexes.iter().map(of_index).collect())
+}
+
+fn lacks(index: &IndexStatus, reason: &str) -> bool {
+    index.missing.iter().any(|missing| missing.reason == reason)
+}
+
+/// What the operator has to remove before the indexes can become complete.
+fn obstacle(client: &Client, status: &Status) -> Option<String> {
+    let kind = &status.kind;
+    let mut open = status.indexes.iter().filter(|index| !index.complete);
+    if let Some(index) = open.clone().find(|index| !index.duplicates.is_empty()) {
+        return Some(format!(
+            "the unique index `{}` has duplicates: change or delete all but one grain of each value",
+            escape::line(&index.name)
+        ));
+    }
+    let index = open.find(|index| lacks(index, "grains"))?;
+    let upgrade: UpgradeStatus = client.get(&format!("/v1/modules/{}/upgrade", segment(kind))).ok()?;
+    let stuck = upgrade.counts.stuck.max(upgrade.counts.failed);
+    (stuck > 0 && !upgrade.counts.running).then(|| {
+        format!(
+            "the index `{}` lacks {} that failed to upgrade: run `granary inspect {kind}/KEY` for the cause",
+            escape::line(&index.name),
+            counted(stuck, "grain")
+        )
+    })
+}
+
+/// The incomplete indexes with their progress; `None` if there are none.
+fn incomplete(status: &Status) -> Option<String> {
+    let open = status.indexes.iter().filter(|index| !index.complete);
+    let parts: Vec<String> = open
+        .map(|index| format!("{} ({})", escape::line(&index.name), state(index)))
+        .collect();
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+fn state(index: &IndexStatus) -> String {
+    match index.duplicates.is_empty() {
+        // Rounded down, so that an index that lacks rows never shows 100 %.
+        true => format!("{:.1} %", (index.progress * 1000.0).floor() / 10.0),
+        false => "has duplicates".to_owned(),
+    }
+}
+
+fn report(status: &Status) -> Vec<String> {
+    let mut head = format!(
+        "{} revision {}: {}",
+        status.kind,
+        status.revision,
+        counted(status.rows, "row")
+    );
+    head.extend((status.outdated > 0).then(|| format!(", {} from earlier revisions", status.outdated)));
+    let signature = |index: &IndexStatus| escape::line(&format!("{}({})", index.name, index.fields.join(", ")));
+    let widths = status.indexes.iter().map(|index| signature(index).chars().count());
+    let (width, mut lines) = (widths.max().unwrap_or(0), vec![head]);
+    for index in &status.indexes {
+        let kind = if index.unique { "unique" } else { "index" };
+        let state = match index.complete {
+            true => "complete".to_owned(),
+            false => format!("incomplete, {}", state(index)),
+        };
+        lines.push(format!("{kind:<6} {:<width$}  {state}", signature(index)));
+        lines.extend(index.missing.iter().map(|missing| format!("  {}", reason(missing))));
+        lines.extend(index.duplicates.iter().map(duplicate));
+    }
+    lines
+}
+
+fn duplicate(duplicate: &Duplicate) -> String {
+    let values = Vec::from_iter(duplicate.values.iter().map(|value| escape::line(value.get())));
+    format!("  {} is held by {}", values.join(", "), keys(&duplicate.keys))
+}
+
+fn keys(keys: &[String]) -> String {
+    Vec::from_iter(keys.iter().map(|key| escape::key(key))).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_says_what_each_index_lacks() {
+        let text = r#"{"type": "customer", "revision": 3, "rows": 10000, "outdated": 1, "indexes": [
+            {"name": "byAge", "fields": ["age"], "unique": false, "complete": false, "progress": 0.9999,
+             "missing": [{"reason": "grains", "detail": "1 grain is outdated", "keys": ["c\n9"]}], "duplicates": []},
+            {"name": "byEmail", "fields": ["email"], "unique": true, "complete": false, "progress": 1.0,
+             "missing": [], "duplicates": [{"values": ["a@example.com"], "keys": ["c-1", "c-7"]}]}]}"#;
+        let status: Status = serde_json::from_str(text).unwrap();
+        assert_eq!(
+            report(&status),
+            [
+                "customer revision 3: 10000 rows, 1 from earlier revisions",
+                "index  byAge(age)      incomplete, 99.9 %",
+                r#"  1 grain is outdated (such as "c\n9")"#,
+                "unique byEmail(email)  incomplete, has duplicates",
+                r#"  "a@example.com" is held by c-1, c-7"#,
+            ]
+        );
+        assert_eq!(incomplete(&status).unwrap(), "byAge (99.9 %), byEmail (has duplicates)");
+    }
+}

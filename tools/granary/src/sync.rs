@@ -1,0 +1,230 @@
+//! `granary sync`: applies a type's change feed to a PostgreSQL table. `docs/guides/sync.md` is its manual.
+//!
+//! All progress is in the database, so every failure is handled as a restart would be: connect, read the type's
+//! description, bring the table's columns in line with it, and continue from the stored cursor.
+
+mod batch;
+mod column_type;
+mod database;
+mod layout;
+mod table;
+mod values;
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use granary_api::rows::Changes;
+use granary_postgres::Config;
+use serde_json::json;
+use ureq::http::Method;
+
+use self::batch::Batch;
+use self::column_type::ColumnType;
+use self::database::Database;
+use self::layout::Properties;
+use self::table::{Table, TableName};
+use crate::address::segment;
+use crate::client::Client;
+use crate::feed::{self, Retries};
+use crate::output::{Format, counted, note};
+use crate::row_schema::Described;
+use crate::{Failure, Target, escape};
+
+/// The longest wait for changes, and so how often an idle sync records that it is current.
+const WAIT: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Keep a PostgreSQL table current with the rows of a type
+#[derive(Args, Debug)]
+pub(crate) struct SyncTable {
+    /// Grain type
+    #[arg(value_name = "TYPE")]
+    kind: String,
+    /// Database URL, such as `postgres://USER@HOST/DATABASE`. The `PG*` variables supply what it leaves out
+    #[arg(value_name = "URL", env = "GRANARY_SYNC_URL", hide_env_values = true)]
+    url: String,
+    /// Table to create and fill, as NAME or SCHEMA.NAME [default: the type's name, with `_` for `-`]
+    #[arg(long, value_name = "NAME")]
+    table: Option<String>,
+    /// Exit when the table is current, or after 30 seconds of failures
+    #[arg(long)]
+    once: bool,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// A running sync.
+struct Syncer<'a> {
+    command: &'a SyncTable,
+    client: Client,
+    name: TableName,
+    retries: Retries,
+    /// Rows written and deleted since the last report.
+    unreported: (u64, u64),
+    /// When that was, and whether the table was current.
+    reported: Option<(Instant, bool)>,
+    /// When values without a column were last mentioned.
+    warned: Option<Instant>,
+}
+
+/// What the table is built from.
+#[derive(PartialEq)]
+struct Revision {
+    number: u32,
+    properties: Properties,
+}
+
+impl SyncTable {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        // With the arguments swapped, the password would go to the host and into its error.
+        if self.kind.contains("://") {
+            return Err(Failure::Usage(
+                "expected the type first, and then the database URL".to_owned(),
+            ));
+        }
+        let config = Config::parse(&self.url, |name| std::env::var(name).ok());
+        let config = config.map_err(|why| Failure::Usage(format!("invalid database URL: {why}")))?;
+        let name = self.table.clone().unwrap_or_else(|| self.kind.replace('-', "_"));
+        let mut syncer = Syncer {
+            command: &self,
+            client: Client::new(&self.target),
+            name: TableName::parse(&name).map_err(Failure::Usage)?,
+            retries: Retries::new(self.once),
+            unreported: (0, 0),
+            reported: None,
+            warned: None,
+        };
+        let mut has_connected = false;
+        loop {
+            let result = Database::connect(&config, has_connected).and_then(|database| {
+                has_connected = true;
+                syncer.run(&database)
+            });
+            let Err(failure) = result else { return Ok(()) };
+            syncer.retries.wait(failure)?;
+            syncer.reported = None;
+        }
+    }
+}
+
+impl Syncer<'_> {
+    /// Returns only on a failure, or when `--once` is done.
+    fn run(&mut self, database: &Database) -> Result<(), Failure> {
+        let name = self.name.clone();
+        loop {
+            let revision = self.describe()?;
+            let table = Table::prepare(database, &name, &self.command.kind, &revision.properties)?;
+            if self.fill(table, &revision)? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Applies batches until `--once` is done (true), or the table has to be prepared again (false).
+    fn fill(&mut self, mut table: Table<'_>, revision: &Revision) -> Result<bool, Failure> {
+        let mut wait = Duration::ZERO;
+        loop {
+            let requested = Instant::now();
+            let changes = self.read(&table, wait)?;
+            // A type that was deleted and deployed again reuses its revision numbers, but resets the feed.
+            if (changes.revision != revision.number || changes.reset) && self.describe()? != *revision {
+                return Ok(false);
+            }
+            let ends_scan = (changes.reset || table.is_scanning()) && !changes.scanning;
+            let batch = Batch::new(table.columns(), &changes.changes);
+            let Some(deleted) = table.apply(&changes, &batch, requested)? else {
+                return Ok(false);
+            };
+            self.unreported = (self.unreported.0 + batch.written(), self.unreported.1 + deleted);
+            self.warn(&batch);
+            if table.is_ready_to_rename() {
+                return Ok(false);
+            }
+            let is_current = changes.current && !changes.scanning;
+            // The end of a scan has no lag to report, and the next response follows at once.
+            if is_current || !ends_scan {
+                self.report(&changes, is_current);
+            }
+            if is_current && self.command.once {
+                return Ok(true);
+            }
+            self.retries.succeed(&changes)?;
+            wait = if is_current { WAIT } else { Duration::ZERO };
+        }
+    }
+
+    fn describe(&self) -> Result<Revision, Failure> {
+        let kind = &self.command.kind;
+        let path = format!("/v1/modules/{}", segment(kind));
+        let described: Described = feed::accepted(self.client.answer(Method::GET, &path, Vec::new())?)?.read()?;
+        let properties = described.properties();
+        let properties = properties.ok_or_else(|| {
+            Failure::Refused(format!(
+                "the type `{kind}` has no row to sync: declare one, and deploy it"
+            ))
+        })?;
+        let typed = properties
+            .into_iter()
+            .map(|(name, schema)| (values::storable(name), ColumnType::of(schema)));
+        Ok(Revision {
+            number: described.details.module.revision,
+            properties: typed.collect(),
+        })
+    }
+
+    fn read(&self, table: &Table<'_>, wait: Duration) -> Result<Changes, Failure> {
+        let answer = feed::read(&self.client, &self.command.kind, table.cursor(), wait)?;
+        if !answer.status.is_success() && answer.code() == "bad_cursor" {
+            // Starting over would replace the table's rows, and the cause may be a wrong --host.
+            return Err(Failure::Refused(format!(
+                "the host refuses the stored cursor: {}\nCheck --host, or truncate the table {} to fill it again",
+                answer.refusal(),
+                self.name
+            )));
+        }
+        feed::accepted(answer)?.read()
+    }
+
+    fn warn(&mut self, batch: &Batch) {
+        let Some((key, property)) = batch.example_of_extra() else {
+            return;
+        };
+        if self.warned.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+            let (key, property) = (escape::key(key), escape::line(property));
+            note!("granary: warning: `{property}` of {key} fits no column; such values are kept in `_extra`");
+            self.warned = Some(Instant::now());
+        }
+    }
+
+    /// Reports at once that the table has first become current, and then now and then unless nothing happens.
+    fn report(&mut self, changes: &Changes, is_current: bool) {
+        let (written, deleted) = self.unreported;
+        let (at, was_current) = *self.reported.get_or_insert((Instant::now(), false));
+        let is_idle = is_current && was_current && written + deleted == 0;
+        let has_caught_up = is_current && !was_current;
+        if !has_caught_up && (is_idle || at.elapsed() < REPORT_INTERVAL) {
+            return;
+        }
+        let json = json!({
+            "written": written,
+            "deleted": deleted,
+            "current": is_current,
+            "scanning": changes.scanning,
+            "lag_ms": changes.lag_ms,
+        });
+        let state = match changes.lag_ms {
+            _ if changes.scanning => "scanning all rows".to_owned(),
+            _ if feed::is_unconfirmed(changes) => "changes may be missing; see `granary status`".to_owned(),
+            Some(lag) if is_current => format!("current, lag {lag} ms"),
+            Some(lag) => format!("behind, lag {lag} ms"),
+            None => "current".to_owned(),
+        };
+        let rows = counted(written, "row");
+        (self.command.format).print(json, || {
+            format!("{}: {rows} written, {deleted} deleted; {state}", self.name)
+        });
+        (self.unreported, self.reported) = ((0, 0), Some((Instant::now(), is_current)));
+    }
+}
