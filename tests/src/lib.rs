@@ -19,6 +19,7 @@ pub mod fetcher;
 pub mod flip;
 pub mod history;
 pub mod host;
+pub mod indexes;
 pub mod ledger;
 pub mod linearizable;
 pub mod mounts;

@@ -88,6 +88,12 @@ impl Member {
         self.profile.get_or_insert_default().name = name;
     }
 
+    /// Replaces the name, for any signed-in user.
+    #[users]
+    pub fn choose_name(&mut self, name: String) {
+        self.rename(Some(name));
+    }
+
     /// Adds to the score, and returns it.
     pub fn add(&mut self, n: i64) -> i64 {
         let profile = self.profile.get_or_insert_default();

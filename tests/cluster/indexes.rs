@@ -1,0 +1,83 @@
+//! Rows, indexes and the change feed on three hosts. The scenarios are in the test kit, and share a cluster to save time.
+
+mod embedded;
+
+use granary_tests::indexes::model::Model;
+use granary_tests::indexes::users::{self, Access};
+use granary_tests::indexes::{EVICTING, Members, deploys, feed, lists, lookups, unique};
+use granary_tests::{Cluster, Request, wait};
+use serde_json::json;
+
+/// Only an active grain can move, and these hosts may evict it again before the order arrives.
+fn migrate(cluster: &Cluster, key: &str, to: usize) {
+    let members = Members::on(&cluster.hosts, "member");
+    let order = json!({"type": "member", "key": key, "host": cluster.id(to)});
+    let order = Request::new("POST", "/v1/cluster/migrate").body(order.to_string());
+    wait::until_equal("the grain has moved", 200, || {
+        members.call(key, "touch", json!([])).expect(200);
+        cluster.hosts[0].owner().send(&order).status
+    });
+}
+
+#[test]
+fn every_host_finds_watches_and_guards_the_same_rows() {
+    let access = Access::generate();
+    let cluster = Cluster::start_with(3, &[&access.flags()[..], &EVICTING].concat());
+    let hosts = &cluster.hosts;
+    lookups::run_no_guest_code(hosts);
+    lookups::select_and_order_rows(hosts);
+    lookups::bad_rows_change_nothing(hosts);
+    feed::scans_and_then_follows(hosts);
+    users::see_only_what_the_rule_names(hosts, &access);
+    let members = Members::deployed(hosts, "member");
+    lookups::work_from_grains(&members);
+    unique::one_rival_wins(&members);
+    unique::values_are_freed(&members);
+    unique::early_claims_last_for_their_turn(&members);
+    unique::no_way_leads_to_a_duplicate(&members);
+    lists::follow_their_first_page(hosts);
+    deploys::a_new_unique_index_lists_duplicates(hosts);
+    deploys::a_deleted_type_leaves_no_row(hosts);
+    deploys::change_indexes_under_load(hosts);
+}
+
+#[test]
+fn lookups_and_the_feed_agree_with_a_model_while_hosts_come_and_go() {
+    let mut cluster = Cluster::start_with(3, &EVICTING);
+    let mut model = Model::deploy(&cluster.hosts);
+    model.round(&cluster.hosts, "new");
+    Members::on(&cluster.hosts, "member").until_evicted();
+    model.round(&cluster.hosts, "evicted");
+    for (number, key) in model.keys().enumerate() {
+        migrate(&cluster, key, number % 3);
+    }
+    model.round(&cluster.hosts, "migrated");
+
+    model.write(&cluster.hosts);
+    cluster.hosts[2].kill();
+    model.round(&cluster.hosts, "a host is down");
+    model.switch_revision(&cluster.hosts);
+    model.round(&cluster.hosts, "deployed without it");
+    cluster.hosts[2].start_again();
+    cluster.settle();
+    model.round(&cluster.hosts, "it is back, and has missed writes and the deploy");
+
+    cluster.join();
+    model.round(&cluster.hosts, "a host is joining");
+    cluster.settle();
+    model.switch_revision(&cluster.hosts);
+    model.round(&cluster.hosts, "rolled back on four hosts");
+
+    let drain = Request::new("POST", "/v1/cluster/drain");
+    cluster.hosts[1].owner().send(&drain).expect(202);
+    model.round(&cluster.hosts, "a host is draining");
+    let drained = cluster.id(1);
+    wait::until("the host has left", || {
+        let view = cluster.hosts[0].view();
+        let mut members = view["members"].as_array().unwrap().iter();
+        (!members.any(|it| it["host"] == drained && it["in_configuration"] == true)).then_some(())
+    });
+    assert!(cluster.hosts.remove(1).stop().success());
+    cluster.settle();
+    model.round(&cluster.hosts, "drained");
+}

@@ -1,0 +1,91 @@
+//! Rows, indexes and the change feed on one host. The scenarios are in the test kit, because clusters run them too.
+
+mod embedded;
+
+use granary_tests::Host;
+use granary_tests::indexes::model::Model;
+use granary_tests::indexes::users::{self, Access};
+use granary_tests::indexes::{EVICTING, Members, deploys, feed, lists, lookups, unique};
+
+#[test]
+fn lookups_select_order_and_page_rows_and_refuse_what_does_not_fit() {
+    lookups::select_and_order_rows(&[Host::start()]);
+}
+
+#[test]
+fn lookups_and_queries_of_the_row_method_run_no_guest_code() {
+    lookups::run_no_guest_code(&[Host::start_with(&EVICTING)]);
+}
+
+#[test]
+fn a_grain_finds_what_its_own_calls_have_written() {
+    lookups::work_from_grains(&Members::deployed(&[Host::start()], "member"));
+}
+
+#[test]
+fn a_row_that_fails_or_is_too_large_undoes_its_turn() {
+    lookups::bad_rows_change_nothing(&[Host::start()]);
+}
+
+#[test]
+fn the_feed_scans_and_then_follows_changes() {
+    feed::scans_and_then_follows(&[Host::start()]);
+}
+
+#[test]
+fn live_lists_follow_their_first_page_across_a_deploy() {
+    let access = Access::generate();
+    lists::follow_their_first_page(&[Host::start_with(&access.flags())]);
+}
+
+#[test]
+fn users_see_only_what_an_index_opens_to_them() {
+    let access = Access::generate();
+    users::see_only_what_the_rule_names(&[Host::start_with(&access.flags())], &access);
+}
+
+#[test]
+fn a_unique_value_never_has_two_holders() {
+    let hosts = [Host::start()];
+    let members = Members::deployed(&hosts, "member");
+    unique::one_rival_wins(&members);
+    unique::values_are_freed(&members);
+    unique::early_claims_last_for_their_turn(&members);
+    unique::no_way_leads_to_a_duplicate(&members);
+}
+
+#[test]
+fn a_deploy_under_load_adds_changes_and_drops_indexes() {
+    deploys::change_indexes_under_load(&[Host::start()]);
+}
+
+#[test]
+fn a_new_unique_index_is_complete_once_its_duplicates_are_gone() {
+    deploys::a_new_unique_index_lists_duplicates(&[Host::start()]);
+}
+
+#[test]
+fn a_type_that_is_deleted_and_deployed_again_has_no_old_row() {
+    deploys::a_deleted_type_leaves_no_row(&[Host::start()]);
+}
+
+#[test]
+fn lookups_and_the_feed_agree_with_a_model_across_crashes_and_deploys() {
+    let mut hosts = [Host::start_with(&EVICTING)];
+    let mut model = Model::deploy(&hosts);
+    model.round(&hosts, "new");
+    Members::on(&hosts, "member").until_evicted();
+    model.round(&hosts, "evicted");
+    model.write(&hosts);
+    hosts[0].kill();
+    hosts[0].start_again();
+    model.check(&hosts);
+    model.switch_revision(&hosts);
+    model.round(&hosts, "deployed");
+    // The crash interrupts the upgrades and the building of indexes.
+    model.switch_revision(&hosts);
+    hosts[0].kill();
+    hosts[0].start_again();
+    model.round(&hosts, "rolled back");
+    model.round(&hosts, "settled");
+}
