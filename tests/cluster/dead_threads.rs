@@ -20,11 +20,12 @@ const THREADS: [&str; 13] = [
     "net",
     "postgres",
 ];
-const TASKS: [&str; 13] = [
+const TASKS: [&str; 15] = [
     "cluster",
     "compaction",
     "heartbeat",
     "idle",
+    "indexes",
     "keys",
     "net-accept",
     "net-frames",
@@ -33,10 +34,11 @@ const TASKS: [&str; 13] = [
     "net-watchdog",
     "replies",
     "revisions",
+    "rows",
     "tables",
 ];
 /// Those that only one kind of storage has.
-const OF_POSTGRES: [&str; 4] = ["compaction", "heartbeat", "postgres", "tables"];
+const OF_POSTGRES: [&str; 5] = ["compaction", "heartbeat", "indexes", "postgres", "tables"];
 const OF_EMBEDDED: [&str; 1] = ["cluster-journal"];
 /// Threads of libraries, and the first thread: their death costs one request's work at most. Threads that write logs
 /// and output may stall or end without any harm to the service.
