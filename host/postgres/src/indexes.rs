@@ -29,7 +29,7 @@ pub(crate) use self::edits::Edits;
 use crate::error::Error;
 use crate::pool::{Class, Pool};
 use crate::schema;
-use crate::store::{Argument, argument, query};
+use crate::statement::{Argument, argument, query};
 
 /// How long a host must have had a layout before it drops what others have used. One that has just started may have
 /// an old layout from its cache, and after an outage everything looks unused.

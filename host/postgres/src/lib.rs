@@ -20,6 +20,7 @@ mod rows;
 mod schema;
 mod server_clock;
 mod snapshot;
+mod statement;
 mod statement_timeout;
 mod store;
 mod tls;

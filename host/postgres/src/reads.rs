@@ -14,7 +14,8 @@ use crate::error::Error;
 use crate::load::load;
 use crate::pool::Class;
 use crate::rows::{self, position};
-use crate::store::{Postgres, argument};
+use crate::statement::argument;
+use crate::store::Postgres;
 
 impl Postgres {
     /// Waits for a request. Must not be called from an asynchronous task.

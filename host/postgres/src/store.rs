@@ -6,7 +6,7 @@ use granary_core::id::{GrainId, GrainType, HostId, ModuleHash, Revision};
 use granary_protocol::configuration::config::Member;
 use granary_protocol::shared::{Request, Response};
 use granary_storage::{DueGrain, Enrolled, Heartbeat, Roster, RowSource, SharedStore, Snapshot, StoreFuture};
-use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 
 use crate::compaction::Compactor;
@@ -16,20 +16,14 @@ use crate::grains::Session;
 use crate::indexes::Indexes;
 use crate::pool::{Class, Pool, Stats};
 use crate::snapshot::Transaction;
+use crate::statement::{Argument, argument, query};
 use crate::{rows, schema};
-
-/// A value for a statement that runs on another thread.
-pub(crate) type Argument = (Box<dyn ToSql + Send + Sync>, Type);
 
 /// A PostgreSQL database with Granary's schema.
 pub struct Postgres {
     pub(crate) pool: Arc<Pool>,
     pub(crate) indexes: Arc<Indexes>,
     compactor: Arc<Compactor>,
-}
-
-pub(crate) fn argument(value: impl ToSql + Send + Sync + 'static, of: Type) -> Argument {
-    (Box::new(value), of)
 }
 
 impl Postgres {
@@ -87,18 +81,6 @@ impl Postgres {
         let found = self.query(statement, arguments);
         Box::pin(async move { Ok(convert(&found.await?)?) })
     }
-}
-
-pub(crate) async fn query(
-    client: Arc<Client>,
-    statement: &'static str,
-    arguments: Vec<Argument>,
-) -> Result<Vec<Row>, Error> {
-    let mut borrowed: Vec<(&(dyn ToSql + Sync), Type)> = Vec::new();
-    for (value, of) in &arguments {
-        borrowed.push((&**value, of.clone()));
-    }
-    Ok(client.query_typed(statement, &borrowed).await?)
 }
 
 impl SharedStore for Postgres {

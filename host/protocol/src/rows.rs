@@ -23,7 +23,7 @@ pub mod feed;
 pub mod key;
 pub mod layout;
 #[cfg(test)]
-mod model;
+mod model_tests;
 pub mod page;
 pub mod quorums;
 pub mod record;

@@ -17,7 +17,8 @@ use super::edits::{ROW, UNKNOWN, module_number};
 use super::{ids, index_ids, number, table_of};
 use crate::error::Error;
 use crate::rows::{self, damaged};
-use crate::store::{Argument, Postgres, argument};
+use crate::statement::{Argument, argument};
+use crate::store::Postgres;
 
 /// Records that one call of [`RowSource::outdated`] looks at.
 const OUTDATED_RECORDS: usize = 2000;

@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::load::{load, off_thread};
 use crate::pool::{Class, Pool};
 use crate::rows;
-use crate::store::argument;
+use crate::statement::argument;
 
 /// Well within the time after which `granary.is_unused` lets other hosts drop an index.
 const ROUND: Duration = Duration::from_secs(5);

@@ -237,7 +237,10 @@ impl Replica {
     fn forget(&mut self, grain: GrainId, ballot: Ballot, hash: CommitHash, out: &mut Vec<Output>) {
         // Until the slot is settled, its next replicas would ask the earlier ones too, and copy the grain back.
         let has_earlier = |it: &Assignment| it.sources.iter().any(|source| source.n < it.set.n);
-        let register = self.grains.get(grain).filter(|_| !self.assigned.as_ref().is_some_and(has_earlier));
+        let register = self
+            .grains
+            .get(grain)
+            .filter(|_| !self.assigned.as_ref().is_some_and(has_earlier));
         if register.is_some_and(|register| register.forgets(ballot, hash)) {
             self.drop_register(grain, out);
         }

@@ -100,7 +100,7 @@ impl Host {
     pub(super) fn sweep(&mut self, grain: usize) {
         if self.registers[grain].accepted.is_none() && self.store.records[grain].is_some() {
             let absence = Commit::absence(NAMES[grain].clone());
-            self.store.apply(grain, (absence, NOTHING), self.store.revision);
+            self.store.apply(grain, (absence, NOTHING));
         }
     }
 

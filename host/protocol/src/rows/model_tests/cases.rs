@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::lookups::Consumer;
 use super::plans::{ALL_REPLACED, LAYOUTS, ONE_REPLACED, Stage, THIRD_ADDED, TWO_REPLACED};
-use super::service::Consumer;
 use super::world::Event::{ContinueTurn, Install, Learn, Replicate};
 use super::world::World;
 use crate::rows::key::Kind;

@@ -10,16 +10,16 @@ mod activations;
 mod cases;
 mod history;
 mod hosts;
+mod lookups;
 mod plans;
 mod rounds;
-mod service;
 mod store;
 mod turns;
 mod world;
 
 use self::history::{Version, unique_values};
+use self::lookups::Consumer;
 use self::plans::{GRAINS, plan};
-use self::service::Consumer;
 use self::world::{Event, Gap, World};
 use super::rules::{BROKEN, Rule};
 
