@@ -218,9 +218,8 @@ fn is_retryable(failure: &CallFailure) -> bool {
 /// The seconds after which a new try may help, for codes where waiting helps.
 fn retry_after_seconds(code: Code) -> Option<&'static str> {
     match code {
-        Code::MailboxFull | Code::Quota | Code::Overloaded | Code::NoQuorum | Code::Moved | Code::InProgress => {
-            Some("1")
-        }
+        Code::MailboxFull | Code::Quota | Code::Overloaded => Some("1"),
+        Code::NoQuorum | Code::Moved | Code::InProgress | Code::Incomplete => Some("1"),
         Code::IdempotencyFull | Code::OutboxFull | Code::TooManyTasks => Some("10"),
         Code::DiskReserve => Some("30"),
         _ => None,

@@ -98,7 +98,6 @@ replays! {
     database_chunks: "chunk";
     commits_and_patches: "commit";
     query_conditions: "condition";
-    rows_and_cursors: "row";
     cron_expressions: "cron";
     crypto_requests: "crypto";
     effects: "effects";
@@ -111,6 +110,7 @@ replays! {
     modules: "module";
     pooled_instances: "pool";
     outgoing_requests: "request";
+    rows_and_cursors: "row";
     secret_files: "secret";
     settings: "settings";
     socket_messages: "socket";

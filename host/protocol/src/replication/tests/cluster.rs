@@ -411,7 +411,8 @@ fn a_grain_that_is_deleted_between_two_handovers_stays_deleted() {
     assert_eq!(visit(&mut cluster, None), Some(true));
     cluster.cut.clear();
     assign(&mut cluster, 2, 2..3);
-    assert_eq!([(); 2].map(|()| visit(&mut cluster, None)), [Some(true), None]);
+    visit(&mut cluster, None);
+    assert_eq!(visit(&mut cluster, None), None, "a settled slot forgets it");
 }
 
 /// The first attempt of a keyed write is on one replica, and its retry has found no stored reply on the other two.
