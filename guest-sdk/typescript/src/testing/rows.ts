@@ -32,7 +32,13 @@ export class Rows {
   }
 
   /** Gives a grain the row of this instance, unless that fails. */
-  replace(grain: Grain, revision: Revision, instance: Instance, caller: Caller, isUpgrade = false): Failure | undefined {
+  replace(
+    grain: Grain,
+    revision: Revision,
+    instance: Instance,
+    caller: Caller,
+    isUpgrade = false,
+  ): Failure | undefined {
     return orFailure(() => {
       const row = evaluate(grain, revision, instance);
       for (const index of this.#indexesOf(revision)) if (row) index.entriesOf(row);
