@@ -52,7 +52,7 @@ fn an_upgrade_may_bring_a_duplicate_into_a_new_index() {
         (&*missing[0].reason, missing[0].keys.concat()),
         ("duplicates", "ae".into())
     );
-    assert_eq!(code(initials.equals(&'a').one()), "duplicate");
+    assert_eq!(code(initials.equals('a').one()), "duplicate");
 }
 
 #[derive(Default, Serialize, Deserialize)]
