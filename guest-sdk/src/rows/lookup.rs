@@ -255,7 +255,7 @@ impl<'c, R: DeserializeOwned> Lookup<'c, R> {
     #[doc = include_str!("example.txt")]
     /// let ann = ctx.find::<Player>().by_name().equals("ann").one()?.unwrap();
     /// assert_eq!((ann.key.as_str(), ann.row.score), ("1", 7));
-    /// assert!(ctx.find::<Player>().by_team().equals("red").one().unwrap_err().is_duplicate());
+    /// assert!(ctx.find::<Player>().by_team().equals("red").one().is_err_and(|it| it.is_duplicate()));
     /// # Ok::<(), CallError>(())
     /// ```
     ///
