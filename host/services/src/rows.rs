@@ -1,6 +1,6 @@
 //! Lookups, unique values and the change feed. The rules are in [`granary_protocol::rows`].
 //!
-//! The host that gets a request asks the replicas ([`replicas`]) and merges their answers ([`pages`]). With a shared
+//! The host that gets a request asks the replicas (`replicas`) and merges their answers (`pages`). With a shared
 //! store it asks only that.
 //!
 //! **Not here:** evaluating rows (`granary_runtime`), storing them (`granary_storage`), live lists (`streams`).
