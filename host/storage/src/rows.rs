@@ -8,7 +8,7 @@
 //! always before a read. So a read sees exactly the durable commits, and never waits for the log.
 //!
 //! All of this is derived from the grains' states. The tree is synced before a checkpoint frees the log, and a start queues
-//! the log's rows again. After any error the tree is discarded and loaded anew from the grains.
+//! the log's rows again. After any error the tree is discarded and rebuilt from the grains.
 //!
 //! **Not here:** what a record is and which entries it has (`granary_protocol::rows`).
 

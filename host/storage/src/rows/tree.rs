@@ -33,7 +33,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const ROWS_DIR: &str = "rows";
 const CURRENT: &str = "current";
 const SYNCS: &str = "syncs";
-/// A tree of another format is not migrated, but loaded anew.
+/// A tree of another format is not migrated, but rebuilt.
 const FORMAT: u32 = 1;
 /// With the memtables, this is all the memory that the tree takes, however many rows it has.
 const CACHE_BYTES: u64 = 32 << 20;

@@ -80,14 +80,18 @@ impl Mirror {
         }
         let only =
             |these: &Rows, others: &Rows| Rows::from_iter(these.iter().filter(|it| !others.contains(it)).cloned());
-        let (lacking, surplus) = (only(exported, &synced), only(&synced, exported));
-        if lacking.is_empty() && surplus.is_empty() {
+        let (lacking, unexpected) = (only(exported, &synced), only(&synced, exported));
+        if lacking.is_empty() && unexpected.is_empty() {
             return Ok(());
         }
         Err(format!(
             "the synced table lacks {} of the export and has {} instead; {}",
             Value::from_iter(lacking.into_iter().map(|(key, row)| format!("{key} {}", row["note"]))),
-            Value::from_iter(surplus.into_iter().map(|(key, row)| format!("{key} {}", row["note"]))),
+            Value::from_iter(
+                unexpected
+                    .into_iter()
+                    .map(|(key, row)| format!("{key} {}", row["note"]))
+            ),
             self.last_output()
         ))
     }
