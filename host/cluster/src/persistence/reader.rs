@@ -65,7 +65,7 @@ fn read(storage: &dyn Storage, name: &GrainName) -> Option<GrainState> {
     match storage.load(name) {
         Ok(stored) => {
             // The receiver skips the rows of the commits before this state. Lookups allow for that only if two
-            // replicas have the state.
+            // replicas have the state. A grain whose row was removed shows no trace of it but its effects.
             if let Some(stored) = stored.as_ref().filter(|it| it.system.effects.is_some()) {
                 storage.wait_for(stored.lsn);
             }

@@ -289,8 +289,8 @@ impl Ledger {
     pub(crate) fn accept_awaited(&mut self, turn: TurnEffects, caller: &mut Option<(GrainName, WaitId)>) -> bool {
         // Editing the state while the turn still shares it would copy all of it.
         drop(turn.base);
-        if turn.row.is_some() {
-            self.set_row(turn.row, false);
+        if let Some(row) = turn.row {
+            self.set_row(Some(*row), false);
         }
         self.accept_fetches(turn.fetches);
         if let Some(events) = turn.events {

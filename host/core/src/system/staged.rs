@@ -39,7 +39,7 @@ pub struct TurnEffects {
     pub(super) sockets: Option<Box<StagedSockets>>,
     pub(super) webhooks: BTreeMap<CallId, Option<Webhook>>,
     /// What the row method has returned after the turn.
-    pub row: Option<Row>,
+    pub row: Option<Box<Row>>,
     /// The task that the turn is a step of, unless the turn starts it.
     pub step: Option<TaskId>,
     /// Whether the turn is for a message whose result a task waits for.

@@ -135,7 +135,7 @@ impl Grain {
 
     fn end_with(&mut self, json: &str) {
         let mut effects = self.machine.begin_turn();
-        effects.row = Some(row(json));
+        effects.row = Some(row(json).into());
         self.machine.stage(effects);
         self.end(TurnEnd::Done(Outcome::Value(b"ok".to_vec())));
     }
