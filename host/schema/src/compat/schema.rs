@@ -155,6 +155,11 @@ impl Comparison<'_> {
         }
         let (keyword, one, values) = match (giver.get("enum"), giver.get("type")) {
             (Some(Value::Array(values)), _) => ("enum", "const", values),
+            // The finding shows the whole list, not only the type that does not fit.
+            (_, Some(Value::Array(types))) if !types.iter().all(|it| has_type(taker, it.as_str())) => {
+                self.changed(at, "`type`", giver.get("type"), taker.get("type"));
+                return true;
+            }
             (_, Some(Value::Array(types))) => ("type", "type", types),
             _ => return false,
         };
@@ -180,7 +185,15 @@ impl Comparison<'_> {
                     self.would_fit(giver, &rest, at, depth + 1) && self.would_fit(giver, part, at, depth + 1)
                 }
             });
-            if !takes {
+            let others = Vec::from_iter(parts.iter().filter(|part| part["type"] != "null"));
+            let sole = match others[..] {
+                [only] if !takes && giver["type"] == "object" => merged(self.taker_root, &rest, only),
+                _ => None,
+            };
+            if let Some(sole) = sole {
+                // An object that may be `null` is compared like any other, so that findings name its properties.
+                self.fits(giver, &sole, at, depth + 1);
+            } else if !takes {
                 let what = match self.side {
                     Side::Argument | Side::Stored => format!("{} is no longer accepted", shown(Some(giver))),
                     Side::Result => format!("{} is new", shown(Some(giver))),

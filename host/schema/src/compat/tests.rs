@@ -66,6 +66,32 @@ fn apart(one: Value, other: Value) {
     }
 }
 
+#[test]
+fn a_finding_names_all_types_of_a_list() {
+    let (text, nullable) = (json!({ "type": "string" }), json!({ "type": ["string", "null"] }));
+    let [found] = &result(&text, &nullable)[..] else {
+        panic!("expected one finding")
+    };
+    assert!(
+        found.ends_with(r#"`type` was `"string"` and is now `["string","null"]`"#),
+        "{found}"
+    );
+}
+
+#[test]
+fn a_finding_names_the_property_of_an_object_that_may_be_null() {
+    let row = |kind: &str| {
+        let object =
+            json!({ "type": "object", "properties": { "city": { "type": "string" }, "karma": { "type": kind } } });
+        json!({ "anyOf": [{ "type": "null" }, object] })
+    };
+    let found = result(&row("integer"), &row("string"));
+    assert!(
+        matches!(&found[..], [only] if only.contains("karma") && !only.contains("city")),
+        "{found:?}"
+    );
+}
+
 /// Callers see no difference.
 #[track_caller]
 fn alike(one: Value, other: Value) {
