@@ -65,6 +65,18 @@ fn a_new_unique_index_is_complete_once_its_duplicates_are_gone() {
 }
 
 #[test]
+fn a_dry_run_finds_unique_values_that_would_collide() {
+    let hosts = [Host::start()];
+    deploys::a_dry_run_finds_values_that_would_collide(&hosts);
+    // No grain has the value yet that both of these would get.
+    let members = Members::deployed(&hosts, "twins");
+    members.set("left", Some("ann "), "red", 1);
+    members.set("right", Some("ann  "), "red", 1);
+    let report = members.try_second();
+    assert_eq!(report["failed"], 1, "{report}");
+}
+
+#[test]
 fn a_type_that_is_deleted_and_deployed_again_has_no_old_row() {
     deploys::a_deleted_type_leaves_no_row(&[Host::start()]);
 }

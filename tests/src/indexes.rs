@@ -148,6 +148,12 @@ impl<'a> Members<'a> {
         self.until_current(self.deploy("member-2", "?allow_breaking=true").expect(201));
     }
 
+    /// The report of a dry run of `member-2`.
+    pub fn try_second(&self) -> Value {
+        let request = Request::new("POST", format!("/v1/modules/{}/dry-run?allow_breaking=true", self.kind));
+        self.send(&request.body(built::module_bytes("member-2"))).value()
+    }
+
     /// Goes back to the previous revision, and waits until every host knows of that.
     pub fn roll_back(&self) {
         let path = format!("/v1/modules/{}/rollback?allow_breaking=true", self.kind);

@@ -127,8 +127,18 @@ fn a_grain_that_is_left_behind_is_reported(members: &Members<'_>) {
     assert_eq!(texts(items(&completeness["failures"]), "key"), ["stuck"]);
     assert!(completeness["per_cent"].as_f64().unwrap() < 100.0, "{completeness}");
 
+    // The grain may have any value of the new unique index, so nobody can be given one.
+    let path = "/v1/grains/changing/sue/rename";
+    let refusal = members.send(&Request::new("POST", path).body(r#"["Sue"]"#));
+    assert!(
+        refusal.problem(503, "overloaded")["detail"]
+            .to_string()
+            .contains("upgraded")
+    );
+
     members.delete("stuck");
     members.until_complete();
+    members.call("sue", "rename", json!(["Sue"])).expect(200);
     assert_eq!(status(members, "by_initial")["progress"], 1.0);
     assert_eq!(members.keys("by_initial", json!({"equals": [null]})).len(), IDLE);
 }
@@ -168,6 +178,25 @@ pub fn a_new_unique_index_lists_duplicates(hosts: &[Host]) {
     members.until_complete();
     assert_eq!(status(&members, "by_note")["duplicates"], json!([]));
     assert_eq!(members.keys("by_initial", json!({})), ["a", "b", "d"]);
+}
+
+/// A dry run finds the grain whose new row would have another one's unique value.
+pub fn a_dry_run_finds_values_that_would_collide(hosts: &[Host]) {
+    let members = Members::deployed(hosts, "trimmed");
+    for (key, name) in [("holder", "ann"), ("spaced", "ann "), ("free", "bob ")] {
+        members.set(key, Some(name), "red", 1);
+    }
+    let report = members.try_second();
+    let [failure] = items(&report["failures"]) else {
+        panic!("{report}")
+    };
+    assert_eq!(json!([failure["key"], failure["code"]]), json!(["spaced", "duplicate"]));
+    assert!(
+        failure["reason"].as_str().unwrap().contains("`trimmed/holder`"),
+        "{report}"
+    );
+    // It has claimed nothing.
+    members.set("late", Some("bob"), "red", 1);
 }
 
 /// A type that is deleted and deployed again starts without rows or taken values.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, HostId, Revision};
-use granary_runtime::activation::try_upgrade;
+use granary_runtime::activation::{TriedValues, try_upgrade};
 use granary_runtime::modules::{Deployment, Switch, TypeRevisions};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
@@ -133,7 +133,7 @@ impl UpgradeService {
         options: DryRunOptions,
     ) -> Result<DryRun, CallFailure> {
         let deadline = Instant::now() + options.timeout;
-        let mut report = DryRun::default();
+        let (mut report, mut values) = (DryRun::default(), TriedValues::default());
         let kind = revisions.kind();
         // Volatile grains may exist only in memory.
         let in_memory: BTreeSet<_> = self.host.catalog.uncommitted_keys(kind).into_iter().collect();
@@ -161,7 +161,7 @@ impl UpgradeService {
                     report.skip("the timeout expired");
                     return Ok(report);
                 }
-                let trial = Box::pin(try_upgrade(&self.host.catalog, revisions, &grain, target));
+                let trial = Box::pin(try_upgrade(&self.host.catalog, revisions, &grain, target, &mut values));
                 match timeout_at(deadline + GRACE, trial).await {
                     Ok(Ok(trial)) => report.record(grain.key.as_str(), trial),
                     Ok(Err(failure)) => report.skip(&failure.detail),

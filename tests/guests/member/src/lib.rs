@@ -49,7 +49,7 @@ impl Member {
         self.profile.clone()
     }
 
-    /// The member's profile with its initial, and without an empty note.
+    /// The member's profile with its initial, and without an empty note or spaces around its name.
     #[cfg(feature = "second")]
     #[row(
         unique(by_name(name)),
@@ -63,7 +63,7 @@ impl Member {
         let profile = self.profile.clone()?;
         let first = profile.name.as_ref().and_then(|name| name.chars().next());
         Some(Row {
-            name: profile.name,
+            name: profile.name.map(|name| name.trim().to_owned()),
             team: profile.team,
             score: profile.score,
             tags: profile.tags,

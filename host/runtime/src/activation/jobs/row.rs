@@ -4,6 +4,7 @@
 
 mod claims;
 mod functions;
+mod trial;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,10 +14,11 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId};
 use granary_core::system::{ROW_LIMIT, Row, TurnEffects, UniqueValue};
 use granary_protocol::rows::layout::{Index, IndexId, Members};
-use granary_schema::description::RowContract;
+use granary_schema::description::{Contract, RowContract};
 
 pub(super) use self::claims::Claimer;
 pub(super) use self::functions::{ROWS_TYPE, function};
+pub use self::trial::TriedValues;
 use super::answer::{result_alone, turn_end, turn_failure};
 use super::log_only::LogOnly;
 use crate::activation::Parts;
@@ -36,12 +38,13 @@ pub(super) async fn after_turn(
     let old = effects.committed_row().cloned();
     let result = async {
         let row = evaluate(&grain.parts, (&grain.name, id), resident, old.as_deref()).await?;
-        let values = new_values(grain, old.as_deref(), row.as_ref(), &[]);
+        // The current revision's indexes count, whichever one the grain runs.
+        let values = new_values(&grain.revisions.current().contract, old.as_deref(), row.as_ref(), &[]);
         claimer.claim(grain, values).await.map(|()| row)
     };
     match result.await {
         Ok(row) => {
-            effects.row = row.map(|row| with_chosen(grain, row));
+            effects.row = row.map(|row| with_chosen(grain, row).into());
             Ok(())
         }
         Err(failure) => {
@@ -74,32 +77,32 @@ pub(in crate::activation) async fn of_new_memory(
         waiting: &[],
         names_holder: true,
     };
-    claimer
-        .claim(grain, new_values(grain, old, row.as_ref(), &exempt))
-        .await?;
+    let values = new_values(&grain.revisions.current().contract, old, row.as_ref(), &exempt);
+    claimer.claim(grain, values).await?;
     Ok(row.map(|row| with_chosen(grain, row)))
 }
 
 /// The new unique indexes that an upgrade brings a grain into. It claims nothing there, because its values are not new
 /// to the application: if two grains have the same one, the index's check lists them. After that check every grain claims.
 async fn joined_indexes(grain: &Grain, old: Option<&Row>) -> Result<Vec<IndexId>, CallFailure> {
-    let (current, before) = (
-        grain.revisions.current(),
-        old.and_then(|it| Members::of(it.json.as_deref()?)),
-    );
+    let (current, mut joined) = (grain.revisions.current(), Vec::new());
+    for index in unique_indexes_without(&current.contract, old) {
+        let (finder, kind) = (grain.parts.row_finder()?, grain.name.kind.clone());
+        let is_checked = finder.is_checked(kind, index.clone(), CLAIM_TIMEOUT).await?;
+        joined.extend((!is_checked).then_some(index.id));
+    }
+    Ok(joined)
+}
+
+/// The unique indexes for which a row of an earlier revision lacks the fields.
+fn unique_indexes_without<'a>(contract: &'a Contract, old: Option<&Row>) -> Vec<&'a Index> {
+    let before = old.and_then(|it| Members::of(it.json.as_deref()?));
     let was_in = |index: &Index| match &before {
         Some(before) => index.values(before).is_ok(),
         None => old.is_some_and(|old| old.shape != 0),
     };
-    let mut joined = Vec::new();
-    for index in current.contract.row.iter().flat_map(|row| &row.indexes) {
-        if index.is_unique && !was_in(index) {
-            let (finder, kind) = (grain.parts.row_finder()?, grain.name.kind.clone());
-            let is_checked = finder.is_checked(kind, index.clone(), CLAIM_TIMEOUT).await?;
-            joined.extend((!is_checked).then_some(index.id));
-        }
-    }
-    Ok(joined)
+    let indexes = contract.row.iter().flat_map(|row| &row.indexes);
+    indexes.filter(|index| index.is_unique && !was_in(index)).collect()
 }
 
 fn with_chosen(grain: &Grain, row: Row) -> Row {
@@ -185,8 +188,8 @@ fn checked(contract: &RowContract, json: &str) -> Result<Arc<str>, String> {
     Ok(json.into())
 }
 
-/// The unique values that `new` has and `old` has not. The current revision's indexes count, whichever one the grain runs.
-fn new_values(grain: &Grain, old: Option<&Row>, new: Option<&Row>, exempt: &[IndexId]) -> Vec<UniqueValue> {
+/// The unique values that `new` has and `old` has not.
+fn new_values(contract: &Contract, old: Option<&Row>, new: Option<&Row>, exempt: &[IndexId]) -> Vec<UniqueValue> {
     let (old_json, new_json) = (
         old.and_then(|it| it.json.as_deref()),
         new.and_then(|it| it.json.as_deref()),
@@ -194,8 +197,7 @@ fn new_values(grain: &Grain, old: Option<&Row>, new: Option<&Row>, exempt: &[Ind
     let Some(new_json) = new_json.filter(|_| new_json != old_json) else {
         return Vec::new();
     };
-    let current = grain.revisions.current();
-    let indexes = current.contract.row.iter().flat_map(|row| &row.indexes);
+    let indexes = contract.row.iter().flat_map(|row| &row.indexes);
     let mut indexes = indexes.filter(|index| index.is_unique).peekable();
     let Some(after) = indexes.peek().and_then(|_| Members::of(new_json)) else {
         return Vec::new();

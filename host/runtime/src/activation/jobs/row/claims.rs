@@ -8,6 +8,7 @@ use granary_core::id::{GrainId, GrainKey, GrainName};
 use granary_core::system::{CLAIM_LIMIT, UniqueValue};
 use granary_core::time::Time;
 use granary_protocol::rows::layout::IndexId;
+use granary_schema::description::Contract;
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -135,21 +136,27 @@ impl Claimer<'_> {
                 return Err(CallFailure::before(Code::Overloaded, detail));
             }
         };
-        let (current, id) = (grain.revisions.current(), IndexId::of(value).map(|(id, _)| id));
-        let index = current.contract.indexes().find(|(_, index)| Some(index.id) == id);
-        let (name, fields) = index.map_or(("", String::new()), |(it, _)| (&it.name, it.fields.join("` and `")));
-        let (holder, error) = match self.names_holder {
-            true => (
-                format!("`{}/{key}`", grain.name.kind),
-                json!({ "index": name, "holder": key.as_str() }),
-            ),
-            false => ("another grain".to_owned(), json!({ "index": name })),
-        };
-        let detail = format!("{holder} already has this `{fields}`, which the index `{name}` makes unique");
-        Err(CallFailure {
-            error: Some(error.to_string().into_bytes()),
-            ..CallFailure::before(Code::Duplicate, detail)
-        })
+        let holder = self.names_holder.then(|| GrainName::new(grain.name.kind.clone(), key));
+        Err(duplicate(&grain.revisions.current().contract, value, holder))
+    }
+}
+
+/// The refusal of a value that another grain has.
+pub(super) fn duplicate(contract: &Contract, value: &[u8], holder: Option<GrainName>) -> CallFailure {
+    let id = IndexId::of(value).map(|(id, _)| id);
+    let index = contract.indexes().find(|(_, index)| Some(index.id) == id);
+    let (name, fields) = index.map_or(("", String::new()), |(it, _)| (&it.name, it.fields.join("` and `")));
+    let (holder, error) = match holder {
+        Some(holder) => (
+            format!("`{holder}`"),
+            json!({ "index": name, "holder": holder.key.as_str() }),
+        ),
+        None => ("another grain".to_owned(), json!({ "index": name })),
+    };
+    let detail = format!("{holder} already has this `{fields}`, which the index `{name}` makes unique");
+    CallFailure {
+        error: Some(error.to_string().into_bytes()),
+        ..CallFailure::before(Code::Duplicate, detail)
     }
 }
 

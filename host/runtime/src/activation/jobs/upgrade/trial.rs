@@ -12,7 +12,7 @@ use super::limits::step_cpu;
 use super::loading::Loader;
 use super::{Converted, REQUEST, before, convert_in_time};
 use crate::activation::jobs::load::Before;
-use crate::activation::jobs::row;
+use crate::activation::jobs::row::{self, TriedValues};
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
 use crate::activation::{Catalog, Parts};
@@ -37,9 +37,10 @@ pub async fn try_upgrade(
     revisions: &TypeRevisions,
     grain: &GrainName,
     target: &Arc<Deployment>,
+    values: &mut TriedValues,
 ) -> Result<Trial, CallFailure> {
     let mut is_pinned = false;
-    let trial = try_state(catalog, revisions, (grain, &mut is_pinned), target).await?;
+    let trial = try_state(catalog, revisions, (grain, &mut is_pinned), (target, values)).await?;
     Ok(if is_pinned { Trial::Held(Box::new(trial)) } else { trial })
 }
 
@@ -47,7 +48,7 @@ async fn try_state(
     catalog: &Catalog,
     revisions: &TypeRevisions,
     (grain, is_pinned): (&GrainName, &mut bool),
-    target: &Arc<Deployment>,
+    (target, values): (&Arc<Deployment>, &mut TriedValues),
 ) -> Result<Trial, CallFailure> {
     let parts: &Parts = &catalog.parts;
     let mut room = reservation::of_instance(&parts.budget).await?;
@@ -78,6 +79,7 @@ async fn try_state(
         // The earlier state comes back whole, even if the older code could not load the newer one.
         return Ok(Trial::Unneeded);
     }
+    let old_row = stored.as_ref().and_then(|stored| stored.system.row().cloned());
     let mut deltas = stored.map(|stored| stored.parts).unwrap_or_default();
     deltas.extend(unsaved);
     reservation::charge(&mut room, &deltas, 0)?;
@@ -94,7 +96,9 @@ async fn try_state(
         let mut converted = convert_in_time(loader, Some(revisions), target, old)
             .await
             .map_err(|(failure, _)| failure)?;
-        row::evaluate(parts, (grain, REQUEST), &mut converted.loaded.resident, None).await?;
+        let row = row::evaluate(parts, (grain, REQUEST), &mut converted.loaded.resident, None).await?;
+        let rows = (old_row.as_deref(), row.as_ref());
+        values.add(parts, (grain, &target.contract), rows).await?;
         Ok::<_, CallFailure>(converted)
     };
     let failure = match converted.await {
