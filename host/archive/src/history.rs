@@ -21,6 +21,8 @@ pub enum At {
     Seq(Seq),
     /// The newest one made at or before this time, in Unix milliseconds.
     Time(u64),
+    /// The newest one in the recovery point with this number.
+    Point(u64),
 }
 
 /// A commit without its contents.
@@ -110,6 +112,7 @@ impl Archive {
                 At::Position(position) => commit.position == position,
                 At::Seq(seq) => commit.seq == seq,
                 At::Time(time_ms) => commit.time_ms <= time_ms,
+                At::Point(point) => commit.position.point <= point,
             };
             found = found.or(is_match.then_some(commit.position));
             start = found.map(|_| commit.position.point);

@@ -3,6 +3,7 @@
 
 mod changes;
 mod images;
+mod restore_duplicates;
 mod restore_live;
 
 use std::sync::Arc;
@@ -174,7 +175,7 @@ impl HistoryService {
                 let seq = rebuilt.stored.head.seq;
                 Ok(Some((self.image_of(rebuilt).await?, seq)))
             }
-            (Some(_), _) | (None, At::Time(_)) => Ok(None),
+            (Some(_), _) | (None, At::Time(_) | At::Point(_)) => Ok(None),
             (None, _) => {
                 let detail = format!(
                     "the archive has no such commit of `{grain}`: `granary history` lists those that it has, and new \

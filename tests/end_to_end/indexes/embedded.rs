@@ -5,9 +5,12 @@ use std::process::Command;
 
 use granary_tests::cli::{granary, run};
 use granary_tests::flip::flip_in;
+use granary_tests::indexes::Members;
 use granary_tests::indexes::model::Model;
+use granary_tests::past::archived;
 use granary_tests::recovery::{resume, start_restored};
 use granary_tests::{Host, built};
+use serde_json::{Value, json};
 
 type Damage = fn(&Path);
 
@@ -32,6 +35,65 @@ fn a_restore_keeps_the_rows_and_resets_the_feed() {
     assert_eq!(model.table.resets, 2);
     resume(&new[0]);
     model.round(&new, "restored");
+}
+
+#[test]
+fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
+    let archive = tempfile::tempdir().unwrap();
+    let flags = [
+        "--archive",
+        archive.path().to_str().unwrap(),
+        "--archive-interval",
+        "100ms",
+    ];
+    let hosts = [Host::start_with(&flags)];
+    let (host, members) = (&hosts[0], Members::deployed(&hosts, "member"));
+    let name = |key: &str, name: usize| members.set(key, Some(&format!("n{name:03}")), "red", 1);
+    let rows = || members.rows("by_name", json!({}));
+    // More grains than a page of a restore has.
+    let keys = Vec::from_iter((0..270).map(|number| format!("k{number:03}")));
+    keys.iter().enumerate().for_each(|(at, key)| name(key, at));
+    let (then, before, export) = (archived(host, "member"), rows(), host.scratch().join("export"));
+    std::fs::write(&export, granary(host, &["export", "member"]).ok()).unwrap();
+    let restore = |code| {
+        let words = [
+            "restore",
+            "--type",
+            "member",
+            "--at",
+            &then,
+            "--delete-new",
+            "--yes",
+            "--json",
+        ];
+        let ended = granary(host, &words);
+        let report: Value = serde_json::from_str(&ended.expect(code).stdout).unwrap();
+        (
+            ["replaced", "recreated", "deleted", "failed"].map(|it| report[it].clone()),
+            ended.stderr,
+        )
+    };
+
+    members.delete("k000");
+    name("new", 0);
+    // Each of these takes the value of the one before it.
+    name("k245", 999);
+    (246..270).for_each(|at| name(&keys[at], at - 1));
+    assert_eq!(restore(0).0, [269, 1, 1, 0]);
+    assert_eq!(rows(), before);
+
+    name("k001", 999);
+    (2..12).for_each(|at| name(&keys[at], at - 1));
+    granary(host, &["import", "member", export.to_str().unwrap(), "--overwrite"]).ok();
+    assert_eq!(rows(), before);
+
+    // A swap cannot be undone one grain at a time.
+    for (key, value) in [("k001", 999), ("k002", 1), ("k001", 2)] {
+        name(key, value);
+    }
+    let (counts, errors) = restore(1);
+    assert_eq!(counts, [268, 0, 0, 2]);
+    assert!(errors.contains("`member/k002` already has") && errors.contains("delete that grain first"));
 }
 
 #[test]

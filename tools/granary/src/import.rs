@@ -134,10 +134,12 @@ fn send(client: &Client, path: &str, mut batch: Vec<Line>) -> Result<ImportRepor
             refused.line = line.map_or(0, |line| line.number);
         }
         let retries = report.failures.iter().any(|refused| refused.grain.retryable) && backoff.wait();
+        // A line that was imported may have freed the unique value of another one.
+        let may_be_free = |code: &str| code == "duplicate" && report.imported > 0;
         let (again, failures): (Vec<_>, Vec<_>) = report
             .failures
             .into_iter()
-            .partition(|refused| retries && refused.grain.retryable);
+            .partition(|refused| retries && refused.grain.retryable || may_be_free(&refused.grain.code));
         batch.retain(|line| again.iter().any(|refused| refused.line == line.number));
         whole.imported += report.imported;
         whole.skipped += report.skipped;

@@ -23,7 +23,7 @@ const PAGE_TIME: Duration = Duration::from_secs(5);
 const CONCURRENCY: usize = 32;
 const CONCURRENT_BYTES: usize = 32 << 20;
 /// How long a grain is retried while its host is busy or failing over.
-const RETRY_TIME: Duration = Duration::from_secs(15);
+pub(super) const RETRY_TIME: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// How to restore.
@@ -124,6 +124,8 @@ impl HistoryService {
         }
         while steps.finish_one().await {}
         steps.report.failures.sort_by(|a, b| a.0.cmp(&b.0));
+        self.retry_duplicates((kind, point.number), options, &mut steps.report)
+            .await;
         Ok(RestoreReport {
             point_ms: Some(point.time_ms),
             next: end,
