@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::batch::{PlannedResult, result_schema};
 use super::folder::Folder;
 use super::reduction::{Fold, Reduction};
+use super::shape::Shape;
 use super::{Query, QueryOrder};
 use crate::rows::{Gaps, Read, Reading, RowService};
 
@@ -142,10 +143,8 @@ fn fold(deployment: &Deployment, reduction: &Reduction, rows: Vec<PageRow>, unco
         .row
         .as_ref()
         .expect("only a type with a row has such a query");
-    let (folder, mut result) = (
-        Folder::new(reduction, result_schema(deployment, &contract.method)),
-        PlannedResult::new(reduction),
-    );
+    let schema = result_schema(deployment, &contract.method);
+    let (folder, mut result) = (Folder::new(reduction, schema), PlannedResult::new(reduction));
     let paths = reduction.conditions.iter().map(|it| it.path()).chain(&reduction.group);
     let paths = paths.chain(
         [&reduction.path]
@@ -157,14 +156,18 @@ fn fold(deployment: &Deployment, reduction: &Reduction, rows: Vec<PageRow>, unco
         .properties
         .keys()
         .filter(|name| paths.iter().any(|path| path.first().is_none_or(|it| it == *name)));
-    let needed = Vec::from_iter(needed);
+    let needed = Vec::from_iter(needed.map(|name| (name, Shape::new(schema).child(name))));
     for row in rows {
         let Some(key) = row.entry.key() else { continue };
-        // A sum over a new property would otherwise be too low, and still claim to be complete.
+        // A sum over a new or changed property would otherwise be too low, and still claim to be complete.
         let members = (row.shape != contract.shape).then(|| Members::of(&row.json)).flatten();
-        match members.and_then(|members| needed.iter().find(|name| members.get(name).is_none())) {
-            Some(name) => {
-                let detail = format!("the grain's row has no `{name}` until it is upgraded");
+        match members.and_then(|members| {
+            let is_outdated =
+                |name: &str, shape: &Shape<'_>| members.get(name).is_none_or(|it| !shape.admits(it.get()));
+            needed.iter().find(|(name, shape)| is_outdated(name, shape))
+        }) {
+            Some((name, _)) => {
+                let detail = format!("the grain's row has no `{name}` of the current type until it is upgraded");
                 result.add(&folder, &key, Err(CallFailure::before(Code::Incomplete, detail)));
             }
             None => result.add_value(&folder, &key, &row.json),

@@ -70,6 +70,22 @@ impl<'a> Shape<'a> {
         self.is_always("array", |node| node["uniqueItems"] == true)
     }
 
+    /// Whether the part may have a value of this JSON type. `null` and a schema that names no type always pass.
+    pub(super) fn admits(&self, json: &str) -> bool {
+        let of_value = |value: &Value| json_type(&value.to_string());
+        let mut types = self.nodes.iter().flat_map(|node| {
+            let declared = node["type"]
+                .as_array()
+                .map_or(std::slice::from_ref(&node["type"]), Vec::as_slice);
+            let declared = declared.iter().filter_map(Value::as_str);
+            let constants = node["enum"].as_array().into_iter().flatten().chain(node.get("const"));
+            let constants = constants.filter(|_| node.get("type").is_none());
+            (declared.map(|name| if name == "integer" { "number" } else { name })).chain(constants.map(of_value))
+        });
+        let found = json_type(json);
+        found == "null" || types.clone().next().is_none() || types.any(|name| name == found)
+    }
+
     /// Whether some alternative has the property, and no other alternative of the same JSON type lacks it. Fixed
     /// words, such as an enum's unit variants, are no such alternative.
     fn is_always(&self, kind: &str, has: impl Fn(&Value) -> bool) -> bool {
@@ -83,12 +99,43 @@ impl<'a> Shape<'a> {
     }
 }
 
+fn json_type<'a>(json: &str) -> &'a str {
+    match json.as_bytes().first() {
+        Some(b'"') => "string",
+        Some(b'[') => "array",
+        Some(b'{') => "object",
+        Some(b't' | b'f') => "boolean",
+        Some(b'n') => "null",
+        _ => "number",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
     use crate::query::Path;
+
+    #[test]
+    fn a_value_of_an_earlier_type_is_not_admitted() {
+        for (schema, admitted) in [
+            (json!({"type": "integer"}), vec!["5", "null"]),
+            (
+                json!({"anyOf": [{"type": "null"}, {"enum": ["a"]}]}),
+                vec![r#""5""#, "null"],
+            ),
+            (json!({"type": ["array", "boolean"]}), vec!["[5]", "true", "null"]),
+            (json!(true), vec!["5", r#""5""#, "[5]", "true", "null"]),
+        ] {
+            let all = ["5", r#""5""#, "[5]", "true", "null"].into_iter();
+            assert_eq!(
+                Vec::from_iter(all.filter(|json| Shape::new(&schema).admits(json))),
+                admitted,
+                "{schema}"
+            );
+        }
+    }
 
     #[test]
     fn decimals_are_found_wherever_a_schema_puts_them() {
