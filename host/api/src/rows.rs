@@ -65,6 +65,9 @@ reports! {
         pub revision: u32,
         pub rows: u64,
         pub outdated: u64,
+        /// Whether hosts are still reading the stored grains, so that both counts may be too low.
+        #[serde(default)]
+        pub counting: bool,
         pub indexes: Vec<IndexStatus>,
     }
 

@@ -119,6 +119,7 @@ fn indexes(kind: &str) -> Value {
         "revision": { "type": "integer" },
         "rows": { "type": "integer" },
         "outdated": { "type": "integer", "description": "The grains whose row an earlier revision wrote" },
+        "counting": { "type": "boolean", "description": "Hosts are still reading the stored grains, so both counts may be too low" },
         "indexes": list(&index),
     }));
     json!({ "get": {

@@ -91,8 +91,8 @@ pub enum Unfit {
     #[error("`{0}` is not a list of at most {LIST_LIMIT} elements")]
     List(String),
     /// The values exceed [`VALUES_LIMIT`].
-    #[error("the indexed values have more than {VALUES_LIMIT} bytes")]
-    Long,
+    #[error("with `{0}`, an index's values have more than {VALUES_LIMIT} bytes")]
+    Long(String),
 }
 
 /// The top-level properties of a row, in their order.
@@ -211,6 +211,8 @@ impl Values {
         encoded.ok_or_else(|| Unfit::Kind(field.name.clone(), field.kind))?;
         self.has_null |= self.bytes[start] == NULL;
         // The limit is on what users count, without the bytes that mark each of up to eight values.
-        (self.bytes.len() <= VALUES_LIMIT + 64).then_some(()).ok_or(Unfit::Long)
+        (self.bytes.len() <= VALUES_LIMIT + 64)
+            .then_some(())
+            .ok_or_else(|| Unfit::Long(field.name.clone()))
     }
 }

@@ -15,7 +15,7 @@ use granary_protocol::rows::record::Content;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::gaps::incomplete;
+use super::gaps::{Audience, incomplete};
 use super::replicas::{AwaitChange, ListChanges, Reach, Round};
 use super::{Gaps, Reading, RowService, cursors};
 use crate::local_host::RPC_TIMEOUT;
@@ -105,7 +105,7 @@ impl RowService {
                 return Ok(Cursor::scanning(&round.topology.holders, ends));
             }
             if Instant::now() >= until {
-                return Err(incomplete(&round.shortfall().missing(kind, false)));
+                return Err(incomplete(&round.shortfall().missing(kind, Audience::Service)));
             }
             // A type's rows are loaded a moment after its deploy.
             tokio::time::sleep(WAIT_SLICE / 50).await;
@@ -131,7 +131,7 @@ impl RowService {
         // A grain without a row method is listed once it has been upgraded.
         read.gaps.lacking = 0;
         if !read.gaps.is_empty() {
-            return Err(incomplete(&read.gaps.missing(kind, false)));
+            return Err(incomplete(&read.gaps.missing(kind, Audience::Service)));
         }
         let rows = read
             .page
@@ -201,7 +201,7 @@ impl RowService {
                     unconfirmed,
                     ..Gaps::default()
                 }
-                .missing(kind, false),
+                .missing(kind, Audience::Service),
             ));
         }
         *cursor = next;

@@ -44,52 +44,76 @@ impl Gaps {
         self.unconfirmed.extend(other.unconfirmed);
     }
 
-    /// End users get neither keys nor counts.
-    pub(crate) fn missing(&self, kind: &GrainType, is_for_user: bool) -> Vec<Missing> {
+    pub(crate) fn missing(&self, kind: &GrainType, audience: Audience) -> Vec<Missing> {
         let mut missing = Vec::new();
-        let mut note = |reason: &str, (what, advice): (&str, String), keys: &mut dyn Iterator<Item = &GrainKey>| {
-            let keys = keys.take(if is_for_user { 0 } else { LACKING_KEYS });
-            missing.push(Missing {
-                reason: reason.to_owned(),
-                detail: if is_for_user {
-                    what.to_owned()
-                } else {
-                    format!("{what}: {advice}")
-                },
-                keys: keys.map(|key| key.as_str().to_owned()).collect(),
-            });
-        };
-        let (status, follow) = (
-            || "check `granary status`".to_owned(),
-            format!("see `granary indexes {kind}`"),
-        );
+        let (status, progress) = ("check `granary status`", audience.see_indexes(kind));
         if self.lacks_hosts {
-            let advice = self
-                .error
-                .as_ref()
-                .map_or_else(status, |it| format!("{it}; {}", status()));
-            note(
-                "hosts",
-                ("too few replicas have responded", advice),
-                &mut std::iter::empty(),
-            );
+            let advice = match &self.error {
+                Some(error) if error.ends_with(status) => error.clone(),
+                Some(error) => format!("{error}; {status}"),
+                None => status.to_owned(),
+            };
+            missing.push(audience.tell("hosts", "too few replicas have responded", Some(&advice), []));
         }
         if self.is_building {
-            note(
-                "building",
-                ("the index is still being built", follow.clone()),
-                &mut std::iter::empty(),
-            );
+            missing.push(audience.tell("building", "the index is still being built", progress.as_deref(), []));
         }
         if self.lacking > 0 {
             let what = "some grains have not been upgraded to a revision whose row has the index's fields";
-            note("grains", (what, follow), &mut self.lacking_keys.iter());
+            missing.push(audience.tell("grains", what, progress.as_deref(), &self.lacking_keys));
         }
         if !self.unconfirmed.is_empty() {
             let what = "the replicas of some grains disagree, and those grains have not responded";
-            note("unconfirmed", (what, status()), &mut self.unconfirmed.iter());
+            missing.push(audience.tell("unconfirmed", what, Some(status), &self.unconfirmed));
         }
         missing
+    }
+}
+
+/// Who is told why an index is incomplete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// An end user, or a grain that may pass the error on to one. It gets neither keys nor advice.
+    User,
+    Service,
+    /// Whoever runs `granary indexes`, and so need not be sent there.
+    Status,
+}
+
+impl Audience {
+    /// Says why a unique index is incomplete although no row is missing.
+    pub(super) fn duplicates(self, kind: &GrainType, are_known: bool) -> Missing {
+        let what = match are_known {
+            true => "some grains had the same value before the index was unique",
+            false => "the index has not been checked for duplicates yet",
+        };
+        self.tell("duplicates", what, self.see_indexes(kind).as_deref(), [])
+    }
+
+    fn see_indexes(self, kind: &GrainType) -> Option<String> {
+        (self == Audience::Service).then(|| format!("see `granary indexes {kind}`"))
+    }
+
+    fn tell<'a>(
+        self,
+        reason: &str,
+        what: &str,
+        advice: Option<&str>,
+        keys: impl IntoIterator<Item = &'a GrainKey>,
+    ) -> Missing {
+        let (advice, count) = match self {
+            Audience::User => (None, 0),
+            _ => (advice, LACKING_KEYS),
+        };
+        Missing {
+            reason: reason.to_owned(),
+            detail: advice.map_or_else(|| what.to_owned(), |advice| format!("{what}: {advice}")),
+            keys: keys
+                .into_iter()
+                .take(count)
+                .map(|key| key.as_str().to_owned())
+                .collect(),
+        }
     }
 }
 

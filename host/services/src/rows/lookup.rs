@@ -15,7 +15,7 @@ use granary_storage::RESPONSE_BYTES;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::gaps::incomplete;
+use super::gaps::{Audience, incomplete};
 use super::{Gaps, Reading, RowService, cursors};
 
 const DEFAULT_ROWS: usize = 100;
@@ -187,7 +187,8 @@ impl RowService {
                 _ => break,
             }
         }
-        let mut missing = gaps.missing(kind, lookup.visible.is_some());
+        let audience = lookup.visible.as_ref().map_or(Audience::Service, |_| Audience::User);
+        let mut missing = gaps.missing(kind, audience);
         if !missing.is_empty() {
             metrics.incomplete_lookups.inc();
             if !lookup.is_partial {
@@ -197,9 +198,7 @@ impl RowService {
             let doubt = self
                 .doubt_uniqueness(&lookup.deployment, &lookup.index, &checked, reading.wait_until)
                 .await;
-            missing.extend(
-                doubt.map(|duplicates| super::unique::missing(kind, duplicates.is_some(), lookup.visible.is_some())),
-            );
+            missing.extend(doubt.map(|duplicates| audience.duplicates(kind, duplicates.is_some())));
         }
         let page = Page {
             rows: rows.into_iter().filter_map(|row| lookup.shown(row)).collect(),

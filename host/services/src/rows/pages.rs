@@ -105,6 +105,27 @@ impl RowService {
         }
     }
 
+    /// What the hosts say about an index, without its entries. It waits for an incomplete one until `wait_until`.
+    pub(super) async fn index_state(
+        self: &Arc<Self>,
+        kind: &GrainType,
+        index: &Index,
+        wait_until: Instant,
+        deadline: Instant,
+    ) -> Result<Read, CallFailure> {
+        let reading = Reading {
+            kind: kind.clone(),
+            index: index.clone(),
+            // No entry begins with a zero.
+            range: Range::prefix(&[0]),
+            limit: 1,
+            wait_until,
+            waits_for_grains: true,
+            deadline,
+        };
+        self.scan(&reading).await
+    }
+
     /// The last durable contents of these grains, and the grains for which there is no telling.
     pub(super) async fn confirm(
         self: &Arc<Self>,

@@ -6,48 +6,34 @@ use std::time::Duration;
 use granary_api::rows::{IndexStatus, Indexes};
 use granary_core::api::CallFailure;
 use granary_core::id::GrainType;
-use granary_protocol::rows::page::Range;
+use granary_protocol::rows::layout::IndexId;
+use granary_storage::TableStatus;
 use tokio::time::Instant;
 
-use super::gaps::incomplete;
+use super::RowService;
+use super::gaps::{Audience, incomplete};
 use super::replicas::{CountRows, Reach};
-use super::{Reading, RowService, unique};
+use super::unique::CHECK_WAIT;
 use crate::local_host::RPC_TIMEOUT;
 
-/// How long the status waits for indexes that are about to be built, and then for the checks of unique ones.
+/// How long the status waits for indexes that are about to be built.
 const BUILD_WAIT: Duration = Duration::from_millis(200);
-const CHECK_WAIT: Duration = Duration::from_secs(2);
 
 impl RowService {
     pub async fn status(self: &Arc<Self>, kind: &GrainType) -> Result<Indexes, CallFailure> {
         let (deployment, now) = (self.deployment(kind).await?, Instant::now());
         let mut indexes = Vec::new();
         for (spec, index) in deployment.contract.indexes() {
-            let reading = Reading {
-                kind: kind.clone(),
-                index: index.clone(),
-                // No entry begins with a zero, so only the index's state comes back.
-                range: Range::prefix(&[0]),
-                limit: 1,
-                wait_until: now + BUILD_WAIT,
-                waits_for_grains: true,
-                deadline: now + CHECK_WAIT + RPC_TIMEOUT,
-            };
-            let read = self.scan(&reading).await?;
-            let (mut missing, mut duplicates) = (read.gaps.missing(kind, false), Vec::new());
+            let deadline = Instant::now() + RPC_TIMEOUT;
+            let read = self.index_state(kind, index, now + BUILD_WAIT, deadline).await?;
+            let (mut missing, mut duplicates) = (read.gaps.missing(kind, Audience::Status), Vec::new());
+            let until = Instant::now() + CHECK_WAIT;
             if index.is_unique
                 && missing.is_empty()
-                && let Some(found) = self
-                    .doubt_uniqueness(&deployment, index, &read.checked, now + CHECK_WAIT)
-                    .await
+                && let Some(found) = self.doubt_uniqueness(&deployment, index, &read.checked, until).await
             {
-                missing.push(unique::missing(kind, found.is_some(), false));
+                missing.push(Audience::Status.duplicates(kind, found.is_some()));
                 duplicates = found.unwrap_or_default();
-            }
-            for entry in &mut missing {
-                // Whoever reads this has followed that advice.
-                let advice = format!(": see `granary indexes {kind}`");
-                entry.detail = entry.detail.trim_end_matches(&advice).to_owned();
             }
             let status = IndexStatus {
                 name: spec.name.clone(),
@@ -66,7 +52,7 @@ impl RowService {
             .await?;
         // While all hosts are building, the indexes say so. Otherwise a count of 0 would be a lie.
         if round.answers.is_empty() && round.unready.is_empty() {
-            return Err(incomplete(&round.shortfall().missing(kind, false)));
+            return Err(incomplete(&round.shortfall().missing(kind, Audience::Service)));
         }
         let tables = || round.answers.iter().flatten();
         let rows = round.estimate(tables().map(|table| table.rows));
@@ -80,7 +66,9 @@ impl RowService {
             let share = 1.0 - round.estimate(left) as f64 / rows.max(1) as f64;
             status.progress = (share.clamp(0.0, 0.999) * 1000.0).floor() / 1000.0;
         }
+        let is_loaded = |table: &TableStatus| table.indexes.get(&IndexId::PRIMARY).is_some_and(|(it, _)| it.is_built);
         Ok(Indexes {
+            counting: !round.unready.is_empty() || !tables().all(is_loaded),
             kind: kind.to_string(),
             revision: deployment.revision.0,
             rows,

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use granary_api::rows::{Duplicate, Missing};
+use granary_api::rows::Duplicate;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, Revision};
 use granary_core::system::{Contest, Stance, UniqueValue};
@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::gaps::incomplete;
+use super::gaps::{Audience, incomplete};
 use super::replicas::{CountRows, Reach, SetChecked};
 use super::{Reading, RowService};
 use crate::local_host::RPC_TIMEOUT;
@@ -30,7 +30,7 @@ const DUPLICATES: usize = 100;
 const REST: Duration = Duration::from_millis(500);
 const REST_FACTOR: u32 = 10;
 /// For how long after the beginning of a check callers wait for its result.
-const CHECK_WAIT: Duration = Duration::from_secs(1);
+pub(super) const CHECK_WAIT: Duration = Duration::from_secs(1);
 
 /// The last check of each index that has needed one.
 #[derive(Debug, Default)]
@@ -100,8 +100,14 @@ impl RowService {
             }
             // Any grain that a new index lacks may have the value. Once it is checked, such a grain has to claim too.
             let lacks_others = read.gaps.lacking > u64::from(read.gaps.lacking_keys.contains(&claimant.key));
-            if !read.gaps.is_covered() || lacks_others && read.checked.iter().all(Option::is_none) {
-                return Err(incomplete(&read.gaps.missing(kind, true)));
+            if !read.gaps.is_covered() {
+                return Err(incomplete(&read.gaps.missing(kind, Audience::User)));
+            }
+            if lacks_others && read.checked.iter().all(Option::is_none) {
+                let detail = format!(
+                    "a new unique index takes no values until all grains are upgraded (see `granary indexes {kind}`)"
+                );
+                return Err(CallFailure::before(Code::Incomplete, detail));
             }
             for key in read
                 .page
@@ -181,12 +187,9 @@ impl RowService {
         index: &Index,
         deadline: Instant,
     ) -> Result<bool, CallFailure> {
-        // No entry begins with a zero, so only the index's state comes back.
-        let mut state = reading(kind, index, &[0], deadline);
-        (state.wait_until, state.waits_for_grains) = (Instant::now(), false);
-        let read = self.scan(&state).await?;
+        let read = self.index_state(kind, index, Instant::now(), deadline).await?;
         match read.gaps.lacks_hosts {
-            true => Err(incomplete(&read.gaps.missing(kind, true))),
+            true => Err(incomplete(&read.gaps.missing(kind, Audience::User))),
             false => Ok(read.checked.iter().any(Option::is_some)),
         }
     }
@@ -213,7 +216,7 @@ impl RowService {
             (whole.wait_until, whole.deadline) = (Instant::now(), soon());
             let read = self.page(&whole).await?;
             if !read.gaps.is_empty() {
-                return Err(incomplete(&read.gaps.missing(kind, false)));
+                return Err(incomplete(&read.gaps.missing(kind, Audience::Service)));
             }
             for row in &read.page.rows {
                 match &mut last {
@@ -292,21 +295,4 @@ fn shown_values(index: &Index, row: &PageRow) -> Option<Vec<Box<RawValue>>> {
             })
     });
     shown.collect()
-}
-
-/// Says why a unique index is incomplete although no row is missing.
-pub(super) fn missing(kind: &GrainType, has_duplicates: bool, is_for_user: bool) -> Missing {
-    let what = match has_duplicates {
-        true => "some grains had the same value before the index was unique",
-        false => "the index has not been checked for duplicates yet",
-    };
-    Missing {
-        reason: "duplicates".to_owned(),
-        detail: if is_for_user {
-            what.to_owned()
-        } else {
-            format!("{what}: see `granary indexes {kind}`")
-        },
-        keys: Vec::new(),
-    }
 }
