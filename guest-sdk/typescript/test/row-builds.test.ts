@@ -95,6 +95,15 @@ test('an invalid index fails the build', () => {
   assert.throws(() => build(untyped("i: { fields: ['a'], uniqe: true }"), '2'), /`uniqe` is not among the options/);
 });
 
+test('testing the result of `findOne` without `await` fails the build', () => {
+  const call = "ctx.findOne(A, 'byName', '')";
+  for (const body of [`return ${call} !== null;`, `return !${call};`, `const found = ${call}; return !found;`]) {
+    assert.throws(() => build(script(`${INDEXES} get() { ${body} }`), '2'), /a\.ts:4: .* returns a promise/);
+  }
+  const awaited = `async get() { const found = ${call}; return !(await found) || (await ${call}) === null; }`;
+  assert.ok(fs.existsSync(build(script(`${INDEXES} ${awaited}`), '2')));
+});
+
 test('a lookup that cannot fit its index fails the build', () => {
   for (const [call, message] of [
     ["find(A, 'byNam')", /a\.ts:4: in `ctx.find`, `A` has no index `byNam`: it has byName, byKind/],

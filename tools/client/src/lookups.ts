@@ -55,6 +55,8 @@ export class Index<I extends IndexType = AnyIndex> {
     // Without `equals`, the lookup would return any grain.
     if (!Array.isArray(values) || values.length === 0)
       throw invalid('`one` takes an array with a value for each field');
+    // So would `null`, which is exempt from uniqueness.
+    if (values.includes(null)) throw invalid('`null` is no unique value: use `find` for the rows that have it');
     let found: KeyedRow<I['row']> | null = null;
     for await (const next of this.#rows(plain({ equals: values, limit: 2 }), options)) {
       if (found && found.key !== next.key) {

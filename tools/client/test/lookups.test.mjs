@@ -83,6 +83,7 @@ test('big integers and dates are sent exactly, and values that JSON would lose a
     await assert.rejects(index.find(lookup), { code: 'bad_arguments' });
   }
   await assert.rejects(index.one([]), { code: 'bad_arguments' });
+  await assert.rejects(index.one([null]), { code: 'bad_arguments' });
   await assert.rejects(index.one(), { code: 'bad_arguments' });
   assert.throws(() => index.all({ partial: true }), { code: 'bad_arguments' });
   assert.deepEqual(host.bodies, [{ equals: ['9223372036854775807', null], gt: '1970-01-01T00:00:00.001Z' }]);
