@@ -1,7 +1,7 @@
 //! The latency of a page of an index against that of a read call, on one connection and beside writes.
 //!
-//! Pages start at random places in the index that the writes change, and the writes go to random grains. The reads go
-//! to resident grains only: activations would slow them down and so flatter the pages.
+//! Pages start at random places in the index that the writes change. Reads and writes go to resident grains only:
+//! activations would fill a small machine's cores, slow the reads down, and so flatter the pages.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -58,7 +58,7 @@ pub(super) fn measure(effort: Effort, tickets: &Tickets) -> Outcome<Latencies> {
             let written = open::run(&Offer {
                 to,
                 call: write,
-                keys: Keys::Even(grains),
+                keys: Keys::Even(grains.min(HOT_KEYS)),
                 rate: WRITES_PER_SECOND,
                 connections: 64,
                 warm_up,
