@@ -105,6 +105,51 @@ fn the_table_equals_an_export_after_crashes_of_all_three_and_a_deploy() {
 }
 
 #[test]
+fn once_waits_for_the_upgrades_after_a_deploy_and_fails_if_a_grain_is_stuck() {
+    if !postgres::is_there("once_waits_for_the_upgrades_after_a_deploy_and_fails_if_a_grain_is_stuck") {
+        return;
+    }
+    let (server, host) = (Postgres::start(), Host::start());
+    let database = server.create();
+    host.deploy("member");
+    for number in 0..50 {
+        set(
+            &host,
+            &format!("k{number}"),
+            json!([format!("n{number}"), "red", 1, [], ""]),
+        );
+    }
+    set(&host, "stuck", json!(["n0 ", "red", 1, [], ""]));
+    let deploy = Request::new("PUT", "/v1/modules/member?allow_breaking=true");
+    (host.client().send(&deploy.body(built::module_bytes("member-2")))).expect(201);
+    let sync = || granary(&host, &["sync", "member", &server.url(&database), "--once"]);
+    let stuck = sync();
+    assert!(
+        stuck.expect(1).stderr.contains("1 grain failed to upgrade"),
+        "{stuck:?}"
+    );
+    let counts = "SELECT count(*), count(initial) FROM member";
+    assert_eq!(server.sql(&database, counts), "51|50");
+    granary(&host, &["rm", "member/stuck"]).ok();
+    sync().ok();
+    assert_eq!(server.sql(&database, counts), "50|50");
+}
+
+fn another_cluster_fills_only_an_empty_table(server: &Postgres, database: &str, own: &Host) {
+    let (other, url) = (Host::start(), server.url(database));
+    other.deploy("member");
+    set(&other, "z", json!(["Zoe", "blue", 1, [], ""]));
+    let refused = granary(&other, &["sync", "member", &url, "--once"]);
+    assert!(refused.expect(1).stderr.contains("another cluster"), "{refused:?}");
+    assert_eq!(synced(server, database), exported(own));
+    for host in [&other, own] {
+        server.sql(database, "TRUNCATE member");
+        granary(host, &["sync", "member", &url, "--once"]).ok();
+        assert_eq!(synced(server, database), exported(host));
+    }
+}
+
+#[test]
 fn a_damaged_table_is_refilled_and_what_no_retry_fixes_ends_the_sync() {
     if !postgres::is_there("a_damaged_table_is_refilled_and_what_no_retry_fixes_ends_the_sync") {
         return;
@@ -121,12 +166,15 @@ fn a_damaged_table_is_refilled_and_what_no_retry_fixes_ends_the_sync() {
         "TRUNCATE member",
         "DROP TABLE member",
         "ALTER TABLE member DROP COLUMN score",
+        "ALTER TABLE member DROP COLUMN score; ALTER TABLE member ADD COLUMN score bigint",
         "UPDATE member SET key = 'stray'; UPDATE granary_sync SET cursor = NULL",
     ] {
         server.sql(&database, damage);
         granary(&host, &["sync", "member", &url, "--once"]).ok();
         assert_eq!(synced(&server, &database), exported(&host), "{damage}");
     }
+
+    another_cluster_fills_only_an_empty_table(&server, &database, &host);
 
     server.sql(
         &database,

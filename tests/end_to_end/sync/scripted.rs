@@ -181,7 +181,11 @@ fn cursor(request: &Received) -> Option<&str> {
 fn description(revision: u32, properties: Value) -> (u16, Vec<u8>) {
     let method = json!({ "name": "row", "kind": "read", "result": { "type": "object", "properties": properties } });
     let row = json!({ "method": "row", "indexes": [] });
-    let body = json!({ "type": "t", "revision": revision, "revisions": [], "methods": [method], "row": row });
+    // It also serves as the status of the indexes.
+    let body = json!({
+        "type": "t", "revision": revision, "revisions": [], "methods": [method], "row": row,
+        "rows": 0, "outdated": 0, "indexes": [],
+    });
     (200, body.to_string().into_bytes())
 }
 

@@ -112,7 +112,13 @@ impl Find {
             }
         }
         if !self.format.is_json() && table.columns.is_empty() {
-            note!("granary: no row matches");
+            let has_names = self.values.iter().any(|value| value.contains('='));
+            let hint = if has_names {
+                "; values are given in the order of the index's fields, without names"
+            } else {
+                ""
+            };
+            note!("granary: no row matches{hint}");
         }
         Ok(())
     }

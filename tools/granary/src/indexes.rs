@@ -11,14 +11,11 @@ use crate::address::segment;
 use crate::client::{Answer, Client};
 use crate::output::{Format, counted};
 use crate::progress::Progress;
+use crate::row_upgrades::{BLOCKED_TIMEOUT, RowUpgrades, STALL_TIMEOUT, Stage};
 use crate::workers::{retrying, when_ready};
 use crate::{Failure, Target, escape, units};
 
 const INTERVAL: Duration = Duration::from_millis(250);
-/// How long indexes may stand still if duplicates or stuck grains explain that. The report of those may be stale.
-const BLOCKED_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same without a known cause, so that a script never waits for ever.
-const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Show whether a type's indexes are complete, and what they lack
 #[derive(Args, Debug)]
@@ -26,7 +23,7 @@ pub(crate) struct Indexes {
     /// Grain type
     #[arg(value_name = "TYPE")]
     kind: String,
-    /// Wait until all indexes are complete; fail if duplicates or stuck grains prevent that, or after two minutes without progress
+    /// Wait until all indexes are complete and all rows are of the current revision; fail if duplicates or stuck grains prevent that, or after two minutes without progress
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
@@ -51,11 +48,18 @@ impl Indexes {
     /// Leaves the last status in `answer`. Returns why the indexes will not become complete, if so.
     fn wait_until_complete(&self, client: &Client, answer: &mut Answer) -> Result<Option<String>, Failure> {
         let progress = Progress::new(format!("waiting for the indexes of {}", self.kind));
-        let (mut last, mut advanced) = (None, Instant::now());
+        let (mut last, mut advanced, mut upgrades) = (None, Instant::now(), RowUpgrades::default());
         loop {
             let status: Status = answer.read()?;
-            let Some(summary) = incomplete(&status) else {
-                return Ok(None);
+            let summary = match (incomplete(&status), upgrades.stage(client, &status)) {
+                (Some(summary), _) => summary,
+                (None, Stage::Running) => format!("{} to upgrade", counted(status.outdated, "grain")),
+                (None, Stage::Done) => return Ok(None),
+                (None, Stage::Failed(why)) => return Ok(Some(why)),
+                (None, Stage::HeldBack(warning)) => {
+                    progress.note(format_args!("granary: warning: {warning}"));
+                    return Ok(None);
+                }
             };
             let position = Some(position(&status));
             if position != last {
@@ -106,7 +110,8 @@ fn position(status: &Status) -> (u64, Vec<(bool, usize, Option<u64>)>) {
         let built = lacks(index, "building").then(|| index.progress.to_bits());
         (index.complete, index.duplicates.len(), built)
     };
-    (status.outdated, status.indexes.iter().map(of_index).collect())
+    let count = if status.counting { status.rows } else { status.outdated };
+    (count, status.indexes.iter().map(of_index).collect())
 }
 
 fn lacks(index: &IndexStatus, reason: &str) -> bool {

@@ -75,6 +75,7 @@ mod rm;
 mod rollback;
 mod rollout;
 mod row_schema;
+mod row_upgrades;
 mod script;
 mod secret;
 mod send;

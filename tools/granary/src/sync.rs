@@ -13,7 +13,7 @@ mod values;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use granary_api::rows::Changes;
+use granary_api::rows::{Changes, Indexes};
 use granary_postgres::Config;
 use serde_json::json;
 use ureq::http::Method;
@@ -28,10 +28,13 @@ use crate::client::Client;
 use crate::feed::{self, Retries};
 use crate::output::{Format, counted, note};
 use crate::row_schema::Described;
+use crate::row_upgrades::{RowUpgrades, Stage};
 use crate::{Failure, Target, escape};
 
 /// The longest wait for changes, and so how often an idle sync records that it is current.
 const WAIT: Duration = Duration::from_secs(5);
+/// The same while the hosts upgrade grains, whose end the feed does not announce.
+const UPGRADE_WAIT: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Keep a PostgreSQL table current with the rows of a type
@@ -46,7 +49,7 @@ pub(crate) struct SyncTable {
     /// Table to create and fill, as NAME or SCHEMA.NAME [default: the type's name, with `_` for `-`]
     #[arg(long, value_name = "NAME")]
     table: Option<String>,
-    /// Exit when the table is current, or after 30 seconds of failures
+    /// Exit when the table is current; fail after 30 seconds of errors, or if grains are stuck on an earlier revision
     #[arg(long)]
     once: bool,
     #[command(flatten)]
@@ -67,6 +70,8 @@ struct Syncer<'a> {
     reported: Option<(Instant, bool)>,
     /// When values without a column were last mentioned.
     warned: Option<Instant>,
+    /// Why `--once` fails after it has written all other rows.
+    stuck: Option<String>,
 }
 
 /// What the table is built from.
@@ -74,6 +79,8 @@ struct Syncer<'a> {
 struct Revision {
     number: u32,
     properties: Properties,
+    /// When each of the type's revisions was deployed, oldest first.
+    deploys: Vec<u64>,
 }
 
 impl SyncTable {
@@ -95,6 +102,7 @@ impl SyncTable {
             unreported: (0, 0),
             reported: None,
             warned: None,
+            stuck: None,
         };
         let mut has_connected = false;
         loop {
@@ -115,7 +123,7 @@ impl Syncer<'_> {
         let name = self.name.clone();
         loop {
             let revision = self.describe()?;
-            let table = Table::prepare(database, &name, &self.command.kind, &revision.properties)?;
+            let table = Table::prepare(database, &name, &self.command.kind, &revision)?;
             if self.fill(table, &revision)? {
                 return Ok(());
             }
@@ -124,15 +132,24 @@ impl Syncer<'_> {
 
     /// Applies batches until `--once` is done (true), or the table has to be prepared again (false).
     fn fill(&mut self, mut table: Table<'_>, revision: &Revision) -> Result<bool, Failure> {
-        let mut wait = Duration::ZERO;
+        let (mut wait, mut upgrades) = (Duration::ZERO, Some(RowUpgrades::default()));
+        let mut next_check = Instant::now();
         loop {
+            // Before the read, so that a current response has the rows of all upgrades.
+            if let Some(running) = upgrades.as_mut().filter(|_| Instant::now() >= next_check) {
+                if self.have_ended(running, revision)? {
+                    (upgrades, wait) = (None, Duration::ZERO);
+                }
+                next_check = Instant::now() + UPGRADE_WAIT;
+            }
             let requested = Instant::now();
-            let changes = self.read(&table, wait)?;
-            // A type that was deleted and deployed again reuses its revision numbers, but resets the feed.
+            let mut changes = self.read(&table, wait)?;
+            // A restored cluster reuses revision numbers, as does another one, but both reset the feed.
             if (changes.revision != revision.number || changes.reset) && self.describe()? != *revision {
                 return Ok(false);
             }
             let ends_scan = (changes.reset || table.is_scanning()) && !changes.scanning;
+            let is_upgrading = upgrades.is_some() && std::mem::take(&mut changes.current);
             let batch = Batch::new(table.columns(), &changes.changes);
             let Some(deleted) = table.apply(&changes, &batch, requested)? else {
                 return Ok(false);
@@ -145,14 +162,35 @@ impl Syncer<'_> {
             let is_current = changes.current && !changes.scanning;
             // The end of a scan has no lag to report, and the next response follows at once.
             if is_current || !ends_scan {
-                self.report(&changes, is_current);
+                self.report(&changes, is_current, is_upgrading);
             }
             if is_current && self.command.once {
-                return Ok(true);
+                return self.stuck.take().map_or(Ok(true), |why| Err(Failure::Refused(why)));
             }
+            changes.current |= is_upgrading;
             self.retries.succeed(&changes)?;
-            wait = if is_current { WAIT } else { Duration::ZERO };
+            wait = match changes.current && !changes.scanning {
+                true if is_upgrading => UPGRADE_WAIT,
+                true => WAIT,
+                false => Duration::ZERO,
+            };
         }
+    }
+
+    /// Whether the hosts have rewritten all the rows that they can after a deploy.
+    fn have_ended(&mut self, upgrades: &mut RowUpgrades, revision: &Revision) -> Result<bool, Failure> {
+        let path = format!("/v1/indexes/{}", segment(&self.command.kind));
+        let status: Indexes = feed::accepted(self.client.answer(Method::GET, &path, Vec::new())?)?.read()?;
+        self.stuck = None;
+        match upgrades.stage(&self.client, &status) {
+            // Behind a load balancer, this host may not know of the deploy yet.
+            _ if status.revision != revision.number => return Ok(false),
+            Stage::Running => return Ok(false),
+            Stage::Done => {}
+            Stage::Failed(why) if self.command.once => self.stuck = Some(why),
+            Stage::Failed(why) | Stage::HeldBack(why) => note!("granary: warning: {why}"),
+        }
+        Ok(true)
     }
 
     fn describe(&self) -> Result<Revision, Failure> {
@@ -171,6 +209,7 @@ impl Syncer<'_> {
         Ok(Revision {
             number: described.details.module.revision,
             properties: typed.collect(),
+            deploys: Vec::from_iter(described.details.revisions.iter().map(|it| it.deployed_at_ms)),
         })
     }
 
@@ -199,7 +238,7 @@ impl Syncer<'_> {
     }
 
     /// Reports at once that the table has first become current, and then now and then unless nothing happens.
-    fn report(&mut self, changes: &Changes, is_current: bool) {
+    fn report(&mut self, changes: &Changes, is_current: bool, is_upgrading: bool) {
         let (written, deleted) = self.unreported;
         let (at, was_current) = *self.reported.get_or_insert((Instant::now(), false));
         let is_idle = is_current && was_current && written + deleted == 0;
@@ -216,6 +255,7 @@ impl Syncer<'_> {
         });
         let state = match changes.lag_ms {
             _ if changes.scanning => "scanning all rows".to_owned(),
+            _ if is_upgrading => "waiting for the hosts to upgrade the grains".to_owned(),
             _ if feed::is_unconfirmed(changes) => "changes may be missing; see `granary status`".to_owned(),
             Some(lag) if is_current => format!("current, lag {lag} ms"),
             Some(lag) => format!("behind, lag {lag} ms"),

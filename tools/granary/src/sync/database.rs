@@ -1,5 +1,7 @@
 //! The sync's connection: blocking, with unnamed statements only, and with errors sorted by whether a retry can help.
 
+use std::time::Duration;
+
 use granary_postgres::{Config, Error};
 use tokio::runtime::{Builder, Runtime};
 use tokio_postgres::error::DbError;
@@ -13,6 +15,7 @@ use crate::{Failure, escape};
 /// as long as the table needs, and would never succeed under a role's shorter `statement_timeout`.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '2s'; \
                      SET LOCAL idle_in_transaction_session_timeout = '30s'; SET LOCAL statement_timeout = 0";
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The SQLSTATE classes and codes that are retried: connection failures, deadlocks, exhausted resources, shutdowns, I/O
 /// errors, a lock or idle timeout, a demoted primary, and a table or column that was dropped, which a retry restores.
@@ -36,7 +39,7 @@ pub(super) struct Database {
 impl Database {
     /// `has_connected` says that the URL is known to work, so that a read-only server means a failover.
     pub(super) fn connect(config: &Config, has_connected: bool) -> Result<Database, Failure> {
-        let runtime = Builder::new_current_thread().build();
+        let runtime = Builder::new_current_thread().enable_time().build();
         let runtime = runtime.map_err(|error| Failure::Refused(format!("cannot start a runtime: {error}")))?;
         let location = config.to_string();
         let (client, driver) = runtime.block_on(config.connect()).map_err(|error| match error {
@@ -52,7 +55,11 @@ impl Database {
     }
 
     pub(super) fn transaction<T>(&self, work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
-        self.run(BEGIN)?;
+        // PgBouncer lets a transaction wait for minutes while its server is down. `BEGIN` waits for nothing else.
+        let begin = async { tokio::time::timeout(BEGIN_TIMEOUT, self.client.batch_execute(BEGIN)).await };
+        let silent = |_| Failure::NotNow(format!("{}: no response within {BEGIN_TIMEOUT:?}", self.location));
+        let begun = self.runtime.block_on(begin).map_err(silent)?;
+        begun.map_err(|error| failure(&self.location, &error.into()))?;
         let done = work()?;
         self.run("COMMIT")?;
         Ok(done)
@@ -90,10 +97,17 @@ fn failure(location: &str, error: &Error) -> Failure {
     };
     // The text of `Error` has advice that is meant for `--storage`.
     let (why, is_transient) = match reported {
-        Some(it) => (
-            format!("{} (SQLSTATE {})", it.message(), it.code().code()),
-            is_transient(it),
-        ),
+        Some(it) => {
+            let (message, code) = (it.message(), it.code().code());
+            // A violated constraint, or a value that is too long for a B-tree.
+            let is_added = it.constraint().is_some() && (code.starts_with("23") || code == "54000");
+            let advice = if is_added {
+                ": drop that index or constraint, and start the sync again"
+            } else {
+                ""
+            };
+            (format!("{message} (SQLSTATE {code}){advice}"), is_transient(it))
+        }
         None => (error.to_string(), error.is_transient()),
     };
     let text = format!("{location}: {}", escape::line(&why));

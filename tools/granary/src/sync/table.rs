@@ -13,6 +13,7 @@ use granary_api::rows::Changes;
 use serde::Deserialize;
 use tokio_postgres::types::Type;
 
+use super::Revision;
 use super::batch::Batch;
 use super::database::{Database, identifier};
 use super::layout::{self, Column, NAME_LIMIT, OWN_COLUMNS, Properties};
@@ -24,11 +25,14 @@ const STATE_TABLE: &str = "granary_sync";
 const STATE_COLUMNS: &str = "table_name text PRIMARY KEY, type text NOT NULL, revision bigint, cursor text, \
                              scanning boolean NOT NULL DEFAULT false, lag_ms bigint, current_at timestamptz, \
                              updated_at timestamptz, columns jsonb NOT NULL DEFAULT '[]', \
-                             scan bigint NOT NULL DEFAULT 0, version bigint NOT NULL DEFAULT 0, filenode bigint";
+                             scan bigint NOT NULL DEFAULT 0, version bigint NOT NULL DEFAULT 0, generation text, \
+                             deploys bigint[] NOT NULL DEFAULT '{}'";
 /// Serializes the creation of tables, before there is a state row to lock. The number is "granarys" in ASCII.
 const LOCK_CREATION: &str = "SELECT pg_advisory_xact_lock(7454127459960781171)";
-/// `TRUNCATE` gives a table a new file, as does creating it again.
-const RELATION: &str = "SELECT c.relfilenode::bigint, ARRAY(SELECT attname::text FROM pg_attribute \
+/// The generation changes when values are lost. `TRUNCATE` gives a table a new file, as does creating it again, and a
+/// dropped column stays in the catalog even if another one takes its name.
+const RELATION: &str = "SELECT c.relfilenode || '/' || (SELECT count(*) FROM pg_attribute \
+                        WHERE attrelid = c.oid AND attisdropped), ARRAY(SELECT attname::text FROM pg_attribute \
                         WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) \
                         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
                         WHERE n.nspname::text = $1 AND c.relname = $2::name";
@@ -59,12 +63,14 @@ struct State {
     scan: i64,
     /// Counts the writes, because a cursor can repeat: each scan starts without one.
     version: i64,
-    filenode: Option<i64>,
+    generation: Option<String>,
+    /// The times of the type's first and last deploy. They tell its cluster from others, and a restore keeps them.
+    deploys: Vec<u64>,
 }
 
 /// What the catalog says about a table.
 struct Relation {
-    filenode: i64,
+    generation: String,
     columns: Vec<String>,
 }
 
@@ -99,19 +105,20 @@ impl<'a> Table<'a> {
         database: &'a Database,
         name: &'a TableName,
         kind: &str,
-        properties: &'a Properties,
+        revision: &'a Revision,
     ) -> Result<Table<'a>, Failure> {
         let mut remarks = Vec::new();
         let table = database.transaction(|| {
             let mut table = Table {
                 database,
-                properties,
+                properties: &revision.properties,
                 schema: schema(database, name)?,
                 name: &name.name,
                 state: State::default(),
             };
             let mut relation = table.open(name, kind)?;
-            let mut is_changed = table.notice_losses(&relation, &mut remarks);
+            let mut is_changed = table.check_source(name, &revision.deploys)?;
+            is_changed |= table.notice_losses(&relation, &mut remarks);
             is_changed |= table.add_columns(&mut relation.columns, &mut remarks)?;
             is_changed |= table.rename_columns(&mut relation.columns, &mut remarks)?;
             if is_changed {
@@ -153,8 +160,8 @@ impl<'a> Table<'a> {
         let (database, table) = (self.database, self.qualified(self.name));
         database.transaction(|| {
             let stored = self.lock_state()?;
-            let filenode = self.relation(self.name)?.map(|relation| relation.filenode);
-            if stored.as_ref() != Some(&self.state) || filenode != self.state.filenode {
+            let generation = self.relation(self.name)?.map(|relation| relation.generation);
+            if stored.as_ref() != Some(&self.state) || generation != self.state.generation {
                 return Ok(None);
             }
             let state = &mut self.state;
@@ -185,7 +192,7 @@ impl<'a> Table<'a> {
             self.database.run(&format!("CREATE TABLE {table} ({columns})"))?;
             let register = format!(
                 "INSERT INTO {states} AS stored (table_name, type) VALUES ($1, $2) ON CONFLICT (table_name) \
-                 DO UPDATE SET type = $2, columns = '[]', filenode = NULL, version = stored.version + 1"
+                 DO UPDATE SET type = $2, columns = '[]', generation = NULL, version = stored.version + 1"
             );
             (self.database).execute(&register, &[(&self.name, Type::TEXT), (&kind, Type::TEXT)])?;
             state = self.lock_state()?;
@@ -211,15 +218,31 @@ impl<'a> Table<'a> {
         Ok(relation)
     }
 
+    /// Refuses another cluster, whose feed would replace the table's rows. Returns whether the state has changed.
+    fn check_source(&mut self, name: &TableName, deploys: &[u64]) -> Result<bool, Failure> {
+        let known = &self.state.deploys;
+        if !known.is_empty() && !known.iter().any(|at| deploys.contains(at)) {
+            let any_row = format!("SELECT FROM {} LIMIT 1", self.qualified(self.name));
+            if !self.database.query(&any_row, &[])?.is_empty() {
+                return Err(Failure::Refused(format!(
+                    "the table {name} has the rows of another cluster: check --host, or truncate the table to fill it from this one"
+                )));
+            }
+            self.state.cursor = None;
+        }
+        let ends = Vec::from_iter(deploys.first().into_iter().chain(deploys.last()).copied());
+        Ok(std::mem::replace(&mut self.state.deploys, ends) != self.state.deploys)
+    }
+
     /// Starts a scan if the table was truncated or has lost a column. Returns whether the state has changed.
     fn notice_losses(&mut self, relation: &Relation, remarks: &mut Vec<String>) -> bool {
         let (count, state) = (self.state.columns.len(), &mut self.state);
         state.columns.retain(|column| relation.columns.contains(&column.name));
-        let is_intact = state.filenode == Some(relation.filenode) && state.columns.len() == count;
+        let is_intact = state.generation.as_ref() == Some(&relation.generation) && state.columns.len() == count;
         if !is_intact && state.cursor.take().is_some() {
             remarks.push("the table was truncated, dropped or altered, so all rows are read again".to_owned());
         }
-        state.filenode = Some(relation.filenode);
+        state.generation = Some(relation.generation.clone());
         !is_intact
     }
 
@@ -297,20 +320,22 @@ impl<'a> Table<'a> {
         self.state.version += 1;
         // Until the scan has ended, the table is not current as of any time.
         let statement = format!(
-            "UPDATE {} SET columns = $2::jsonb, cursor = $3, filenode = $4, version = $5, \
+            "UPDATE {} SET columns = $2::jsonb, cursor = $3, generation = $4, version = $5, deploys = $6, \
              lag_ms = CASE WHEN $3 IS NOT NULL THEN lag_ms END, \
              current_at = CASE WHEN $3 IS NOT NULL THEN current_at END WHERE table_name = $1",
             self.qualified(STATE_TABLE)
         );
         let columns = granary_api::encode(&self.state.columns);
+        let deploys = Vec::from_iter(self.state.deploys.iter().map(|at| at.cast_signed()));
         let saved = self.database.execute(
             &statement,
             &[
                 (&self.name, Type::TEXT),
                 (&columns, Type::TEXT),
                 (&self.state.cursor, Type::TEXT),
-                (&self.state.filenode, Type::INT8),
+                (&self.state.generation, Type::TEXT),
                 (&self.state.version, Type::INT8),
+                (&deploys, Type::INT8_ARRAY),
             ],
         );
         saved.map(drop)
@@ -354,7 +379,7 @@ impl<'a> Table<'a> {
     fn relation(&self, name: &str) -> Result<Option<Relation>, Failure> {
         let rows = (self.database).query(RELATION, &[(&self.schema, Type::TEXT), (&name, Type::TEXT)])?;
         Ok(rows.first().map(|row| Relation {
-            filenode: row.get(0),
+            generation: row.get(0),
             columns: row.get(1),
         }))
     }

@@ -1,0 +1,65 @@
+//! Follows the background upgrades that rewrite a type's rows after a deploy.
+
+use std::time::{Duration, Instant};
+
+use granary_api::modules::UpgradeStatus;
+use granary_api::rows::Indexes;
+
+use crate::address::segment;
+use crate::client::Client;
+use crate::output::counted;
+use crate::units;
+
+/// How long the work may stand still before its report of stuck grains is believed, which may be stale.
+pub(crate) const BLOCKED_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same without a known cause, so that a script never waits for ever.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How far the upgrades have come.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Running,
+    Done,
+    /// Tasks hold the remaining grains back, which may last for days and is no fault.
+    HeldBack(String),
+    Failed(String),
+}
+
+/// The number of outdated rows, and since when it is the same.
+#[derive(Default)]
+pub(crate) struct RowUpgrades(Option<(u64, Instant)>);
+
+impl RowUpgrades {
+    pub(crate) fn stage(&mut self, client: &Client, status: &Indexes) -> Stage {
+        let Indexes { kind, outdated, .. } = status;
+        if status.counting {
+            self.0 = None;
+            return Stage::Running;
+        }
+        self.0.take_if(|(last, _)| last != outdated);
+        let waited = self.0.get_or_insert((*outdated, Instant::now())).1.elapsed();
+        if *outdated == 0 {
+            return Stage::Done;
+        }
+        let path = format!("/v1/modules/{}/upgrade", segment(kind));
+        let upgrade = (waited >= BLOCKED_TIMEOUT).then(|| client.get::<UpgradeStatus>(&path));
+        let counts = upgrade
+            .and_then(Result::ok)
+            .map(|it| it.counts)
+            .filter(|it| !it.running);
+        let (stuck, held_back) = counts.map_or((0, 0), |it| (it.stuck.max(it.failed), it.held_back));
+        let left = format!("the rows of {} are outdated or missing", counted(*outdated, "grain"));
+        if stuck > 0 {
+            let stuck = counted(stuck, "grain");
+            Stage::Failed(format!(
+                "{left}, because {stuck} failed to upgrade: see `granary status`"
+            ))
+        } else if held_back > 0 {
+            Stage::HeldBack(format!("{left} until their tasks let them upgrade"))
+        } else if waited >= STALL_TIMEOUT {
+            Stage::Failed(format!("no progress for {}: {left}", units::span(STALL_TIMEOUT)))
+        } else {
+            Stage::Running
+        }
+    }
+}
