@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use granary_api::modules::UpgradeStatus;
 use granary_api::rows::{Duplicate, IndexStatus, Indexes as Status, Missing};
 use ureq::http::Method;
 
@@ -11,7 +10,7 @@ use crate::address::segment;
 use crate::client::{Answer, Client};
 use crate::output::{Format, counted};
 use crate::progress::Progress;
-use crate::row_upgrades::{BLOCKED_TIMEOUT, RowUpgrades, STALL_TIMEOUT, Stage};
+use crate::row_upgrades::{BLOCKED_TIMEOUT, RowUpgrades, STALL_TIMEOUT, Stage, stuck_and_held_back};
 use crate::workers::{retrying, when_ready};
 use crate::{Failure, Target, escape, units};
 
@@ -129,9 +128,8 @@ fn obstacle(client: &Client, status: &Status) -> Option<String> {
         ));
     }
     let index = open.find(|index| lacks(index, "grains"))?;
-    let upgrade: UpgradeStatus = client.get(&format!("/v1/modules/{}/upgrade", segment(kind))).ok()?;
-    let stuck = upgrade.counts.stuck.max(upgrade.counts.failed);
-    (stuck > 0 && !upgrade.counts.running).then(|| {
+    let (stuck, _) = stuck_and_held_back(client, kind)?;
+    (stuck > 0).then(|| {
         format!(
             "the index `{}` lacks {} that failed to upgrade: run `granary inspect {kind}/KEY` for the cause",
             escape::line(&index.name),

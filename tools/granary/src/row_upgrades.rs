@@ -41,13 +41,8 @@ impl RowUpgrades {
         if *outdated == 0 {
             return Stage::Done;
         }
-        let path = format!("/v1/modules/{}/upgrade", segment(kind));
-        let upgrade = (waited >= BLOCKED_TIMEOUT).then(|| client.get::<UpgradeStatus>(&path));
-        let counts = upgrade
-            .and_then(Result::ok)
-            .map(|it| it.counts)
-            .filter(|it| !it.running);
-        let (stuck, held_back) = counts.map_or((0, 0), |it| (it.stuck.max(it.failed), it.held_back));
+        let left_behind = (waited >= BLOCKED_TIMEOUT).then(|| stuck_and_held_back(client, kind));
+        let (stuck, held_back) = left_behind.flatten().unwrap_or_default();
         let left = format!("the rows of {} are outdated or missing", counted(*outdated, "grain"));
         if stuck > 0 {
             let stuck = counted(stuck, "grain");
@@ -62,4 +57,11 @@ impl RowUpgrades {
             Stage::Running
         }
     }
+}
+
+/// How many grains have failed to upgrade, and how many tasks hold back. `None` during a bulk upgrade, which may still
+/// move them, or if the host does not say.
+pub(crate) fn stuck_and_held_back(client: &Client, kind: &str) -> Option<(u64, u64)> {
+    let UpgradeStatus { counts, .. } = client.get(&format!("/v1/modules/{}/upgrade", segment(kind))).ok()?;
+    (!counts.running).then_some((counts.stuck.max(counts.failed), counts.held_back))
 }
