@@ -1,5 +1,5 @@
 //! The memory of a host with rows and indexes, against one with the same grains without rows. Both are standalone,
-//! which loads several times as fast as a cluster of three, whose hosts each have all rows too.
+//! which loads faster than a cluster of three, whose hosts each have all rows too.
 //!
 //! Every stored grain takes some memory, and caches fill up with the first rows. So the result is how the difference
 //! between the two hosts grows from half of the grains to all of them.
