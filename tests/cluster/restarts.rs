@@ -48,10 +48,12 @@ fn the_program_of_a_host_is_replaced_and_no_call_of_the_others_clients_fails() {
 fn a_host_that_restarts_is_there_until_the_others_have_taken_its_grains() {
     /// Enough for the host to have let its grains go, and too little for the others to seem dead.
     const STANDSTILL: Duration = Duration::from_secs(1);
+    /// Enough that the host has some, whatever its random ID.
+    const GRAINS: usize = 60;
     let cluster = Cluster::start(3);
     cluster.deploy("counter");
-    add(&cluster, 0, 0..20, 1);
-    let held = (0..20).filter(|grain| cluster.holder(&format!("counter/{grain}")) == 0);
+    add(&cluster, 0, 0..GRAINS, 1);
+    let held = (0..GRAINS).filter(|grain| cluster.holder(&format!("counter/{grain}")) == 0);
     assert!(held.count() > 0);
     let all_others = |sent: &str| cluster.hosts[1..].iter().for_each(|other| signal(other.pid(), sent));
     let restarting = &cluster.hosts[0];
@@ -67,7 +69,7 @@ fn a_host_that_restarts_is_there_until_the_others_have_taken_its_grains() {
     assert!(!log.contains("stopping"), "{log}");
     restarting.next_program();
     cluster.settle();
-    add(&cluster, 0, 0..20, 2);
+    add(&cluster, 0, 0..GRAINS, 2);
 }
 
 /// The hosts begin as those of the release before, and talk in its form to each other until the last one is new.
@@ -184,7 +186,8 @@ fn memories(host: &Host) -> [f64; 2] {
 
 #[test]
 fn memories_that_a_restart_has_kept_go_on_in_a_cluster_founded_later() {
-    const GRAINS: usize = 12;
+    /// Hosts' IDs are random. The first host keeps none of so many grains in one run of 10^10.
+    const GRAINS: usize = 60;
     let mut cluster = Cluster::start_first(&[]);
     cluster.deploy("counter");
     add(&cluster, 0, 0..GRAINS, 1);
@@ -195,7 +198,10 @@ fn memories_that_a_restart_has_kept_go_on_in_a_cluster_founded_later() {
     (0..3).for_each(|at| add(&cluster, at, 0..GRAINS, at as i64 + 2));
     let [resumed, left] = memories(&cluster.hosts[0]);
     println!("{resumed} grains went on with their memories, {left} are on other hosts");
-    assert!(resumed + left == GRAINS as f64 && resumed > 0.0);
+    let held = (0..GRAINS).filter(|grain| cluster.holder(&format!("counter/{grain}")) == 0);
+    let held = held.count() as f64;
+    assert!(held > 0.0);
+    assert_eq!([resumed, left], [held, GRAINS as f64 - held]);
 }
 
 #[test]
