@@ -130,6 +130,29 @@ fn once_waits_for_the_upgrades_after_a_deploy_and_fails_if_a_grain_is_stuck() {
     );
     let counts = "SELECT count(*), count(initial) FROM member";
     assert_eq!(server.sql(&database, counts), "51|50");
+    // Each batch that another sync wins must not restart the wait for the upgrades.
+    let (_other, is_done) = (
+        Running::start(&host.url(), &["sync", "member", &server.url(&database)]),
+        AtomicBool::new(false),
+    );
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for _ in (0..600).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                host.client().call("member/k1/add", "[1]").expect(200);
+                std::thread::sleep(std::time::Duration::from_millis(300));
+            }
+            assert!(
+                is_done.load(Ordering::Relaxed),
+                "`--once` has not ended beside the writes"
+            );
+        });
+        let beside = sync();
+        is_done.store(true, Ordering::Relaxed);
+        assert!(
+            beside.expect(1).stderr.contains("1 grain failed to upgrade"),
+            "{beside:?}"
+        );
+    });
     granary(&host, &["rm", "member/stuck"]).ok();
     sync().ok();
     assert_eq!(server.sql(&database, counts), "50|50");

@@ -25,19 +25,24 @@ pub(crate) enum Stage {
     Failed(String),
 }
 
-/// The number of outdated rows, and since when it is the same.
+/// Whether hosts are still counting, the number of rows that they have counted or else of outdated ones, and since when
+/// both are the same.
 #[derive(Default)]
-pub(crate) struct RowUpgrades(Option<(u64, Instant)>);
+pub(crate) struct RowUpgrades(Option<((bool, u64), Instant)>);
 
 impl RowUpgrades {
     pub(crate) fn stage(&mut self, client: &Client, status: &Indexes) -> Stage {
         let Indexes { kind, outdated, .. } = status;
+        let position = (status.counting, if status.counting { status.rows } else { *outdated });
+        self.0.take_if(|(last, _)| *last != position);
+        let waited = self.0.get_or_insert((position, Instant::now())).1.elapsed();
+        let stalled = |why: &str| match waited >= STALL_TIMEOUT {
+            true => Stage::Failed(format!("no progress for {}: {why}", units::span(STALL_TIMEOUT))),
+            false => Stage::Running,
+        };
         if status.counting {
-            self.0 = None;
-            return Stage::Running;
+            return stalled("the hosts have not read all stored grains");
         }
-        self.0.take_if(|(last, _)| last != outdated);
-        let waited = self.0.get_or_insert((*outdated, Instant::now())).1.elapsed();
         if *outdated == 0 {
             return Stage::Done;
         }
@@ -49,12 +54,10 @@ impl RowUpgrades {
             Stage::Failed(format!(
                 "{left}, because {stuck} failed to upgrade: see `granary status`"
             ))
-        } else if held_back > 0 {
+        } else if held_back >= *outdated {
             Stage::HeldBack(format!("{left} until their tasks let them upgrade"))
-        } else if waited >= STALL_TIMEOUT {
-            Stage::Failed(format!("no progress for {}: {left}", units::span(STALL_TIMEOUT)))
         } else {
-            Stage::Running
+            stalled(&left)
         }
     }
 }

@@ -70,6 +70,8 @@ struct Syncer<'a> {
     reported: Option<(Instant, bool)>,
     /// When values without a column were last mentioned.
     warned: Option<Instant>,
+    /// The revision whose upgrades are awaited, and that wait until it has ended. Both outlast a batch that another sync wins.
+    upgrades: Option<(Revision, Option<RowUpgrades>)>,
     /// Why `--once` fails after it has written all other rows.
     stuck: Option<String>,
 }
@@ -102,6 +104,7 @@ impl SyncTable {
             unreported: (0, 0),
             reported: None,
             warned: None,
+            upgrades: None,
             stuck: None,
         };
         let mut has_connected = false;
@@ -124,21 +127,29 @@ impl Syncer<'_> {
         loop {
             let revision = self.describe()?;
             let table = Table::prepare(database, &name, &self.command.kind, &revision)?;
-            if self.fill(table, &revision)? {
+            let earlier = self.upgrades.take().filter(|(of, _)| *of == revision);
+            let mut upgrades = earlier.map_or(Some(RowUpgrades::default()), |(_, upgrades)| upgrades);
+            let is_done = self.fill(table, &revision, &mut upgrades);
+            self.upgrades = Some((revision, upgrades));
+            if is_done? {
                 return Ok(());
             }
         }
     }
 
     /// Applies batches until `--once` is done (true), or the table has to be prepared again (false).
-    fn fill(&mut self, mut table: Table<'_>, revision: &Revision) -> Result<bool, Failure> {
-        let (mut wait, mut upgrades) = (Duration::ZERO, Some(RowUpgrades::default()));
-        let mut next_check = Instant::now();
+    fn fill(
+        &mut self,
+        mut table: Table<'_>,
+        revision: &Revision,
+        upgrades: &mut Option<RowUpgrades>,
+    ) -> Result<bool, Failure> {
+        let (mut wait, mut next_check) = (Duration::ZERO, Instant::now());
         loop {
             // Before the read, so that a current response has the rows of all upgrades.
             if let Some(running) = upgrades.as_mut().filter(|_| Instant::now() >= next_check) {
                 if self.have_ended(running, revision)? {
-                    (upgrades, wait) = (None, Duration::ZERO);
+                    (*upgrades, wait) = (None, Duration::ZERO);
                 }
                 next_check = Instant::now() + UPGRADE_WAIT;
             }

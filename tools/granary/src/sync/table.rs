@@ -225,7 +225,8 @@ impl<'a> Table<'a> {
             let any_row = format!("SELECT FROM {} LIMIT 1", self.qualified(self.name));
             if !self.database.query(&any_row, &[])?.is_empty() {
                 return Err(Failure::Refused(format!(
-                    "the table {name} has the rows of another cluster: check --host, or truncate the table to fill it from this one"
+                    "the table {name} has the rows of another cluster, or of a type that has been deleted since: check --host, or \
+                     truncate the table to fill it from this one"
                 )));
             }
             self.state.cursor = None;
