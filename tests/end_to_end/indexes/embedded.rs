@@ -84,7 +84,21 @@ fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
 
     name("k001", 999);
     (2..12).for_each(|at| name(&keys[at], at - 1));
-    granary(host, &["import", "member", export.to_str().unwrap(), "--overwrite"]).ok();
+    // These two are in different batches.
+    name("k000", 998);
+    name("k269", 0);
+    granary(
+        host,
+        &[
+            "import",
+            "member",
+            export.to_str().unwrap(),
+            "--overwrite",
+            "--jobs",
+            "1",
+        ],
+    )
+    .ok();
     assert_eq!(rows(), before);
 
     // A swap cannot be undone one grain at a time.
@@ -94,6 +108,33 @@ fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
     let (counts, errors) = restore(1);
     assert_eq!(counts, [268, 0, 0, 2]);
     assert!(errors.contains("`member/k002` already has") && errors.contains("delete that grain first"));
+}
+
+#[test]
+fn a_restore_that_fails_names_the_grain_that_is_still_in_the_way() {
+    let archive = tempfile::tempdir().unwrap();
+    let hosts = [Host::start_with(&[
+        "--archive",
+        archive.path().to_str().unwrap(),
+        "--archive-interval",
+        "100ms",
+    ])];
+    let (host, members) = (&hosts[0], Members::deployed(&hosts, "member"));
+    members.deploy_second();
+    members.until_complete();
+    let set = |key, name: &str, note: &str| _ = members.call(key, "set", json!([name, "red", 1, [], note])).expect(200);
+    set("a", "ann", "first");
+    set("b", "bob", "");
+    let then = archived(host, "member");
+    set("a", "cyd", "");
+    set("b", "ann", "");
+    set("new", "dan", "first");
+    let ended = granary(host, &["restore", "--type", "member", "--at", &then, "--yes"]);
+    let errors = &ended.expect(1).stderr;
+    assert!(
+        errors.contains("`member/new` already has") && !errors.contains("member/b"),
+        "{errors}"
+    );
 }
 
 #[test]

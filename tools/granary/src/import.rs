@@ -4,6 +4,7 @@
 
 mod input;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -59,21 +60,42 @@ impl Import {
         let progress = Progress::new("checking the input");
         let total = input.check(self.partial)?;
         let (mut imported, mut skipped, mut failed, mut killed) = (0, 0, 0_u64, 0);
-        let consume = |report: Result<ImportReport, Failure>| {
-            let report = report?;
-            (imported, skipped) = (imported + report.imported, skipped + report.skipped);
-            killed += report.tasks_killed;
-            for ImportFailure { line, grain } in report.failures {
-                failed += 1;
-                let (key, detail, code) = (json!(grain.key), escape::indented(&grain.detail), grain.code);
-                progress.note(format_args!("granary: line {line}, key {key}: {detail} ({code})"));
-            }
-            let done = imported + skipped + failed;
-            progress.say(format!("importing {}: {done} of {total} grains", self.kind));
-            Ok(())
+        let fail = |ImportFailure { line, grain }| {
+            let (key, detail, code) = (json!(grain.key), escape::indented(&grain.detail), grain.code);
+            progress.note(format_args!("granary: line {line}, key {key}: {detail} ({code})"));
         };
-        let send = |client: &Client, batch| send(client, &path, batch);
-        let ended = in_order((&self.target, self.jobs), batches(input.lines()?), send, consume);
+        // A line that is imported may free the unique value of another one, so those get further passes.
+        let mut duplicates = BTreeMap::new();
+        let ended = loop {
+            let (before, wanted) = (imported, BTreeSet::from_iter(duplicates.keys().copied()));
+            let mut refused = BTreeMap::new();
+            let consume = |report: Result<ImportReport, Failure>| {
+                let report = report?;
+                (imported, skipped) = (imported + report.imported, skipped + report.skipped);
+                killed += report.tasks_killed;
+                for failure in report.failures {
+                    if failure.grain.code == "duplicate" {
+                        refused.insert(failure.line, failure);
+                    } else {
+                        failed += 1;
+                        fail(failure);
+                    }
+                }
+                let done = imported + skipped + failed;
+                progress.say(format!("importing {}: {done} of {total} grains", self.kind));
+                Ok(())
+            };
+            let is_wanted = |line: &Line| wanted.is_empty() || wanted.contains(&line.number);
+            let lines = input.lines()?.filter(|line| line.as_ref().map_or(true, is_wanted));
+            let send = |client: &Client, batch| send(client, &path, batch);
+            let ended = in_order((&self.target, self.jobs), batches(lines), send, consume);
+            duplicates = refused;
+            if ended.is_err() || duplicates.is_empty() || imported == before {
+                break ended;
+            }
+        };
+        failed += duplicates.len() as u64;
+        duplicates.into_values().for_each(fail);
         drop(progress);
         let counts = json!({ "total": total, "imported": imported, "skipped": skipped, "failed": failed, "tasks_killed": killed });
         let (grains, states) = (counted(total, "grain"), counted(total, "state"));
@@ -134,7 +156,7 @@ fn send(client: &Client, path: &str, mut batch: Vec<Line>) -> Result<ImportRepor
             refused.line = line.map_or(0, |line| line.number);
         }
         let retries = report.failures.iter().any(|refused| refused.grain.retryable) && backoff.wait();
-        // A line that was imported may have freed the unique value of another one.
+        // A chain of unique values within a batch then needs no further pass over the input.
         let may_be_free = |code: &str| code == "duplicate" && report.imported > 0;
         let (again, failures): (Vec<_>, Vec<_>) = report
             .failures

@@ -2,7 +2,7 @@
 //!
 //! A restore gives those grains their earlier values too, or deletes them, so it only has to come to them first.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use granary_archive::At;
@@ -21,7 +21,8 @@ impl HistoryService {
         options: RestoreOptions,
         report: &mut RestoreReport,
     ) {
-        let (deadline, mut hopeless) = (Instant::now() + RETRY_TIME, BTreeSet::new());
+        // The grains that cannot be restored, each with the failure that stands in the way in the end.
+        let (deadline, mut hopeless) = (Instant::now() + RETRY_TIME, BTreeMap::<GrainKey, CallFailure>::new());
         for (key, mut failure) in std::mem::take(&mut report.failures) {
             if failure.code != Code::Duplicate {
                 report.failures.push((key, failure));
@@ -29,10 +30,8 @@ impl HistoryService {
             }
             // Each grain waits for the next one. None is entered twice, which ends a cycle.
             let (mut chain, mut entered) = (vec![key.clone()], BTreeSet::from([key.clone()]));
-            while let Some(last) = chain
-                .last()
-                .filter(|it| !hopeless.contains(*it) && Instant::now() < deadline)
-            {
+            let mut obstacle = None;
+            while let Some(last) = chain.last().filter(|_| obstacle.is_none() && Instant::now() < deadline) {
                 let grain = GrainName::new(kind.clone(), last.clone());
                 match self.restore_grain(grain, At::Point(point), options).await {
                     Ok(one) => {
@@ -45,19 +44,38 @@ impl HistoryService {
                             report.recreated += one.recreated;
                         }
                     }
-                    Err(failure) => match holder(&failure).filter(|holder| entered.insert(holder.clone())) {
-                        Some(holder) => chain.push(holder),
-                        None => break,
-                    },
+                    Err(latest) => {
+                        // The first holder may have been restored since, and another value be in the way.
+                        if chain.len() == 1 {
+                            failure = latest.clone();
+                        }
+                        match holder(&latest).filter(|holder| entered.insert(holder.clone())) {
+                            Some(holder) => {
+                                obstacle = hopeless.get(&holder).cloned();
+                                chain.push(holder);
+                            }
+                            None => obstacle = Some(latest),
+                        }
+                    }
                 }
             }
             if !chain.is_empty() {
-                hopeless.extend(chain);
-                failure.detail += ": change or delete that grain first";
+                failure.detail += &advice(obstacle.as_ref(), chain.len() > 1);
                 report.failures.push((key, failure));
+                hopeless.extend(chain.into_iter().filter_map(|key| Some((key, obstacle.clone()?))));
             }
         }
     }
+}
+
+/// What follows a grain's own failure. There is no `obstacle` if the time has run out.
+fn advice(obstacle: Option<&CallFailure>, is_of_a_holder: bool) -> String {
+    let Some(obstacle) = obstacle else {
+        return "; there was no time left to restore that grain first: run the restore again".to_owned();
+    };
+    let cause = is_of_a_holder.then(|| format!("; that grain cannot be restored first, because {}", obstacle.detail));
+    let remedy = (obstacle.code == Code::Duplicate).then_some(": change or delete that grain first");
+    cause.unwrap_or_default() + remedy.unwrap_or_default()
 }
 
 /// The grain that a `duplicate` names.
