@@ -74,6 +74,15 @@ fn a_dry_run_finds_unique_values_that_would_collide() {
     members.set("right", Some("ann  "), "red", 1);
     let report = members.try_second();
     assert_eq!(report["failed"], 1, "{report}");
+    // The index of notes is new. In either order, a note that changes collides with one that stays.
+    let members = Members::deployed(&hosts, "noted");
+    for (key, note) in [("a", "x"), ("b", "x "), ("c", "y "), ("d", "y"), ("e", "z"), ("f", "z")] {
+        members
+            .call(key, "set", serde_json::json!([null, "red", 1, [], note]))
+            .expect(200);
+    }
+    let report = members.try_second();
+    assert_eq!(report["failed"], 2, "{report}");
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl Member {
         self.profile.clone()
     }
 
-    /// The member's profile with its initial, and without an empty note or spaces around its name.
+    /// The member's profile with its initial, and without an empty note or spaces around its name and its note.
     #[cfg(feature = "second")]
     #[row(
         unique(by_name(name)),
@@ -67,7 +67,7 @@ impl Member {
             team: profile.team,
             score: profile.score,
             tags: profile.tags,
-            note: Some(profile.note).filter(|note| !note.is_empty()),
+            note: Some(profile.note.trim().to_owned()).filter(|note| !note.is_empty()),
             initial: first.map(|first| first.to_lowercase().collect()),
         })
     }

@@ -14,10 +14,11 @@ use crate::activation::{Parts, Rival};
 /// Bytes of values and keys that one dry run remembers. Later values are still compared with those, and with the index.
 const REMEMBERED_BYTES: usize = 16 << 20;
 
-/// The new unique values of the grains that one dry run has tried on this host.
+/// The unique values that no index has yet, of the grains that one dry run has tried on this host.
 #[derive(Debug, Default)]
 pub struct TriedValues {
-    holders: HashMap<UniqueValue, GrainKey>,
+    /// Each with whether its grain has to claim it.
+    holders: HashMap<UniqueValue, (GrainKey, bool)>,
     bytes: usize,
 }
 
@@ -30,9 +31,21 @@ impl TriedValues {
         (old, new): (Option<&Row>, Option<&Row>),
     ) -> Result<(), CallFailure> {
         let exempt = Vec::from_iter(unique_indexes_without(target, old).iter().map(|index| index.id));
-        for value in new_values(target, old, new, &exempt) {
-            let mut holder = self.holders.get(&value).cloned();
-            if holder.is_none() {
+        let claimed = new_values(target, old, new, &exempt);
+        // No lookup finds the values that grains keep in an index which the current revision lacks.
+        let current = parts.modules.revisions(&grain.kind)?.current();
+        let searchable = Vec::from_iter(current.contract.indexes().map(|(_, index)| index.id));
+        let mut kept = new_values(target, None, new, &searchable);
+        kept.retain(|value| claimed.binary_search(value).is_err());
+        let values = claimed.into_iter().map(|value| (value, true));
+        for (value, is_claimed) in values.chain(kept.into_iter().map(|value| (value, false))) {
+            // Two grains that both keep a value are upgraded, and listed as duplicates.
+            let known = self
+                .holders
+                .get(&value)
+                .filter(|(_, has_claimed)| is_claimed || *has_claimed);
+            let mut holder = known.map(|(key, _)| key.clone());
+            if holder.is_none() && is_claimed {
                 let rival = parts.row_finder()?.rival(grain.clone(), value.clone(), CLAIM_TIMEOUT);
                 // That a lookup fails says nothing about the upgrade.
                 let untried = |it: CallFailure| CallFailure::before(Code::Overloaded, it.detail);
@@ -45,7 +58,7 @@ impl TriedValues {
             }
             self.bytes += value.len() + grain.key.as_str().len() + size_of::<(UniqueValue, GrainKey)>();
             if self.bytes <= REMEMBERED_BYTES {
-                self.holders.insert(value, grain.key.clone());
+                self.holders.insert(value, (grain.key.clone(), is_claimed));
             }
         }
         Ok(())
