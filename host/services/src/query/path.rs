@@ -45,9 +45,9 @@ impl fmt::Display for Path {
 }
 
 impl Path {
-    /// The first step, unless the path is the whole value.
-    pub(super) fn first(&self) -> Option<&String> {
-        self.0.first()
+    /// The names of members and the indexes of items on the way. The whole value has none.
+    pub(super) fn steps(&self) -> &[String] {
+        &self.0
     }
 
     /// Returns the shape of the part that the path leads to.

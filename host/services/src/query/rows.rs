@@ -152,21 +152,30 @@ fn fold(deployment: &Deployment, reduction: &Reduction, rows: Vec<PageRow>, unco
             .filter(|it| !it.is_whole() || reduction.fold != Fold::Count),
     );
     let paths = Vec::from_iter(paths);
-    let needed = contract
+    // Each property that the query uses, with the steps into it.
+    let mut needed = Vec::new();
+    for (name, path) in contract
         .properties
         .keys()
-        .filter(|name| paths.iter().any(|path| path.first().is_none_or(|it| it == *name)));
-    let needed = Vec::from_iter(needed.map(|name| (name, Shape::new(schema).child(name))));
+        .flat_map(|name| paths.iter().map(move |path| (name, path)))
+    {
+        if path.steps().first().is_none_or(|first| first == name) {
+            needed.push((
+                name,
+                Shape::new(schema).child(name),
+                path.steps().get(1..).unwrap_or_default(),
+            ));
+        }
+    }
     for row in rows {
         let Some(key) = row.entry.key() else { continue };
         // A sum over a new or changed property would otherwise be too low, and still claim to be complete.
         let members = (row.shape != contract.shape).then(|| Members::of(&row.json)).flatten();
         match members.and_then(|members| {
-            let is_outdated =
-                |name: &str, shape: &Shape<'_>| members.get(name).is_none_or(|it| !shape.admits(it.get()));
-            needed.iter().find(|(name, shape)| is_outdated(name, shape))
+            let value = |name: &str| serde_json::from_str(members.get(name)?.get()).ok();
+            (needed.iter()).find(|(name, shape, steps)| value(name).is_none_or(|value| !shape.fits(&value, steps)))
         }) {
-            Some((name, _)) => {
+            Some((name, ..)) => {
                 let detail = format!("the grain's row has no `{name}` of the current type until it is upgraded");
                 result.add(&folder, &key, Err(CallFailure::before(Code::Incomplete, detail)));
             }

@@ -70,9 +70,48 @@ impl<'a> Shape<'a> {
         self.is_always("array", |node| node["uniqueItems"] == true)
     }
 
+    /// Whether a value has the schema's types and required members on the way along `steps`, and everywhere below.
+    pub(super) fn fits(&self, value: &Value, steps: &[String]) -> bool {
+        let below = |step: &str, part| self.child(step).fits(part, steps.get(1..).unwrap_or_default());
+        let is_used = |step: &str| steps.first().is_none_or(|first| first == step);
+        self.admits(value)
+            && match value {
+                Value::Array(items) => {
+                    let items = items.iter().enumerate().map(|(at, item)| (at.to_string(), item));
+                    items
+                        .filter(|(step, _)| is_used(step))
+                        .all(|(step, item)| below(&step, item))
+                }
+                Value::Object(members) => {
+                    let mut used = members.iter().filter(|(name, _)| is_used(name));
+                    self.required().all(|name| !is_used(name) || members.contains_key(name))
+                        && used.all(|(name, member)| below(name, member))
+                }
+                _ => true,
+            }
+    }
+
+    /// The members that every alternative of an object has.
+    fn required(&self) -> impl Iterator<Item = &'a str> {
+        let names = |node: &'a Value| {
+            node["required"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str)
+        };
+        let objects = Vec::from_iter(
+            self.nodes
+                .iter()
+                .copied()
+                .filter(|node| node.get("properties").is_some()),
+        );
+        let of_first = objects.first().copied().into_iter().flat_map(names);
+        of_first.filter(move |name| objects.iter().all(|node| names(node).any(|other| other == *name)))
+    }
+
     /// Whether the part may have a value of this JSON type. `null` and a schema that names no type always pass.
-    pub(super) fn admits(&self, json: &str) -> bool {
-        let of_value = |value: &Value| json_type(&value.to_string());
+    fn admits(&self, value: &Value) -> bool {
         let mut types = self.nodes.iter().flat_map(|node| {
             let declared = node["type"]
                 .as_array()
@@ -80,9 +119,9 @@ impl<'a> Shape<'a> {
             let declared = declared.iter().filter_map(Value::as_str);
             let constants = node["enum"].as_array().into_iter().flatten().chain(node.get("const"));
             let constants = constants.filter(|_| node.get("type").is_none());
-            (declared.map(|name| if name == "integer" { "number" } else { name })).chain(constants.map(of_value))
+            (declared.map(|name| if name == "integer" { "number" } else { name })).chain(constants.map(json_type))
         });
-        let found = json_type(json);
+        let found = json_type(value);
         found == "null" || types.clone().next().is_none() || types.any(|name| name == found)
     }
 
@@ -99,14 +138,14 @@ impl<'a> Shape<'a> {
     }
 }
 
-fn json_type<'a>(json: &str) -> &'a str {
-    match json.as_bytes().first() {
-        Some(b'"') => "string",
-        Some(b'[') => "array",
-        Some(b'{') => "object",
-        Some(b't' | b'f') => "boolean",
-        Some(b'n') => "null",
-        _ => "number",
+fn json_type<'a>(value: &Value) -> &'a str {
+    match value {
+        Value::String(_) => "string",
+        Value::Array(_) => "array",
+        Value::Object(_) => "object",
+        Value::Bool(_) => "boolean",
+        Value::Null => "null",
+        Value::Number(_) => "number",
     }
 }
 
@@ -130,10 +169,28 @@ mod tests {
         ] {
             let all = ["5", r#""5""#, "[5]", "true", "null"].into_iter();
             assert_eq!(
-                Vec::from_iter(all.filter(|json| Shape::new(&schema).admits(json))),
+                Vec::from_iter(all.filter(|json| Shape::new(&schema).admits(&serde_json::from_str(json).unwrap()))),
                 admitted,
                 "{schema}"
             );
+        }
+    }
+
+    #[test]
+    fn a_nested_value_of_an_earlier_type_fits_only_where_it_is_not_used() {
+        let schema = json!({"required": ["zip", "tags"], "properties": {
+            "zip": {"type": "integer"}, "city": {"type": "string"}, "tags": {"items": {"type": "integer"}},
+            "kind": {"oneOf": [{"properties": {"a": {}}, "required": ["a"]}, {"properties": {"b": {}}, "required": ["b"]}]},
+        }});
+        let paths = ["", "/zip", "/city", "/tags", "/tags/0", "/kind/a"];
+        for (value, unfit) in [
+            (json!({"zip": 1, "tags": [1], "kind": {"b": 1}}), vec![]),
+            (json!({"zip": "1", "tags": []}), vec!["", "/zip"]),
+            (json!({"tags": []}), vec!["", "/zip"]),
+            (json!({"zip": 1, "tags": [1, "2"]}), vec!["", "/tags"]),
+        ] {
+            let is_unfit = |path: &&str| !Shape::new(&schema).fits(&value, path.parse::<Path>().unwrap().steps());
+            assert_eq!(Vec::from_iter(paths.into_iter().filter(is_unfit)), unfit, "{value}");
         }
     }
 
