@@ -178,6 +178,15 @@ impl Comparison<'_> {
                 continue;
             };
             let rest = without(taker, keyword);
+            let others = Vec::from_iter(parts.iter().filter(|part| part["type"] != "null"));
+            if let [only] = others[..]
+                && giver["type"] == "object"
+                && let Some(sole) = merged(self.taker_root, &rest, only)
+            {
+                // An object that may be `null` is compared like any other, so that findings name its properties.
+                self.fits(giver, &sole, at, depth + 1);
+                return true;
+            }
             let takes = parts.iter().any(|part| match merged(self.taker_root, &rest, part) {
                 Some(whole) => self.would_fit(giver, &whole, at, depth + 1),
                 None => {
@@ -185,15 +194,7 @@ impl Comparison<'_> {
                     self.would_fit(giver, &rest, at, depth + 1) && self.would_fit(giver, part, at, depth + 1)
                 }
             });
-            let others = Vec::from_iter(parts.iter().filter(|part| part["type"] != "null"));
-            let sole = match others[..] {
-                [only] if !takes && giver["type"] == "object" => merged(self.taker_root, &rest, only),
-                _ => None,
-            };
-            if let Some(sole) = sole {
-                // An object that may be `null` is compared like any other, so that findings name its properties.
-                self.fits(giver, &sole, at, depth + 1);
-            } else if !takes {
+            if !takes {
                 let what = match self.side {
                     Side::Argument | Side::Stored => format!("{} is no longer accepted", shown(Some(giver))),
                     Side::Result => format!("{} is new", shown(Some(giver))),
