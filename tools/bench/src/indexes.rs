@@ -56,6 +56,10 @@ fn measure_cluster(effort: Effort, (has_pages, has_sum): (bool, bool)) -> Outcom
     if large / 10 < pages::MIN_GRAINS {
         return Err(format!("GRANARY_BENCH_GRAINS must be at least {}", 10 * pages::MIN_GRAINS).into());
     }
+    let baseline = std::env::var_os(BASELINE_VARIABLE).map(PathBuf::from);
+    if let Some(missing) = baseline.as_ref().filter(|path| has_sum && !path.is_file()) {
+        return Err(format!("{BASELINE_VARIABLE} names no file: {}", missing.display()).into());
+    }
     let mut indexed = Tickets::start(&binary()?, WITH_ROW, 3)?;
     let mut latencies = Vec::new();
     for grains in [large / 10, large] {
@@ -71,7 +75,6 @@ fn measure_cluster(effort: Effort, (has_pages, has_sum): (bool, bool)) -> Outcom
     }
     if has_sum {
         // Only now, because an idle cluster would take CPU time from the pages.
-        let baseline = std::env::var_os(BASELINE_VARIABLE).map(PathBuf::from);
         let mut other = Tickets::start(&baseline.clone().map_or_else(binary, Ok)?, PLAIN, 3)?;
         other.grow_to(large)?;
         settle(effort);
