@@ -18,6 +18,7 @@ mod changed_scripts;
 mod changes;
 mod command_line;
 mod compatibility;
+mod components;
 mod counter;
 mod cryptography;
 mod dead_letters;

@@ -3,6 +3,7 @@
 use std::net::{TcpListener, UdpSocket};
 
 use granary_tests::Host;
+use granary_tests::streams::redeploy;
 
 /// The output of a host that ends instead of serving.
 fn said(mut host: Host) -> String {
@@ -108,6 +109,39 @@ fn a_data_folder_that_is_none_and_a_token_file_that_is_missing_are_named() {
 fn with_file_size_limit(bytes: u64, flags: &[&str]) -> Host {
     let script = format!("ulimit -f {}; exec \"$@\"", bytes / 512);
     Host::prepared(flags).wrapped(&["sh", "-c", &script, "sh"])
+}
+
+/// A host with at most this much address space.
+fn with_address_space(mebibytes: u64, flags: &[&str]) -> Host {
+    let script = format!("ulimit -v {}; exec \"$@\"", mebibytes << 10);
+    Host::prepared(flags).compiling().wrapped(&["sh", "-c", &script, "sh"])
+}
+
+#[test]
+fn under_a_limit_on_address_space_a_host_works_or_says_what_it_needs() {
+    // These made it abort, fail without naming the limit, and start without room for another thread.
+    for mebibytes in [600, 1100, 2200] {
+        let refusal = said(with_address_space(mebibytes, &[]));
+        let expected = format!("(RLIMIT_AS) is {mebibytes} MiB, but a host needs at least 3077 MiB");
+        assert!(refusal.contains(&expected), "{refusal}");
+    }
+    for (mebibytes, flags) in [(3077, &[][..]), (1600, &["--memory-limit", "16MiB"])] {
+        let mut host = with_address_space(mebibytes, flags);
+        host.start_again();
+        host.has_logged("RLIMIT_AS");
+        host.deploy("counter");
+        let add = |expected| {
+            for key in 0..50 {
+                let reply = host.client().call(&format!("counter/{key}/add"), "[1]");
+                assert_eq!(reply.integer(), expected);
+            }
+        };
+        add(1);
+        redeploy(&mut host.client(), "counter");
+        add(2);
+        host.restart();
+        add(3);
+    }
 }
 
 #[test]

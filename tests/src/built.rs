@@ -37,6 +37,13 @@ pub fn module(name: &str) -> PathBuf {
     existing(folder.join(format!("{}.wasm", name.replace('-', "_"))))
 }
 
+/// The component of a guest that is also built for `wasm32-wasip2`.
+pub fn component(name: &str) -> PathBuf {
+    let module = module(name);
+    let release = module.with_file_name("../../wasm32-wasip2/release");
+    existing(release.join(module.file_name().unwrap()))
+}
+
 /// The bytes of a guest's module, by its crate's name.
 pub fn module_bytes(name: &str) -> Vec<u8> {
     let path = module(name);

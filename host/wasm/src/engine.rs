@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use granary_core::id::ModuleHash;
-use rustix::process::{Resource, getrlimit};
 use wasmtime::{Config, Linker, OptLevel};
 
 use super::compiler::Compiler;
@@ -15,7 +14,7 @@ use super::config::WasmConfig;
 use super::gate::MemoryGate;
 use super::imports::{GuestState, LogRate, add_to_linker};
 use super::module::{Cache, CheckedModule, Kept, Module, ModuleError, loaded, machine_code};
-use super::slab::{KeptMemory, Slab, SlabMemories};
+use super::slab::{KeptMemory, Slab, SlabMemories, limits};
 use super::stacks::{SlabStacks, Stacks};
 use super::ticker::Ticker;
 
@@ -50,6 +49,20 @@ pub enum EngineError {
     /// A limit of the configuration has an impossible value.
     #[error("{0}")]
     Config(&'static str),
+    /// `RLIMIT_AS` is too low for a host. Both numbers are bytes.
+    #[error(
+        "the address space limit (RLIMIT_AS) is {} MiB, but a host needs at least {} MiB, most of which it only reserves: raise \
+         it with `ulimit -v unlimited` or `LimitAS=infinity`, or lower --memory-limit. To limit real memory, use --memory-budget \
+         or a cgroup",
+        limit >> 20,
+        needed.div_ceil(1 << 20)
+    )]
+    AddressSpace {
+        /// The process's limit.
+        limit: u64,
+        /// The lowest limit that a host starts with.
+        needed: u64,
+    },
     /// The system refused memory, a thread or the cache's folder.
     #[error("{0}: {1}")]
     Io(&'static str, io::Error),
@@ -62,7 +75,7 @@ impl Engine {
     /// Reserves memories and stacks and starts the interrupt tick.
     pub fn new(config: &WasmConfig) -> Result<Arc<Engine>, EngineError> {
         check_limits(config)?;
-        let slab = Slab::new(config.slot_bytes(), slots_within_file_size_limit(config)?);
+        let slab = Slab::new(config.slot_bytes(), limits::slots(config)?);
         Engine::over(
             config,
             slab.map_err(|error| EngineError::Io("cannot reserve grain memory", error))?,
@@ -270,30 +283,6 @@ fn check_limits(config: &WasmConfig) -> Result<(), EngineError> {
         ));
     }
     Ok(())
-}
-
-/// Returns how many instances fit. All memories share one sparse file, whose full length counts against `RLIMIT_FSIZE`,
-/// and the kernel kills a process that exceeds that limit.
-fn slots_within_file_size_limit(config: &WasmConfig) -> Result<usize, EngineError> {
-    let limit = getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX);
-    let slots = usize::try_from(limit / config.slot_bytes() as u64).unwrap_or(usize::MAX);
-    if slots == 0 {
-        return Err(EngineError::Config(
-            "the file size limit (RLIMIT_FSIZE) is below four times --memory-limit, so no grain fits into the memory \
-             file: raise it with `ulimit -f unlimited` or `LimitFSIZE=infinity`",
-        ));
-    }
-    if slots < config.max_instances {
-        tracing::warn!(
-            resident = slots,
-            wanted = config.max_instances,
-            limit,
-            "the file size limit (RLIMIT_FSIZE) allows fewer instances than configured, which bounds large grains and \
-             concurrent turns: raise it with \
-             `ulimit -f unlimited` or `LimitFSIZE=infinity`, or lower --memory-limit"
-        );
-    }
-    Ok(slots.min(config.max_instances))
 }
 
 /// The engine's settings. Settings of memories belong together with [`SlabMemories`], which has writable bytes behind

@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use granary_core::id::ModuleHash;
 
-use super::{Engine, Instance, ModuleError, WasmConfig};
+use super::{Engine, Instance, ModuleError, WasmConfig, unwrap_component};
 
 /// One of so many accepted modules is compiled and started, too, which takes a thousand times as long.
 const SAMPLED: u8 = 32;
@@ -28,13 +28,15 @@ pub fn pool(bytes: &[u8]) {
     crate::pool::model::run(bytes);
 }
 
-/// Checks and rewrites a module; compiles and starts a sample of the accepted ones.
+/// Unwraps, checks and rewrites a module; compiles and starts a sample of the accepted ones.
 ///
 /// # Panics
 ///
 /// When an accepted module isn't valid after the rewrite, doesn't compile or can't be started.
 #[doc(hidden)]
 pub fn module(bytes: &[u8]) {
+    let Ok(unwrapped) = unwrap_component(bytes) else { return };
+    let bytes = unwrapped.as_deref().unwrap_or(bytes);
     let Ok(checked) = ENGINE.check(bytes) else { return };
     let valid = ENGINE.validate(&checked);
     assert_eq!(valid, Ok(()), "an accepted module is valid after the rewrite");

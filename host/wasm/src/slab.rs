@@ -16,6 +16,8 @@
 //! **Not here:** what is in a memory, and what changed in it ([`snapshot`](crate::snapshot)).
 #![allow(unsafe_code, reason = "maps memory and lends it to the engine as linear memories")]
 
+pub(crate) mod limits;
+
 use std::cell::Cell;
 use std::collections::HashSet;
 use std::io;

@@ -4,6 +4,7 @@ mod bounds;
 mod cache;
 mod calls;
 mod command;
+mod component;
 mod guest;
 mod hostile;
 mod initialize;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use granary_api::modules::Module;
+use granary_host::wasm::unwrap_component;
 use serde_json::Value;
 use ureq::http::Method;
 
@@ -132,7 +133,7 @@ impl Deploy {
     }
 }
 
-/// A module's bytes, after its init hook.
+/// The core module in a file, after its init hook.
 fn read_module(file: &Path) -> Result<Vec<u8>, Failure> {
     if file.is_dir() {
         let folder = file.display();
@@ -147,6 +148,10 @@ fn read_module(file: &Path) -> Result<Vec<u8>, Failure> {
             file.display()
         ))
     })?;
+    // Hosts unwrap components too, but the hook and the type's name are in the core module.
+    let unwrapped =
+        unwrap_component(&bytes).map_err(|error| Failure::Refused(format!("{}: {error}", file.display())))?;
+    let bytes = unwrapped.unwrap_or(bytes);
     Ok(init_hook::run(&file.display(), &bytes)?.unwrap_or(bytes))
 }
 

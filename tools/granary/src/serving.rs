@@ -6,6 +6,7 @@ use std::time::Duration;
 use granary_host::config::HostConfig;
 use granary_host::host::{Ended, Host, prepare};
 use granary_host::restart::{self, Handover};
+use granary_host::wasm::prepare_address_space;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -74,6 +75,7 @@ fn start(
     before: &mut Option<Arc<Handover>>,
     when_ready: impl FnOnce(&str),
 ) -> Result<(), Failure> {
+    prepare_address_space(&settings.config.wasm).map_err(|error| Failure::Refused(error.to_string()))?;
     let output = logging::start(settings.log)?;
     for (variable, meant) in &settings.misspelled {
         tracing::warn!(variable, "ignoring an unknown variable; did you mean {meant}?");

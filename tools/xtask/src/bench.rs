@@ -62,7 +62,7 @@ pub(crate) fn build_all_guests(workspace: &Workspace, args: &[&str]) -> Result<P
 
 /// Builds guests as users do, by `granary build`, and returns the modules' folder. Those of tests stay as they are.
 fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
-    guests::add_target()?;
+    guests::add_target(GUEST_TARGET)?;
     let target = workspace.shipped().with_file_name("guests");
     let of_bench = workspace.root.join("tools/bench/guests");
     let of_root = GUESTS.into_iter().map(|guest| (guest, &workspace.root));

@@ -73,7 +73,7 @@ fn lint_rust(workspace: &Workspace, what: &str, packages: &[&str]) -> Result<(),
 }
 
 fn lint_guests(workspace: &Workspace) -> Result<(), String> {
-    guests::add_target()?;
+    guests::add_target(GUEST_TARGET)?;
     let mut clippy = workspace.cargo(&["clippy", "--release", "--locked", "--target", GUEST_TARGET]);
     for guest in workspace.guests() {
         clippy.args(["--package", &guest.name]);

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use crate::work::run_quietly;
 use crate::workspace::{GUEST_TARGET, Package, Workspace};
 
+const COMPONENT_TARGET: &str = "wasm32-wasip2";
 /// The default, as in the crates of others: this workspace has another one, for short builds of the host.
 const USUAL_LTO: &str = "profile.release.lto=false";
 /// Makes the tables for writing floats small, as in `granary build`: else they take 17 KiB of every grain in memory.
@@ -19,26 +20,39 @@ pub(crate) fn run() -> Result<(), String> {
 
 /// Builds all guests; adds the target when it's missing.
 pub(crate) fn build(workspace: &Workspace) -> Result<(), String> {
-    add_target()?;
+    add_target(GUEST_TARGET)?;
     let guests = workspace.guests();
     let calls_another = |guest: &&Package| guests.iter().any(|other| guest.dependencies.contains(&other.name));
     let (callers, others): (Vec<&Package>, Vec<&Package>) = guests.iter().copied().partition(calls_another);
-    build_together(workspace, &others, &workspace.target)?;
+    build_together(workspace, &others, GUEST_TARGET, &workspace.target)?;
     // Cargo unifies the features of the packages in one build, so a caller would export its callee too. It also keeps only
     // one variant of a cdylib per build directory, so in a shared one each build would invalidate the other.
     let directory = workspace.target.join("guest-callers");
     callers
         .iter()
-        .try_for_each(|caller| build_together(workspace, &[caller], &directory))
+        .try_for_each(|caller| build_together(workspace, &[caller], GUEST_TARGET, &directory))
 }
 
-fn build_together(workspace: &Workspace, guests: &[&Package], build_directory: &Path) -> Result<(), String> {
+/// Builds the one guest that the tests also deploy as a component.
+pub(crate) fn build_component(workspace: &Workspace) -> Result<(), String> {
+    add_target(COMPONENT_TARGET)?;
+    let mut guests = workspace.guests();
+    guests.retain(|guest| guest.name == "system");
+    build_together(workspace, &guests, COMPONENT_TARGET, &workspace.target)
+}
+
+fn build_together(
+    workspace: &Workspace,
+    guests: &[&Package],
+    target: &str,
+    build_directory: &Path,
+) -> Result<(), String> {
     let mut args = vec![
         "build",
         "--release",
         "--locked",
         "--target",
-        GUEST_TARGET,
+        target,
         "--config",
         SMALL_TABLES,
         "--config",
@@ -47,29 +61,29 @@ fn build_together(workspace: &Workspace, guests: &[&Package], build_directory: &
     guests.iter().for_each(|guest| args.extend(["--package", &guest.name]));
     let names: Vec<&str> = guests.iter().map(|guest| guest.name.as_str()).collect();
     run_quietly(
-        &format!("guests for {GUEST_TARGET}: {}", names.join(", ")),
+        &format!("guests for {target}: {}", names.join(", ")),
         workspace.cargo(&args).env("CARGO_BUILD_BUILD_DIR", build_directory),
     )
 }
 
-/// Makes sure that rustc can build for the guests' target.
-pub(crate) fn add_target() -> Result<(), String> {
-    if has_target() {
+/// Makes sure that rustc can build for a target.
+pub(crate) fn add_target(target: &str) -> Result<(), String> {
+    if has_target(target) {
         return Ok(());
     }
     run_quietly(
-        &format!("rustup target add {GUEST_TARGET}"),
-        Command::new("rustup").args(["target", "add", GUEST_TARGET]),
+        &format!("rustup target add {target}"),
+        Command::new("rustup").args(["target", "add", target]),
     )
     .map_err(|error| {
-        format!("{error}\nGuests need Rust's standard library for {GUEST_TARGET}; `rustup target add {GUEST_TARGET}` installs it.")
+        format!("{error}\nThis needs Rust's standard library for {target}; `rustup target add {target}` installs it.")
     })
 }
 
-fn has_target() -> bool {
+fn has_target(target: &str) -> bool {
     let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let output = Command::new(rustc)
-        .args(["--print", "target-libdir", "--target", GUEST_TARGET])
+        .args(["--print", "target-libdir", "--target", target])
         .stderr(Stdio::null())
         .output();
     output.is_ok_and(|output| {

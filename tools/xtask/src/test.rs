@@ -83,6 +83,7 @@ fn run_doctests(workspace: &Workspace) -> Result<String, Failed> {
 /// Builds what the integration tests start: the guests, the host, and the host with injected faults.
 pub(crate) fn build_binaries(workspace: &Workspace) -> Result<(), String> {
     guests::build(workspace)?;
+    guests::build_component(workspace)?;
     let args = ["build", "--locked", "--package=granary", "--package=granary-sabotaged"];
     run_quietly("host", &mut workspace.cargo(&args))
 }

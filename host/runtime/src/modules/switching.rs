@@ -11,9 +11,10 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_schema::compat;
 use granary_storage::ModuleRecord;
+use granary_wasm::unwrap_component;
 
 use super::table::{EditTarget, Table, TypeEdit};
-use super::{Deployment, Modules, Shared, TypeRevisions, tombstone};
+use super::{Deployment, Modules, Shared, TypeRevisions, refusal, tombstone};
 
 /// How often a deploy is planned again because another one came first.
 pub const DEPLOY_TRIES: usize = 5;
@@ -113,6 +114,7 @@ impl Modules {
     /// Validates and compiles a module for a type.
     pub async fn plan_deploy(&self, kind: &GrainType, bytes: Bytes) -> Result<Switch, CallFailure> {
         let shared = &self.shared;
+        let bytes = core_module(bytes).await?;
         let module = ModuleHash(*blake3::hash(&bytes).as_bytes());
         let running = self.current(kind).filter(|current| current.module == module);
         let candidate = match running {
@@ -299,4 +301,13 @@ impl Deployment {
             ..Deployment::clone(self)
         })
     }
+}
+
+/// A component is stored, hashed and sent to other hosts as the core module that it wraps, which every release can run.
+async fn core_module(upload: Bytes) -> Result<Bytes, CallFailure> {
+    let unwrap = move || Ok(unwrap_component(&upload)?.map_or(upload, Bytes::from));
+    let unwrapped = tokio::task::spawn_blocking(unwrap).await;
+    unwrapped
+        .unwrap_or_else(|error| Err(granary_wasm::ModuleError::Host(error.to_string())))
+        .map_err(refusal)
 }

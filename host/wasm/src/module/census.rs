@@ -62,7 +62,9 @@ impl<'a> Census<'a> {
             let payload = payload.map_err(invalid)?;
             if let Payload::Version { encoding, .. } = payload {
                 if encoding == Encoding::Component {
-                    return Err(ModuleError::Component);
+                    return Err(ModuleError::Invalid(
+                        "expected a core module, found a component".to_owned(),
+                    ));
                 }
                 continue;
             }

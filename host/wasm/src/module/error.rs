@@ -14,11 +14,14 @@ pub enum ModuleError {
     /// The bytes don't begin like wasm.
     #[error("the file is not WebAssembly: a module must start with the bytes `\\0asm`")]
     NotWasm,
-    /// A component, not a core module.
-    #[error(
-        "the file is a component, but a grain must be a core module: build it for wasm32-wasip1 (not wasip2) and don't run `wasm-tools component new` on it"
-    )]
-    Component,
+    /// A component that is more than one core module and its shims.
+    #[error("the component cannot run as a grain: {reason}. {advice}")]
+    Component {
+        /// What is in the way.
+        reason: String,
+        /// What to do instead, for the tool that made it.
+        advice: &'static str,
+    },
     /// Not valid wasm, or of a proposal that isn't supported; holds the validator's words.
     #[error("the module is not valid WebAssembly, or uses an unsupported proposal: {0}")]
     Invalid(String),

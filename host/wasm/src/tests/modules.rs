@@ -29,7 +29,8 @@ fn extra(extra: &'static str) -> Guest {
 fn what_is_no_module() {
     assert_eq!(refusal(b""), ModuleError::NotWasm);
     assert_eq!(refusal(b"#!/bin/sh"), ModuleError::NotWasm);
-    assert_eq!(refusal(&[0, 0x61, 0x73, 0x6d, 0x0d, 0, 1, 0]), ModuleError::Component);
+    let component = refusal(&[0, 0x61, 0x73, 0x6d, 0x0d, 0, 1, 0]);
+    assert!(component.to_string().contains("found a component"), "{component}");
     let whole = Guest::default().wasm();
     assert!(matches!(refusal(&whole[..whole.len() - 7]), ModuleError::Invalid(_)));
     let mut damaged = whole.clone();
@@ -316,7 +317,10 @@ fn proposals_that_grains_do_not_have() {
 fn every_error_says_something_of_its_own() {
     let errors = [
         ModuleError::NotWasm,
-        ModuleError::Component,
+        ModuleError::Component {
+            reason: "it is empty".to_owned(),
+            advice: "Fill it",
+        },
         ModuleError::Memories(0),
         ModuleError::Memories(2),
         ModuleError::ImportedMemory,
