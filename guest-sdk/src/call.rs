@@ -118,6 +118,12 @@ impl<T, E> Call<T, E> {
     pub(crate) fn into_raw(self, ctx: &Context) -> Result<RawCall, String> {
         Objection::raise(self.objection.as_ref(), ctx).map(|()| self.call)
     }
+
+    /// The call, and why no client can send its arguments as JSON.
+    #[cfg(not(target_arch = "wasm32"))]
+    pub(crate) fn into_parts(self) -> (RawCall, Option<String>) {
+        (self.call, self.objection.map(|objection| objection.why))
+    }
 }
 
 impl<T, E> From<RawCall> for Call<T, E> {
@@ -249,6 +255,11 @@ impl CallTo {
             edition: G::EDITION,
             key,
         }
+    }
+
+    #[cfg(not(target_arch = "wasm32"))]
+    pub(crate) fn in_edition(self, edition: u32) -> Self {
+        Self { edition, ..self }
     }
 
     /// A call of one method.

@@ -23,7 +23,7 @@ pub(crate) fn to_json<T: Serialize + ?Sized>(value: &T, edition: u32) -> Result<
 /// Why the value of a prepared call or request may not be sent. It is serialized before its sender is known.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Objection {
-    why: String,
+    pub(crate) why: String,
     /// For a float that is not finite, the edition of a sender that is no grain, such as a test. `None` if the value has
     /// no JSON at all.
     outside_edition: Option<u32>,

@@ -240,6 +240,9 @@ pub mod log;
 #[allow(missing_docs, reason = "exported only through `__private`")]
 mod propagate;
 mod records;
+#[cfg(not(target_arch = "wasm32"))]
+#[doc(hidden)]
+pub mod remote;
 mod reply;
 pub mod rows;
 mod saved;

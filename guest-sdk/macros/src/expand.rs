@@ -48,6 +48,7 @@ fn expand(options: TokenStream, block: TokenStream) -> Result<TokenStream> {
     let effects = effects::expand(&grain);
     let task_client = tasks::client(&grain);
     let rows = crate::rows::clients(&grain);
+    let remote = crate::remote::methods(&grain);
     Ok(quote! {
         #block
         #implementation
@@ -55,6 +56,7 @@ fn expand(options: TokenStream, block: TokenStream) -> Result<TokenStream> {
         #effects
         #task_client
         #rows
+        #remote
         #mistakes
     })
 }

@@ -20,6 +20,7 @@ mod own_errors;
 mod parse;
 mod presence;
 mod propagate;
+mod remote;
 mod rows;
 mod signature;
 mod sockets;

@@ -90,7 +90,10 @@ fn clients_of(grain: &GrainBlock, method: &Method, indexes: &[Index]) -> TokenSt
     let lookups = indexes.iter().map(|index| lookup_method(name, index, row_type(method)));
     let unique = indexes.iter().filter(|index| index.is_unique);
     let claims = unique.map(|index| claim_method(name, index));
+    let remote = crate::remote::indexes(grain, cfgs, indexes, row_type(method));
     quote! {
+        #remote
+
         #(#cfgs)*
         #[allow(dead_code, reason = "a type need not have indexes of both kinds")]
         mod #home {
@@ -137,13 +140,17 @@ fn clients_of(grain: &GrainBlock, method: &Method, indexes: &[Index]) -> TokenSt
 
 fn lookup_method(grain_type: &str, index: &Index, row: &Type) -> TokenStream {
     let (ident, name) = (&index.name, plain(&index.name));
-    let doc = format!("Starts a lookup by {}.", listed(&index.fields));
+    let doc = lookup_doc(index);
     quote! {
         #[doc = #doc]
         pub fn #ident(self) -> ::granary_sdk::rows::Lookup<'c, #row> {
             self.0.find_in(#grain_type, #name)
         }
     }
+}
+
+pub(crate) fn lookup_doc(index: &Index) -> String {
+    format!("Starts a lookup by {}.", listed(&index.fields))
 }
 
 fn claim_method(grain_type: &str, index: &Index) -> TokenStream {

@@ -50,16 +50,21 @@ pub struct Missing {
 
 impl<R: DeserializeOwned> Page<R> {
     pub(super) fn decode(json: &[u8]) -> Result<Self, CallError> {
-        let page: Page<Box<RawValue>> = serde_json::from_slice(json)
-            .map_err(|error| <CallError>::bad_reply(format!("the host's result of `find` is invalid: {error}")))?;
+        Self::from_json(json, "grain").map_err(CallError::bad_reply)
+    }
+
+    /// `reader` is what has asked for the page.
+    pub(crate) fn from_json(json: &[u8], reader: &str) -> Result<Self, String> {
+        let page: Page<Box<RawValue>> =
+            serde_json::from_slice(json).map_err(|error| format!("the host's result of `find` is invalid: {error}"))?;
         let rows = page.rows.into_iter().map(|Found { key, row }| match decode_row(&row) {
             Ok(row) => Ok(Found { key, row }),
-            Err(error) => Err(CallError::bad_reply(format!(
-                "the row of `{key}` does not match the type this grain was compiled with: {error}"
-            ))),
+            Err(error) => Err(format!(
+                "the row of `{key}` does not match the type this {reader} was compiled with: {error}"
+            )),
         });
         Ok(Self {
-            rows: rows.collect::<Result<_, CallError>>()?,
+            rows: rows.collect::<Result<_, String>>()?,
             cursor: page.cursor,
             complete: page.complete,
             missing: page.missing,

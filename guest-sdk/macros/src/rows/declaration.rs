@@ -17,7 +17,7 @@ const RULE: &str = "expected `FIELD = \"CLAIM\"`, `fields(FIELD, ...)` or `visit
 /// `index(name(fields), users(...))` or `unique(...)`.
 #[derive(Debug)]
 pub(crate) struct Index {
-    pub(super) name: Ident,
+    pub(crate) name: Ident,
     pub(super) fields: Vec<Field>,
     pub(super) is_unique: bool,
     pub(super) users: Option<UserRule>,

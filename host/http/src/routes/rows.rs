@@ -81,6 +81,12 @@ pub(crate) fn lookup_in_query(given: &str) -> Result<Lookup, CallFailure> {
                 lookup.equals.get_or_insert_default().extend(text());
                 continue;
             }
+            // Only JSON can spell `null`.
+            "equals.json" => {
+                let values: Vec<_> = serde_json::from_str(&value).map_err(|_| wrong("a JSON array"))?;
+                lookup.equals.get_or_insert_default().extend::<Vec<_>>(values);
+                continue;
+            }
             "prefix" => lookup.prefix = text(),
             "gt" => lookup.gt = text(),
             "gte" => lookup.gte = text(),

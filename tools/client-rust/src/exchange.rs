@@ -1,0 +1,212 @@
+//! A request, repeated on one host after another until it has an outcome or its time is up.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use granary_sdk::Committed;
+use http_body_util::Full;
+use hyper::Method;
+use hyper::body::Bytes;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use tokio::time::{Instant, sleep_until};
+
+use crate::Client;
+use crate::error::Problem;
+use crate::transport::Reply;
+
+/// How long a host keeps the replies of a type that does not say otherwise.
+pub(crate) const DEFAULT_WINDOW: Duration = Duration::from_secs(600);
+/// The time for a host's `deadline` error to arrive. A host that is silent for longer has frozen or vanished.
+const GRACE: Duration = Duration::from_secs(2);
+const MAX_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Stands for no timeout, without overflowing an `Instant`.
+const FOREVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
+/// A source that keeps returning refused tokens is misconfigured, and waiting will not help.
+const MAX_REFUSED_TOKENS: u32 = 3;
+/// Dots are encoded too, because proxies remove the segments `.` and `..`.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+
+#[derive(Debug, Clone)]
+pub(crate) struct Exchange {
+    pub(crate) method: Method,
+    /// The segments after `/v1`, not yet encoded.
+    pub(crate) path: Vec<String>,
+    pub(crate) query: Vec<(String, String)>,
+    pub(crate) headers: Vec<(&'static str, &'static str)>,
+    pub(crate) body: Bytes,
+    pub(crate) effect: Effect,
+    pub(crate) is_stream: bool,
+    pub(crate) retries: bool,
+    /// For all attempts together.
+    pub(crate) timeout: Duration,
+    pub(crate) attempt_timeout: Duration,
+}
+
+/// What a request may change.
+#[derive(Debug, Clone)]
+pub(crate) enum Effect {
+    None,
+    /// It has no key, because it is sent only once or is harmless to repeat.
+    Unkeyed,
+    /// `is_own` is set for the caller's key, which may have been used before.
+    Keyed {
+        key: String,
+        is_own: bool,
+        window: Duration,
+    },
+}
+
+impl Exchange {
+    /// A request that changes nothing, with the client's timeouts.
+    pub(crate) fn new(client: &Client, method: Method, path: &[&str]) -> Self {
+        Self {
+            method,
+            path: path.iter().map(|&segment| segment.to_owned()).collect(),
+            query: Vec::new(),
+            headers: Vec::new(),
+            body: Bytes::new(),
+            effect: Effect::None,
+            is_stream: false,
+            retries: true,
+            timeout: client.0.timeout,
+            attempt_timeout: client.0.attempt_timeout,
+        }
+    }
+
+    pub(crate) fn key(&self) -> Option<&str> {
+        match &self.effect {
+            Effect::Keyed { key, .. } => Some(key),
+            Effect::None | Effect::Unkeyed => None,
+        }
+    }
+
+    /// A problem's `committed` is about all attempts.
+    pub(crate) async fn run(&self, client: &Client) -> Result<Reply, Problem> {
+        let mut is_in_doubt = false;
+        let outcome = self.repeat(client, &mut is_in_doubt).await;
+        outcome.map_err(|mut problem| {
+            problem.idempotency_key = self.key().map(Box::from);
+            // Only a host's final answer covers an earlier request under the caller's key.
+            let may_be_repeat = matches!(self.effect, Effect::Keyed { is_own: true, .. })
+                && (problem.retryable || ["disconnected", "unauthenticated"].contains(&&*problem.code));
+            match (&self.effect, problem.committed) {
+                (_, Committed::Yes) => problem,
+                (Effect::None, _) => problem.committed(Committed::No),
+                _ if is_in_doubt || may_be_repeat => problem.committed(Committed::Unknown),
+                _ => problem,
+            }
+        })
+    }
+
+    async fn repeat(&self, client: &Client, is_in_doubt: &mut bool) -> Result<Reply, Problem> {
+        let (shared, began) = (&client.0, Instant::now());
+        let mut deadline = began + self.timeout.min(FOREVER);
+        let (hosts, first) = (&shared.transport.urls, shared.current.load(Ordering::Relaxed));
+        let (mut refused_tokens, mut incomplete) = (0, None);
+        for failures in 0.. {
+            let (host, now) = ((first + failures) % hosts.len(), Instant::now());
+            let time = self.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT).min(deadline - now);
+            let request = self.request(&hosts[host], time)?;
+            let silence = deadline.min(now + time + GRACE);
+            let outcome = shared
+                .transport
+                .attempt(&hosts[host], request, self.is_stream, silence)
+                .await;
+            let problem = match outcome {
+                Ok(reply) => {
+                    shared.current.store(host, Ordering::Relaxed);
+                    return Ok(reply);
+                }
+                Err(problem) => problem,
+            };
+            if problem.committed == Committed::Unknown {
+                *is_in_doubt = true;
+                // A retry after the host has forgotten this attempt's reply would run the call a second time.
+                if let Effect::Keyed { window, .. } = self.effect {
+                    deadline = deadline.min(now + window);
+                }
+            }
+            let is_refused = &*problem.code == "unauthenticated" && !problem.retryable;
+            refused_tokens = if is_refused { refused_tokens + 1 } else { 0 };
+            let renews = is_refused && shared.transport.token.is_renewable() && refused_tokens < MAX_REFUSED_TOKENS;
+            // With a task's ID, the call has succeeded in starting it.
+            let is_final = problem.task.is_some() || !(problem.retryable || renews);
+            // A host has not run a request whose token it has refused, so even one that is sent only once can go again.
+            if is_final || !(self.retries || renews) {
+                // Otherwise requests that are not retried would never leave a dead host.
+                shared
+                    .current
+                    .store((host + usize::from(!is_final)) % hosts.len(), Ordering::Relaxed);
+                return Err(problem);
+            }
+            self.log(&problem, failures);
+            // Each host gets one attempt before the first pause.
+            let laps = (failures + 1) / hosts.len();
+            let is_immediate = (failures + 1) % hosts.len() != 0 || refused_tokens == 1;
+            let resume = Instant::now()
+                + if is_immediate {
+                    Duration::ZERO
+                } else {
+                    backoff(laps - 1)
+                };
+            let detail = format!("gave up after {:.1?}; last error: {}", deadline - began, problem.detail);
+            incomplete = Some(problem)
+                .filter(|problem| &*problem.code == "incomplete")
+                .or(incomplete);
+            if resume >= deadline {
+                // `incomplete` says what is missing. Later attempts may only have failed to reach the hosts that it names.
+                return Err(incomplete.unwrap_or_else(|| Problem::transient("deadline", detail)));
+            }
+            sleep_until(resume).await;
+        }
+        unreachable!("the range has no end")
+    }
+
+    fn log(&self, Problem { code, detail, .. }: &Problem, failures: usize) {
+        let request = self.path.join("/");
+        // One failure is routine, such as an expired token or a host that restarts.
+        match failures {
+            0 => tracing::debug!(request, code, detail, "retrying"),
+            _ => tracing::warn!(request, code, detail, failures, "retrying"),
+        }
+    }
+
+    fn request(&self, url: &str, time: Duration) -> Result<hyper::Request<Full<Bytes>>, Problem> {
+        if self.path.iter().any(String::is_empty) {
+            return Err(Problem::bad_arguments("a key, a name or a task's ID is empty"));
+        }
+        let encode = |text| utf8_percent_encode(text, ESCAPED).to_string();
+        let path: Vec<_> = self.path.iter().map(|segment| encode(segment)).collect();
+        let mut uri = format!("{url}/v1/{}", path.join("/"));
+        for (at, (name, value)) in self.query.iter().enumerate() {
+            uri += &format!("{}{}={}", if at == 0 { '?' } else { '&' }, encode(name), encode(value));
+        }
+        let mut request = hyper::Request::builder().method(&self.method).uri(uri);
+        request = request.header("user-agent", concat!("granary-client-rust/", env!("CARGO_PKG_VERSION")));
+        if !self.is_stream {
+            request = request.header("granary-timeout", format!("{}ms", time.as_millis().max(1)));
+        }
+        if let Some(key) = self.key() {
+            request = request.header("idempotency-key", key);
+        }
+        for (name, value) in &self.headers {
+            request = request.header(*name, *value);
+        }
+        let request = request.body(Full::new(self.body.clone()));
+        request.map_err(|error| Problem::bad_arguments(format!("invalid idempotency key or URL: {error}")))
+    }
+}
+
+/// From 100 ms to 5 s, with jitter so that the clients of a failed host do not all return at once.
+pub(crate) fn backoff(failures: usize) -> Duration {
+    let full = Duration::from_millis(100 << failures.min(6)).min(Duration::from_secs(5));
+    full.mul_f64(0.5 + f64::from(random() as u8) / 510.0)
+}
+
+pub(crate) fn random_key() -> String {
+    format!("{:016x}{:016x}", random(), random())
+}
+
+fn random() -> u64 {
+    getrandom::u64().expect("the operating system has random numbers")
+}

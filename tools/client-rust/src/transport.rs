@@ -1,0 +1,211 @@
+//! One attempt at a request, on one host.
+//!
+//! **Not here:** whether and where it is repeated ([`exchange`](crate::exchange)).
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_sdk::Committed;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper::header::AUTHORIZATION;
+use hyper::{StatusCode, Uri};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::{HttpConnector, capture_connection};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use rustls::RootCertStore;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use tokio::time::{Instant, timeout_at};
+
+use crate::error::Problem;
+use crate::token::Token;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Below the idle timeouts of a host and of common proxies, so that a request rarely meets a closing connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
+/// Far above a host's limit on replies. It stops a server that is not a host.
+const MAX_BODY_BYTES: usize = 256 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Transport {
+    /// The hosts' URLs, without a trailing slash.
+    pub(crate) urls: Vec<String>,
+    pub(crate) token: Token,
+    pool: hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+}
+
+/// A successful response.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    /// The task that the request has started or is about.
+    pub(crate) task: Option<String>,
+    /// Empty for a stream.
+    pub(crate) body: Bytes,
+    pub(crate) events: Option<Incoming>,
+}
+
+impl Transport {
+    /// `roots` are PEM files to trust besides the system's certificates.
+    pub(crate) fn new(urls: &[String], token: Token, roots: &[Vec<u8>]) -> Result<Self, Problem> {
+        let urls = urls.iter().map(|url| base_url(url)).collect::<Result<Vec<_>, _>>()?;
+        if urls.is_empty() {
+            return Err(Problem::bad_arguments("give the URL of at least one host"));
+        }
+        let has_tls = urls.iter().any(|url| url.starts_with("https:"));
+        // An application that has chosen a provider, such as one with post-quantum key exchange, gets it here too.
+        #[allow(deprecated, reason = "ring is the provider that builds without further tools")]
+        let ring = || Arc::new(rustls::crypto::ring::default_provider());
+        let tls =
+            rustls::ClientConfig::builder_with_provider(CryptoProvider::get_default().map_or_else(ring, Arc::clone))
+                .with_safe_default_protocol_versions()
+                .map_err(|error| Problem::bad_arguments(format!("the process's TLS provider is unusable: {error}")))?
+                .with_root_certificates(root_store(has_tls, roots)?)
+                .with_no_client_auth();
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
+        let pool = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build(connector.enable_http1().wrap_connector(tcp));
+        Ok(Self { urls, token, pool })
+    }
+
+    /// Sends a request to the host `url`. A problem's `committed` is about this attempt alone.
+    pub(crate) async fn attempt(
+        &self,
+        url: &str,
+        mut request: hyper::Request<Full<Bytes>>,
+        is_stream: bool,
+        deadline: Instant,
+    ) -> Result<Reply, Problem> {
+        let late = |_| Problem::transient("unauthenticated", "the token source has not returned in time");
+        let token = timeout_at(deadline, self.token.header()).await.map_err(late)??;
+        request
+            .headers_mut()
+            .extend(token.clone().map(|token| (AUTHORIZATION, token)));
+        let connection = capture_connection(&mut request);
+        let failed = |cause: String, was_sent: bool| {
+            let committed = if was_sent { Committed::Unknown } else { Committed::No };
+            Problem::transient("disconnected", format!("no response from {url}: {cause}")).committed(committed)
+        };
+        let exchange = async {
+            let response = self.pool.request(request).await;
+            let response = response.map_err(|error| failed(causes(&error), !error.is_connect()))?;
+            read(url, response, is_stream).await
+        };
+        let outcome = timeout_at(deadline, exchange).await;
+        let outcome = outcome.unwrap_or_else(|_| {
+            Err(failed(
+                "timed out".to_owned(),
+                connection.connection_metadata().is_some(),
+            ))
+        });
+        if let (Err(problem), Some(token)) = (&outcome, &token)
+            && &*problem.code == "unauthenticated"
+        {
+            // Whoever holds the lock for so long is renewing the token already.
+            let _ = timeout_at(deadline, self.token.discard(token)).await;
+        }
+        outcome
+    }
+}
+
+async fn read(url: &str, response: hyper::Response<Incoming>, is_stream: bool) -> Result<Reply, Problem> {
+    let (head, body) = response.into_parts();
+    let task = head.headers.get("granary-task").and_then(|id| id.to_str().ok());
+    let mut reply = Reply {
+        status: head.status,
+        task: task.map(str::to_owned),
+        body: Bytes::new(),
+        events: None,
+    };
+    let is_from_host = head.headers.contains_key("granary-request-id");
+    if head.status.is_success() && !is_from_host {
+        let detail = format!(
+            "{url} has answered {} without the headers of a Granary host",
+            head.status
+        );
+        return Err(Problem::bad_reply(detail).committed(Committed::Unknown));
+    }
+    if head.status.is_success() && is_stream {
+        reply.events = Some(body);
+        return Ok(reply);
+    }
+    let cut_off = |error: Box<dyn Error + Send + Sync>| {
+        let detail = format!("the response of {url} is incomplete: {}", causes(&*error));
+        Problem::transient("disconnected", detail).committed(Committed::Unknown)
+    };
+    reply.body = Limited::new(body, MAX_BODY_BYTES)
+        .collect()
+        .await
+        .map_err(cut_off)?
+        .to_bytes();
+    if head.status.is_success() {
+        return Ok(reply);
+    }
+    let problem = serde_json::from_slice::<Problem>(&reply.body).ok();
+    let mut problem = problem.unwrap_or_else(|| proxy_error(url, head.status));
+    problem.task = reply.task;
+    Err(problem)
+}
+
+/// A proxy may have passed the request on before it has failed, but not before it has refused it.
+fn proxy_error(url: &str, status: StatusCode) -> Problem {
+    let detail = format!("{url} has answered {status} without a problem document");
+    match status.as_u16() {
+        500.. | 408 => Problem::transient("disconnected", detail).committed(Committed::Unknown),
+        429 => Problem::transient("disconnected", detail),
+        _ => Problem::new("disconnected", detail),
+    }
+}
+
+/// hyper's errors name their cause only in their sources.
+pub(crate) fn causes(error: &dyn Error) -> String {
+    let chain = std::iter::successors(Some(error), |&error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+fn base_url(url: &str) -> Result<String, Problem> {
+    let invalid = |why: &str| Problem::bad_arguments(format!("invalid URL `{url}`: {why}"));
+    let parsed: Uri = url.parse().map_err(|error| invalid(&causes(&error)))?;
+    let (Some(scheme @ ("http" | "https")), Some(authority)) = (parsed.scheme_str(), parsed.authority()) else {
+        return Err(invalid("expected http:// or https://"));
+    };
+    if authority.as_str().contains('@') {
+        return Err(Problem::bad_arguments("a URL has credentials: pass a token instead"));
+    }
+    if parsed.query().is_some() {
+        return Err(invalid("it has a query"));
+    }
+    Ok(format!("{scheme}://{authority}{}", parsed.path().trim_end_matches('/')))
+}
+
+fn root_store(has_tls: bool, files: &[Vec<u8>]) -> Result<RootCertStore, Problem> {
+    let mut store = RootCertStore::empty();
+    if has_tls {
+        let system = rustls_native_certs::load_native_certs();
+        for error in system.errors {
+            tracing::warn!(%error, "cannot read some of the system's root certificates");
+        }
+        store.add_parsable_certificates(system.certs);
+    }
+    for pem in files {
+        let invalid = |why: &dyn std::fmt::Display| Problem::bad_arguments(format!("invalid root certificate: {why}"));
+        let before = store.len();
+        for certificate in CertificateDer::pem_slice_iter(pem) {
+            let certificate = certificate.map_err(|error| invalid(&error))?;
+            store.add(certificate).map_err(|error| invalid(&error))?;
+        }
+        if store.len() == before {
+            return Err(invalid(&"expected the contents of a PEM file"));
+        }
+    }
+    Ok(store)
+}
