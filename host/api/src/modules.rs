@@ -14,6 +14,9 @@ reports! {
         /// The description's `row`, if it has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub row: Option<serde_json::Value>,
+        /// The description's `idempotency_window`, if it has one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub idempotency_window: Option<String>,
         /// Oldest first.
         pub revisions: Vec<Revision>,
     }

@@ -47,6 +47,7 @@ fn python(workspace: &Workspace, scripts: &[&Script], fix: bool) -> Result<(), S
         let mut mypy = Command::new(bin.join("mypy"));
         // `silent` uses the types of an imported file without checking that file, which may be excluded.
         mypy.args(["--strict", "--scripts-are-modules", "--follow-imports=silent"])
+            .env("MYPYPATH", "tools/client-python/src")
             .arg("--cache-dir")
             .arg(workspace.target.join("lint/mypy"));
         results.push(check("mypy", &mut mypy, &workspace.root, scripts));

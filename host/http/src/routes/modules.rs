@@ -50,6 +50,7 @@ pub(crate) async fn one(State(api): Shared, Path(kind): Path<String>, uri: Uri) 
         version: description.version,
         topics: description.topics.as_slice(),
         row: description.row.as_ref().map(|row| serde_json::json!(row)),
+        idempotency_window: description.idempotency_window.clone(),
         revisions: documents::history(&api, kind),
     };
     Ok(Json(shown).into_response())

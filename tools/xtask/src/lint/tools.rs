@@ -8,22 +8,25 @@ use crate::work::run_quietly;
 use crate::workspace::{Workspace, printed};
 
 const REQUIREMENTS: &str = ".config/lint/requirements.txt";
+/// mypy needs the types of the packages that the Python client imports.
+const CLIENT_REQUIREMENTS: &str = "tools/client-python/requirements.txt";
 const SHELLCHECK_VERSION: &str = "0.11.0";
 /// Its lock file pins biome, tsc and the types of Node.js, and its `biome.json` is the project's style.
 pub(super) const CLIENT: &str = "tools/client";
 
 /// Returns the directory that contains ruff and mypy.
 pub(super) fn python(workspace: &Workspace) -> Result<PathBuf, String> {
-    let (venv, requirements) = (workspace.target.join("lint/python"), workspace.root.join(REQUIREMENTS));
+    let venv = workspace.target.join("lint/python");
+    let [own, client] = [REQUIREMENTS, CLIENT_REQUIREMENTS].map(|file| workspace.root.join(file));
     // A virtual environment only works with the interpreter that created it, and in the directory where it was created.
     let interpreter = ["-c", "import sys; print(sys.executable, sys.version)"];
     let interpreter = printed("python3", Command::new("python3").args(interpreter))?;
-    let inputs = format!("{interpreter}{}\n{}", venv.display(), read(&requirements)?);
+    let inputs = format!("{interpreter}{}\n{}{}", venv.display(), read(&own)?, read(&client)?);
     install_once(&venv, &inputs, || {
         run_quietly("create a venv", Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
         let mut pip = Command::new(venv.join("bin/pip"));
         pip.args(["install", "--only-binary=:all:", "--requirement"]);
-        run_quietly("install ruff and mypy", pip.arg(&requirements))
+        run_quietly("install ruff and mypy", pip.arg(&own).arg("--requirement").arg(&client))
     })?;
     Ok(venv.join("bin"))
 }

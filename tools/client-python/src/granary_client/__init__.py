@@ -1,0 +1,33 @@
+"""Call Granary grains from Python.
+
+`Client` blocks, and `AsyncClient` is the same for asyncio. `python -m granary_client.generate` writes typed classes for
+the deployed grain types, which work with both.
+"""
+
+from ._async import AsyncClient, AsyncIndex, AsyncStream, AsyncTask
+from ._errors import Committed, GapError, GranaryError, GuestError
+from ._sync import Client, Index, Stream, Task
+from ._values import Event, Found, Lookup, Missing, Options, Page, TaskStatus, Wait
+
+__all__ = [
+    "AsyncClient",
+    "AsyncIndex",
+    "AsyncStream",
+    "AsyncTask",
+    "Client",
+    "Committed",
+    "Event",
+    "Found",
+    "GapError",
+    "GranaryError",
+    "GuestError",
+    "Index",
+    "Lookup",
+    "Missing",
+    "Options",
+    "Page",
+    "Stream",
+    "Task",
+    "TaskStatus",
+    "Wait",
+]

@@ -1,0 +1,262 @@
+"""A request, repeated on one host after another until it has an outcome or its time is up.
+
+This and the modules built on it do no I/O. Each operation is a generator that yields steps, which the sync and the async
+client carry out, so that both follow the same rules.
+"""
+
+import json
+import logging
+import math
+import random
+import time
+from collections.abc import Generator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import date, datetime
+from decimal import Decimal
+from itertools import count
+from typing import Any, TypeAlias, TypeVar
+from urllib.parse import quote, urlencode
+from uuid import UUID
+
+import httpx
+
+from ._errors import GranaryError, bad_arguments, disconnected, parse_problem
+
+T = TypeVar("T")
+log = logging.getLogger("granary_client")
+
+DEFAULT_WINDOW = 600.0
+"""How long a host keeps the replies of a type that does not say otherwise."""
+CONNECT_TIMEOUT = 3.0
+GRACE = 2.0
+"""The time for a host's `deadline` error to arrive. A host that is silent for longer has frozen or vanished."""
+MAX_ATTEMPT_TIMEOUT = 60.0
+MAX_REFUSED_TOKENS = 3
+"""A source that keeps returning refused tokens is misconfigured, and waiting will not help."""
+LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=50)
+"""Each stream holds a connection, so a limit would let streams block calls."""
+
+
+@dataclass
+class Send:
+    """Returns the `httpx.Response`. Its body is read, unless it is the success of a stream."""
+
+    request: httpx.Request
+    is_stream: bool
+
+
+@dataclass
+class Sleep:
+    seconds: float
+
+
+@dataclass
+class GetToken:
+    """Returns the token, or None. If the current one is `refused`, it is replaced."""
+
+    refused: str | None
+    timeout: float
+
+
+@dataclass
+class Receive:
+    """Returns the next event of this stream's response, or None after the last."""
+
+    response: httpx.Response
+
+
+@dataclass
+class Close:
+    response: httpx.Response
+
+
+Step: TypeAlias = Send | Sleep | GetToken | Receive | Close
+Steps: TypeAlias = Generator[Step, Any, T]
+"""A step's exception is thrown into the generator."""
+
+
+class Hosts:
+    """A client's settings, and the host that has last responded."""
+
+    def __init__(self, url: str | Sequence[str], renews: bool, timeout: float, attempt_timeout: float) -> None:
+        self.urls = [_base_url(url) for url in ([url] if isinstance(url, str) else url)]
+        if not self.urls:
+            raise ValueError("`url` is empty: give the URL of at least one host")
+        self.renews, self.timeout, self.attempt_timeout = renews, timeout, attempt_timeout
+        self.current = 0
+
+
+@dataclass
+class Exchange:
+    """A request. The timeouts default to the client's."""
+
+    method: str
+    path: Sequence[str]
+    """The segments after `/v1`, not yet encoded."""
+    query: list[tuple[str, str]] = field(default_factory=list)
+    headers: dict[str, str] = field(default_factory=dict)
+    body: str = ""
+    is_write: bool = False
+    key: str | None = None
+    is_own_key: bool = False
+    """The caller has chosen the key, and may have used it before."""
+    window: float = DEFAULT_WINDOW
+    is_stream: bool = False
+    retry: bool = True
+    timeout: float | None = None
+    attempt_timeout: float | None = None
+    _is_in_doubt: bool = False
+
+    def run(self, hosts: Hosts) -> Steps[httpx.Response]:
+        """Returns a successful response. An error's `committed` is about all attempts."""
+        if not all(isinstance(segment, str) and segment for segment in self.path):
+            raise bad_arguments(f"a key, a name or a task's ID must be a text that is not empty: {self.path[1:]!r}")
+        if self.key is not None and not (self.key and self.key.isascii() and self.key.isprintable()):
+            raise bad_arguments(f"invalid idempotency key {self.key!r}: expected visible ASCII characters")
+        try:
+            return (yield from self._repeat(hosts))
+        except GranaryError as error:
+            error.idempotency_key = self.key
+            # Only a host's final answer covers an earlier request under the caller's key.
+            may_be_repeat = self.is_own_key and (error.retryable or error.code in ("disconnected", "unauthenticated", "closed"))
+            if error.committed != "yes" and not self.is_write:
+                error.committed = "no"
+            elif error.committed != "yes" and (self._is_in_doubt or may_be_repeat):
+                error.committed = "unknown"
+            raise
+
+    def _repeat(self, hosts: Hosts) -> Steps[httpx.Response]:
+        began = time.monotonic()
+        deadline = began + (hosts.timeout if self.timeout is None else self.timeout)
+        first, size = hosts.current, len(hosts.urls)
+        refused, refusals, incomplete = None, 0, None
+        for failures in count():
+            host, now, token = (first + failures) % size, time.monotonic(), None
+            try:
+                token = yield from self._token(refused, deadline - now)
+                response = yield from self._attempt(hosts, hosts.urls[host], token, deadline - time.monotonic())
+            except GranaryError as failure:
+                error = failure
+            else:
+                hosts.current = host
+                return response
+            if error.committed == "unknown":
+                self._is_in_doubt = True
+                # A retry after the host has forgotten this attempt's reply would run the call a second time.
+                deadline = min(deadline, now + self.window) if self.key else deadline
+            is_refused = error.code == "unauthenticated" and not error.retryable
+            refused, refusals = (token, refusals + 1) if is_refused else (refused, 0)
+            renews = is_refused and hosts.renews and refusals < MAX_REFUSED_TOKENS
+            # With a task's ID, the call has succeeded in starting it.
+            is_final = error.task is not None or not (error.retryable or renews)
+            # A host has not run a request whose token it has refused, so even one that is sent only once can go again.
+            if is_final or not (self.retry or renews):
+                # Otherwise requests that are not retried would never leave a dead host.
+                hosts.current = (host + (not is_final)) % size
+                raise error
+            # One failure is routine, such as an expired token or a host that restarts.
+            log.log(logging.WARNING if failures else logging.DEBUG, "retrying %r after %s", "/".join(self.path), error)
+            # Each host gets one attempt before the first pause.
+            pause = 0 if (failures + 1) % size or refusals == 1 else backoff(failures // size)
+            incomplete = error if error.code == "incomplete" else incomplete
+            if time.monotonic() + pause >= deadline:
+                # `incomplete` says what is missing. Later attempts may only have failed to reach the hosts that it names.
+                message = f"gave up after {time.monotonic() - began:.1f} s; last error: {error.message}"
+                raise incomplete or GranaryError("deadline", message, retryable=True)
+            yield Sleep(pause)
+        raise AssertionError("the count has no end")
+
+    def _token(self, refused: str | None, timeout: float) -> Steps[str | None]:
+        try:
+            token: str | None = yield GetToken(refused, min(timeout, MAX_ATTEMPT_TIMEOUT))
+        except Exception as error:
+            raise GranaryError("unauthenticated", f"the token source failed: {error!r}", retryable=True) from error
+        if token is not None and not (isinstance(token, str) and token.isascii() and token.strip().isprintable()):
+            raise bad_arguments("the token must be a text of visible ASCII characters")
+        return token
+
+    def _attempt(self, hosts: Hosts, url: str, token: str | None, left: float) -> Steps[httpx.Response]:
+        """An error's `committed` is about this attempt alone."""
+        try:
+            response: httpx.Response = yield Send(self._request(hosts, url, token, left), self.is_stream)
+        except httpx.RequestError as failure:
+            was_sent = not isinstance(failure, httpx.ConnectError | httpx.ConnectTimeout | httpx.PoolTimeout)
+            raise disconnected(f"no response from {url}: {failure!r}", "unknown" if was_sent else "no") from failure
+        if not response.is_success:
+            error = parse_problem(response.content) or _proxy_error(url, response.status_code)
+            error.task = response.headers.get("granary-task")
+            raise error
+        if "granary-request-id" not in response.headers:
+            yield Close(response)
+            raise GranaryError("bad_reply", f"{url} has answered without the headers of a Granary host", "unknown")
+        return response
+
+    def _request(self, hosts: Hosts, url: str, token: str | None, left: float) -> httpx.Request:
+        left = max(left, 0.001)
+        allowed = min(hosts.attempt_timeout if self.attempt_timeout is None else self.attempt_timeout, MAX_ATTEMPT_TIMEOUT, left)
+        headers = {"user-agent": "granary-client-python", **self.headers}
+        if not self.is_stream:
+            headers["granary-timeout"] = milliseconds(allowed)
+        if self.key is not None:
+            headers["idempotency-key"] = self.key
+        if token is not None:
+            # A token that was read from a file ends with a newline.
+            headers["authorization"] = f"Bearer {token.strip()}"
+        silence = min(allowed + GRACE, left)
+        timeouts = httpx.Timeout(silence, connect=min(CONNECT_TIMEOUT, silence)).as_dict()
+        try:
+            # Dots are encoded too, because httpx and proxies remove the segments `.` and `..`.
+            path = "/".join(quote(segment, safe="").replace(".", "%2E") for segment in self.path)
+            target = f"{url}/v1/{path}" + (f"?{urlencode(self.query, quote_via=quote)}" if self.query else "")
+            return httpx.Request(self.method, target, headers=headers, content=self.body, extensions={"timeout": timeouts})
+        except (UnicodeEncodeError, httpx.InvalidURL) as error:
+            raise bad_arguments(f"the request cannot be encoded: {error}") from error
+
+
+def _proxy_error(url: str, status: int) -> GranaryError:
+    """A proxy may have passed the request on before it has failed, but not before it has refused it."""
+    has_failed = status >= 500 or status == 408
+    message = f"{url} has answered {status} without a problem document"
+    return GranaryError("disconnected", message, "unknown" if has_failed else "no", retryable=has_failed or status == 429)
+
+
+def _base_url(url: str) -> str:
+    try:
+        parsed = httpx.URL(url)
+    except httpx.InvalidURL as error:
+        raise ValueError(f"invalid URL {url!r}: {error}") from error
+    if parsed.userinfo:
+        raise ValueError("a URL has credentials: pass a token instead")
+    if parsed.scheme not in ("http", "https") or not parsed.host or parsed.query or parsed.fragment:
+        raise ValueError(f"invalid URL {url!r}: expected http:// or https://, a host and no query")
+    return str(parsed).rstrip("/")
+
+
+def backoff(failures: int) -> float:
+    """From 100 ms to 5 s, with jitter so that the clients of a failed host do not all return at once."""
+    return min(0.1 * (1 << min(failures, 6)), 5) * random.uniform(0.5, 1)
+
+
+def milliseconds(seconds: float) -> str:
+    return f"{math.ceil(seconds * 1000)}ms"
+
+
+def to_json(value: object) -> str:
+    try:
+        return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":"), default=_plain)
+    except (TypeError, ValueError) as error:
+        raise bad_arguments(f"a value cannot be serialized as JSON: {error}") from error
+
+
+def _plain(value: object) -> object:
+    if isinstance(value, datetime) and value.utcoffset() is None:
+        raise ValueError(f"{value} has no time zone")
+    if isinstance(value, date):
+        return value.isoformat()
+    if isinstance(value, Decimal) and value.is_finite():
+        return f"{value:f}"
+    if isinstance(value, UUID):
+        return str(value)
+    if isinstance(value, Mapping):
+        return dict(value)
+    raise TypeError(f"{type(value).__name__} has no JSON form")

@@ -1,0 +1,213 @@
+"""The blocking client, which carries out an operation's steps with `httpx.Client`."""
+
+import ssl
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Generic, Self, TypeVar, Unpack
+
+import httpx
+from httpx_sse import EventSource
+
+from ._calls import Arguments, Call, TaskState
+from ._errors import GranaryError
+from ._exchange import LIMITS, Close, Exchange, GetToken, Hosts, Receive, Send, Sleep, Step, Steps
+from ._feed import Feed
+from ._lookups import IndexName, Pages, to_page
+from ._values import Event, Found, Lookup, Options, Page, TaskStatus
+
+T = TypeVar("T")
+
+
+class Client:
+    """A pool of connections to a cluster's hosts, for one service or user. Threads can share it.
+
+    Every write gets an idempotency key. After a lost connection or a retryable error it is sent again, to the next
+    host, and takes effect once. A failure raises `GranaryError`, whose `committed` covers all attempts.
+
+    Args:
+        url: One host, or several. The client uses the first until that fails, and then the next.
+        token: A token, or a function that returns one. It runs again whenever a host refuses its last token.
+        timeout: The seconds for all attempts at a request together.
+        attempt_timeout: The deadline that a host gets for one attempt. One that is silent for 2 s more counts as failed.
+        ssl_context: For a private CA. By default the system's root certificates are trusted.
+    """
+
+    def __init__(
+        self,
+        url: str | Sequence[str],
+        *,
+        token: str | Callable[[], str] | None = None,
+        timeout: float = 60,
+        attempt_timeout: float = 10,
+        ssl_context: ssl.SSLContext | None = None,
+    ) -> None:
+        self._hosts = Hosts(url, callable(token), timeout, attempt_timeout)
+        self._source = token if callable(token) else None
+        self._token = None if callable(token) else token
+        self._renewal = threading.Lock()
+        self._http = httpx.Client(verify=ssl_context or ssl.create_default_context(), limits=LIMITS)
+
+    def call(self, grain_type: str, key: str, method: str, args: Arguments = None, **options: Unpack[Options]) -> Any:
+        """Calls a method, with its arguments by name or by position. For a task, waits until the task has ended."""
+        return self._run(Call(grain_type, key, method, args, options).result(self._hosts))
+
+    def send(self, grain_type: str, key: str, method: str, args: Arguments = None, **options: Unpack[Options]) -> None:
+        """Stores the call as a message, which runs exactly once. Returns when it is durable."""
+        self._run(Call(grain_type, key, method, args, options).send(self._hosts))
+
+    def start(self, grain_type: str, key: str, method: str, args: Arguments = None, **options: Unpack[Options]) -> "Task[Any]":
+        """Starts a task, once however often that is retried, and does not wait for its end."""
+        return Task(self, self._run(Call(grain_type, key, method, args, options).start(self._hosts)))
+
+    def task(self, grain_type: str, key: str, id: str) -> "Task[Any]":
+        """Returns the handle of a task that was started earlier. Creating it sends nothing."""
+        return Task(self, TaskState(grain_type, key, id))
+
+    def watch(self, grain_type: str, key: str, method: str, args: Arguments = None, **options: Unpack[Options]) -> "Stream[Any]":
+        """Yields a read's current value, then each change, and the current value again after a reconnection."""
+        return self._open(Feed(Call(grain_type, key, method, args, options).watch(), lambda value, _: value))
+
+    def subscribe(self, grain_type: str, key: str, topic: str, *, cursor: str | None = None) -> "Stream[Event[Any]]":
+        """Yields a topic's events from now on, or those after `cursor`, which may be `"start"`."""
+        return self._open(Feed(Exchange("GET", ["events", grain_type, key, topic]), Event, cursor))
+
+    def index(self, grain_type: str, name: str) -> "Index[Any]":
+        """Returns the handle of an index. Creating it sends nothing."""
+        return Index(self, IndexName(grain_type, name))
+
+    def close(self) -> None:
+        """Closes all connections. Later requests fail with `closed`."""
+        self._http.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _open(self, feed: Feed[T]) -> "Stream[T]":
+        self._run(feed.open(self._hosts))
+        return Stream(self, feed)
+
+    def _run(self, steps: Steps[T]) -> T:
+        resume: Callable[[Any], Step] = steps.send
+        outcome: object = None
+        while True:
+            try:
+                step = resume(outcome)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+            try:
+                resume, outcome = steps.send, self._perform(step)
+            except Exception as error:
+                resume, outcome = steps.throw, error
+
+    def _perform(self, step: Step) -> object:
+        match step:
+            case Send():
+                return self._send(step)
+            case Sleep(seconds):
+                time.sleep(seconds)
+            case GetToken(refused):
+                with self._renewal:
+                    if self._source is not None and self._token in (None, refused):
+                        self._token = self._source()
+                    return self._token
+            case Receive(response):
+                return next(response.extensions["events"], None)
+            case Close(response):
+                response.close()
+        return None
+
+    def _send(self, step: Send) -> httpx.Response:
+        if self._http.is_closed:
+            raise GranaryError("closed", "the client was closed")
+        response = self._http.send(step.request, stream=step.is_stream)
+        if step.is_stream and response.is_success:
+            response.extensions["events"] = EventSource(response).iter_sse()
+        elif step.is_stream:
+            response.read()
+        return response
+
+
+class Stream(Generic[T]):
+    """The values of a live read or the events of a topic. It reconnects for as long as you iterate over it.
+
+    After a `GapError` or the failure of a live read's method, you can go on iterating. Other errors end it.
+    """
+
+    def __init__(self, client: Client, feed: Feed[T]) -> None:
+        self._client, self._feed = client, feed
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether it was closed, or an error has ended it."""
+        return self._feed.has_ended
+
+    def close(self) -> None:
+        """Ends the stream and frees its connection."""
+        self._feed.has_ended = True
+        self._client._run(self._feed.disconnect())
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        item = self._client._run(self._feed.next(self._client._hosts))
+        if item is None:
+            raise StopIteration
+        return item[0]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Task(Generic[T]):
+    """A task, which runs whether or not anybody waits for it."""
+
+    def __init__(self, client: Client, state: TaskState) -> None:
+        self._client, self._state = client, state
+        self.id = state.id
+
+    def result(self, timeout: float | None = None) -> T:
+        """Waits until the task has ended, through restarts and failovers. Raises the task's error."""
+        result: T = self._client._run(self._state.result(self._client._hosts, timeout))
+        return result
+
+    def status(self) -> TaskStatus:
+        """Returns what the task is doing."""
+        return self._client._run(self._state.ask(self._client._hosts))
+
+    def cancel(self) -> TaskStatus:
+        """Asks the task to cancel. It may run its compensation before it ends, which `result` awaits."""
+        return self._client._run(self._state.ask(self._client._hosts, "cancel"))
+
+
+class Index(Generic[T]):
+    """An index whose rows are `T`. A page sees every durable write that was acknowledged before it began."""
+
+    def __init__(self, client: Client, name: IndexName) -> None:
+        self._client, self._name = client, name
+
+    def find(self, **lookup: Unpack[Lookup]) -> Page[T]:
+        """Returns one page."""
+        return self._client._run(self._name.page(self._client._hosts, lookup))
+
+    def all(self, **lookup: Unpack[Lookup]) -> Iterator[Found[T]]:
+        """Yields the rows of all pages, which are not a snapshot: a row that changes meanwhile may be skipped or repeated."""
+        pages = Pages(self._name, lookup)
+        while pages.has_more:
+            yield from self._client._run(pages.next(self._client._hosts))
+
+    def one(self, *values: object) -> Found[T] | None:
+        """Returns the grain that has these values of a unique index. Raises `duplicate` if several do."""
+        return self._client._run(self._name.one(self._client._hosts, values))
+
+    def watch(self, **lookup: Unpack[Lookup]) -> Stream[Page[T]]:
+        """Yields the first page now, and again whenever it changes."""
+        return self._client._open(Feed(self._name.watch(lookup), lambda page, _: to_page(page)))
