@@ -1,5 +1,5 @@
-// `run.mjs client|short|long|agent DIR`: copies the scripts to DIR, installs their packages there, and runs one suite.
-// `long` includes `agent`.
+// `run.mjs client|short|react|long|agent DIR`: copies the scripts to DIR, installs their packages there, and runs one suite.
+// `long` includes `agent`. The suite `scenarios` only installs the clients, for `tests/cluster/clients.rs`.
 //
 // `cargo xtask test` and `cargo xtask browser` call this, with the paths of the binary and the modules in the environment.
 
@@ -44,19 +44,37 @@ function install(path) {
   writeFileSync(installed, lock);
 }
 
+function installPythonPackages() {
+  const [file, directory] = [join(repository, 'tools/client-python/requirements.txt'), join(copy, 'python')];
+  const [wanted, installed] = [
+    `${spawnSync('python3', ['-VV']).stdout}${readFileSync(file)}`,
+    join(directory, '.installed'),
+  ];
+  if (existsSync(installed) && readFileSync(installed, 'utf8') === wanted) return;
+  rmSync(directory, { recursive: true, force: true });
+  run('.', 'python3', '-m', 'pip', 'install', '--only-binary=:all:', '--target', directory, '--requirement', file);
+  writeFileSync(installed, wanted);
+}
+
 const tool = (name) => join(copy, 'tools/client/node_modules/.bin', name);
 const test = (...files) => run('.', 'node', '--test', '--test-reporter=spec', ...files);
 
 for (const path of ['tools/client', 'examples', 'tests/browser', 'tests/dashboard']) stage(path);
 install('tools/client');
-install('examples');
+if (suite !== 'scenarios') install('examples');
 run('tools/client', tool('tsc'));
-if (suite === 'client') {
+if (suite === 'scenarios') {
+  installPythonPackages();
+} else if (suite === 'client') {
   cpSync(join(copy, 'tools/client/biome.json'), join(copy, 'biome.json'));
   rmSync(join(copy, 'tools/client/biome.json'));
   run('.', tool('biome'), 'ci', '--error-on-warnings', '--colors=off', 'tools/client', 'examples', 'tests/browser');
   run('examples', tool('tsc'));
-  test(...['client', 'lookups', 'tasks', 'visitors', 'package'].map((name) => `tools/client/test/${name}.test.mjs`));
+  test(
+    ...['client', 'live', 'lookups', 'tasks', 'visitors', 'package'].map(
+      (name) => `tools/client/test/${name}.test.mjs`,
+    ),
+  );
 } else {
   install('tests/dashboard');
   const candidates = process.env.PATH.split(delimiter).map((path) => join(path, 'chromium'));

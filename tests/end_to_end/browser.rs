@@ -18,6 +18,13 @@ fn chat_and_the_dashboard_work_in_chromium() {
     }
 }
 
+#[test]
+fn the_react_template_works_in_chromium() {
+    if has_tools("browser::the_react_template", &["node", "npm", "chromium"]) {
+        run("react");
+    }
+}
+
 fn has_tools(test: &str, tools: &[&str]) -> bool {
     tools.iter().all(|name| tool::is_there(test, name))
 }

@@ -1,4 +1,4 @@
-//! Embeds what `granary new` writes: the SDKs' sources, and the examples that its templates are.
+//! Embeds what `granary new` writes: the sources of the SDKs and the clients, and the examples that its templates are.
 //!
 //! The result is `FILES` in `embedded.rs`: paths from the repository's root, and the files' text.
 
@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-const EMBEDDED: [&str; 26] = [
+const EMBEDDED: [&str; 29] = [
     "Cargo.lock",
     "guest-sdk/Cargo.toml",
     "guest-sdk/src",
@@ -24,6 +24,9 @@ const EMBEDDED: [&str; 26] = [
     "guest-sdk/typescript/engine",
     "guest-sdk/typescript/src",
     "guest-sdk/typescript/templates",
+    "tools/client/src",
+    "tools/client-rust/Cargo.toml",
+    "tools/client-rust/src",
     "examples/counter/src",
     "examples/approval/src",
     "examples/bank/src",

@@ -23,6 +23,13 @@ export interface CallOptions {
   read?: 'stale' | 'fresh';
 }
 
+interface Purpose {
+  /** The result is a `Task`. */
+  isStart?: boolean;
+  /** The method is known to be a read, which needs no key. */
+  isRead?: boolean;
+}
+
 export interface Target {
   type: string;
   key: string;
@@ -36,9 +43,13 @@ const NOT_A_TASK: Problem = { code: 'bad_arguments', detail: 'the method is not 
 export class Call implements Operation, QueuedCall {
   readonly result: Promise<unknown>;
   readonly retries: boolean;
+  /** How often it was sent. */
+  attempts = 0;
+  /** It has an outcome or has started its task, or it was given up. */
+  isOver = false;
   readonly #router: Router;
   readonly #target: Target;
-  readonly #options: CallOptions & { isStart?: boolean };
+  readonly #options: CallOptions & Purpose;
   readonly #began = Date.now();
   readonly #onAbort = () => this.fail(ABORTED);
   readonly #request: string;
@@ -52,13 +63,13 @@ export class Call implements Operation, QueuedCall {
   /** An earlier attempt may have committed. */
   #inDoubt = false;
 
-  /** A call joins its grain's queue, unless it is given another. With `isStart` its result is a `Task`. */
+  /** A call joins its grain's queue, unless it is given another. */
   constructor(
     router: Router,
     target: Target,
     method: string,
     args: unknown,
-    options: CallOptions & { isStart?: boolean },
+    options: CallOptions & Purpose,
     queue?: CallQueue,
   ) {
     if (options.signal?.aborted) throw new GranaryError(ABORTED);
@@ -66,7 +77,7 @@ export class Call implements Operation, QueuedCall {
     this.#target = target;
     this.#options = { ...options };
     this.retries = options.retry ?? true;
-    this.#key = options.idempotencyKey ?? (this.retries ? randomKey() : undefined);
+    this.#key = options.idempotencyKey ?? (this.retries && !options.isRead ? randomKey() : undefined);
     // Serialized once: a retry must have the same arguments even if the caller has changed the object since.
     this.#request = encode({ op: 'call', ...target, method, args, idempotency_key: this.#key, read: options.read });
     this.result = new Promise((resolve, reject) => {
@@ -101,6 +112,7 @@ export class Call implements Operation, QueuedCall {
     // task's own signals, and a caller who gave up before then would never learn its ID.
     const isAsync = this.#options.isStart || connection.hostFeatures.includes('async');
     const fields = (isChained ? `"after":${previousId},` : '') + (isAsync ? '"async":true,' : '');
+    this.attempts++;
     this.#id = connection.send(this, `{${fields}${this.#request.slice(1)}`);
     return this.#id;
   }
@@ -135,7 +147,10 @@ export class Call implements Operation, QueuedCall {
 
   fail(problem: Problem, wasAnswered = false): void {
     // A refusal of the last attempt says nothing about the earlier ones.
-    const isUnknown = (this.#inDoubt || this.#id !== undefined) && problem.committed !== 'yes';
+    const isOpen = this.#inDoubt || this.#id !== undefined;
+    // Nor does the client know what became of an earlier call under the caller's key.
+    const mayBeRepeat = this.#options.idempotencyKey !== undefined && !wasAnswered;
+    const isUnknown = (isOpen || mayBeRepeat) && problem.committed !== 'yes';
     this.#finish(wasAnswered);
     this.#reject(new GranaryError(isUnknown ? { ...problem, committed: 'unknown' } : problem, this.#key));
   }
@@ -152,6 +167,7 @@ export class Call implements Operation, QueuedCall {
   }
 
   #finish(wasAnswered: boolean): void {
+    this.isOver = true;
     this.#options.signal?.removeEventListener('abort', this.#onAbort);
     clearTimeout(this.#deadline);
     this.#router.main.remove(this, undefined);
@@ -173,6 +189,6 @@ export function encode(request: object): string {
 }
 
 /** Not `crypto.randomUUID`, which pages served over plain HTTP lack. */
-function randomKey(): string {
+export function randomKey(): string {
   return Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(36)).join('-');
 }

@@ -1,6 +1,7 @@
 import { type ChangeBatch, type ChangesOptions, changes } from './changes.js';
 import type { ConnectionOptions, Status } from './connection.js';
 import { type AnyGrains, Grain, type GrainType } from './grain.js';
+import { INTERNALS } from './internals.js';
 import { Index } from './lookups.js';
 import { Router } from './router.js';
 import type { Caller, IndexNames, IndexOf, RowOf, RowTypes } from './rows.js';
@@ -17,6 +18,10 @@ export class Client<Grains extends Record<keyof Grains, GrainType> = AnyGrains, 
   /** Connects in the background. Calls and streams can be started at once. */
   constructor(options: ClientOptions) {
     this.#router = new Router(options);
+  }
+
+  get [INTERNALS](): { router: Router } {
+    return { router: this.#router };
   }
 
   get status(): Status {

@@ -2,6 +2,8 @@
 
 import { Call, type CallOptions, encode, type Target } from './calls.js';
 import { GranaryError } from './error.js';
+import { INTERNALS } from './internals.js';
+import { type SendOptions, sendMessage } from './messages.js';
 import { CallQueue } from './queue.js';
 import type { Router } from './router.js';
 import {
@@ -31,19 +33,22 @@ export interface GrainType {
 /** The types of a client without generated ones. */
 export type AnyGrains = Record<string, { methods: Record<string, Method>; topics: Record<string, unknown> }>;
 
-type Methods<T extends GrainType> = keyof T['methods'] & string;
-type Topics<T extends GrainType> = keyof T['topics'] & string;
-type Part<T extends GrainType, M extends Methods<T>, P extends keyof Method> = T['methods'][M] extends Method
+export type Methods<T extends GrainType> = keyof T['methods'] & string;
+export type Topics<T extends GrainType> = keyof T['topics'] & string;
+export type Part<T extends GrainType, M extends Methods<T>, P extends keyof Method> = T['methods'][M] extends Method
   ? T['methods'][M][P]
   : never;
-type Reads<T extends GrainType> = { [M in Methods<T>]: 'read' extends Part<T, M, 'kind'> ? M : never }[Methods<T>];
+export type Reads<T extends GrainType> = {
+  [M in Methods<T>]: 'read' extends Part<T, M, 'kind'> ? M : never;
+}[Methods<T>];
+type Writes<T extends GrainType> = { [M in Methods<T>]: 'write' extends Part<T, M, 'kind'> ? M : never }[Methods<T>];
 /** Without generated types, any method may be a task. */
 type TaskMethods<T extends GrainType> =
   string extends Methods<T>
     ? Methods<T>
     : { [M in Methods<T>]: T['methods'][M] extends { task: true } ? M : never }[Methods<T>];
 /** Reads that need no argument and return a `cursor`. */
-type Snapshots<T extends GrainType> = {
+export type Snapshots<T extends GrainType> = {
   [M in Reads<T>]: Record<never, never> extends Part<T, M, 'args'>
     ? unknown extends Part<T, M, 'result'>
       ? M
@@ -53,8 +58,8 @@ type Snapshots<T extends GrainType> = {
     : never;
 }[Reads<T>];
 /** The arguments may be left out if none is required. */
-type CallParameters<Args> =
-  Record<never, never> extends Args ? [args?: Args, options?: CallOptions] : [args: Args, options?: CallOptions];
+type CallParameters<Args, Options = CallOptions> =
+  Record<never, never> extends Args ? [args?: Args, options?: Options] : [args: Args, options?: Options];
 
 /** A method's value, or its own error. */
 export type Outcome<Value, Failure> = { ok: true; value: Value } | { ok: false; error: Failure };
@@ -73,6 +78,10 @@ export class Grain<T extends GrainType> {
   constructor(router: Router, target: Target) {
     this.#router = router;
     this.#target = target;
+  }
+
+  get [INTERNALS](): { router: Router; target: Target } {
+    return { router: this.#router, target: this.#target };
   }
 
   /**
@@ -97,6 +106,14 @@ export class Grain<T extends GrainType> {
       if (!(error instanceof GranaryError) || error.code !== 'guest_error') throw error;
       return { ok: false, error: error.error as Part<T, M, 'error'> };
     }
+  }
+
+  /** Stores a message, which runs exactly once. Resolves when it is durable. It does not wait for pending calls. */
+  async send<M extends Writes<T>>(
+    method: M,
+    ...[args, options]: CallParameters<Part<T, M, 'args'>, SendOptions>
+  ): Promise<void> {
+    return sendMessage(this.#router.main, this.#target, method, args, options ?? {});
   }
 
   /** Starts a task, once however often that is retried, and does not wait for its end. */

@@ -15,6 +15,8 @@ export interface HttpRequest {
   isPending?: (response: Response) => boolean;
   /** Whether an error is the outcome even if its code is retryable. */
   isFinal?: (response: Response) => boolean;
+  /** Gets the error of each attempt that is not the outcome, even if the client has given up meanwhile. */
+  onFailure?: (problem: Problem) => void;
 }
 
 export interface Limits {
@@ -61,6 +63,7 @@ export async function send(connection: Connection, request: HttpRequest, limits:
       const began = Date.now();
       const reply = await attempt(connection, host, request, ending.signal);
       if (reply && !('retry' in reply)) return reply;
+      if (reply) request.onFailure?.(reply.retry);
       if (reply && !retry && !ending.signal.aborted) return { problem: reply.retry };
       last = reply?.retry;
       if (last?.code === 'incomplete') incomplete = last;
@@ -92,7 +95,8 @@ async function attempt(
     const url = connection.httpUrl(host) + path;
     const response = await fetch(url, { method, headers, body, signal: current.signal });
     const text = await response.text();
-    if (response.ok) return isPending?.(response) ? undefined : { value: JSON.parse(text) };
+    if (response.ok)
+      return isPending?.(response) ? undefined : { value: response.status === 202 && !text ? null : JSON.parse(text) };
     const problem = parseProblem(text);
     if (!problem) {
       const other = disconnected(`${url} answered with the status ${response.status}`);

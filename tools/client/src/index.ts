@@ -5,6 +5,7 @@ export type { Socket, SocketConstructor, Status } from './connection.js';
 export { type Committed, type ErrorCode, GranaryError, type Missing, type Problem } from './error.js';
 export type { AnyGrains, FollowHandlers, Grain, GrainType, Outcome } from './grain.js';
 export type { FindOptions, Index, Lookup } from './lookups.js';
+export type { SendOptions } from './messages.js';
 export type { Caller, IndexOf, KeyedRow, Page, Paging, RowOf } from './rows.js';
 export type { Gap, Stream, SubscribeHandlers, WatchHandlers } from './streams.js';
 export type { Task, TaskStatus, WaitOptions } from './tasks.js';

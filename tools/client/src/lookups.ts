@@ -4,6 +4,7 @@ import { encode } from './calls.js';
 import type { Connection } from './connection.js';
 import { GranaryError } from './error.js';
 import { DEFAULT_TIMEOUT_MS, type HttpRequest, send } from './http.js';
+import { INTERNALS } from './internals.js';
 import type { AnyIndex, IndexType, KeyedRow, Page, Paging } from './rows.js';
 import { type Stream, Watch, type WatchHandlers } from './streams.js';
 
@@ -31,6 +32,10 @@ export class Index<I extends IndexType = AnyIndex> {
     this.#connection = connection;
     this.#type = type;
     this.#name = name;
+  }
+
+  get [INTERNALS](): { connection: Connection; name: string } {
+    return { connection: this.#connection, name: `${this.#type}/${this.#name}` };
   }
 
   /** Returns one page. Rejects with a `GranaryError`. */
@@ -103,7 +108,7 @@ export class Index<I extends IndexType = AnyIndex> {
 }
 
 /** Copies a lookup as JSON values, so that later pages do not depend on what the caller does with its object. */
-function plain(lookup: object = {}): Paging {
+export function plain(lookup: object = {}): Paging {
   const text = JSON.stringify(lookup, function (this: Record<string, unknown>, name, value) {
     const given = this[name];
     // The host reads a number from a string, with all of its digits.

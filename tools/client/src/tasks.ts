@@ -4,6 +4,7 @@ import type { Target } from './calls.js';
 import type { Connection } from './connection.js';
 import { GranaryError, type Problem } from './error.js';
 import { DEFAULT_TIMEOUT_MS, type HttpRequest, POLL_TIMEOUT, send } from './http.js';
+import { INTERNALS } from './internals.js';
 
 export interface WaitOptions {
   /** Giving up leaves the task running. By default `result` waits forever, and the other requests for 60 s. */
@@ -37,6 +38,10 @@ export class Task<Result = unknown> {
     this.#connection = connection;
     this.#path = `/v1/tasks/${[type, key, id].map(encodeURIComponent).join('/')}`;
     this.#outcome = outcome;
+  }
+
+  get [INTERNALS](): { connection: Connection; path: string } {
+    return { connection: this.#connection, path: this.#path };
   }
 
   /** Waits until the task has ended, through restarts and failovers. Rejects with the task's error. */

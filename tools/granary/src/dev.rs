@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use clap::Args;
 use granary_host::http::DevKey;
+use rustix::process::{Signal, set_parent_process_death_signal};
 
 use self::changes::Changes;
 use crate::deploy::Deploy;
@@ -40,6 +41,9 @@ pub(crate) struct Dev {
     /// Serve the files in this directory at `/`; the dashboard stays at `/dashboard`
     #[arg(long = "static", env = "GRANARY_STATIC", value_name = "DIR")]
     static_dir: Option<PathBuf>,
+    /// Stop when the process that started this one ends, even if that is killed
+    #[arg(long)]
+    stop_with_parent: bool,
 }
 
 impl Dev {
@@ -54,7 +58,12 @@ impl Dev {
             data,
             allow_origin,
             static_dir,
+            stop_with_parent,
         } = self;
+        if stop_with_parent {
+            set_parent_process_death_signal(Some(Signal::TERM))
+                .map_err(|error| Failure::Refused(format!("cannot follow the parent process: {error}")))?;
+        }
         let settings = |config_text| {
             let mut settings = Up::alone(&listen, &data)
                 .allowing_origins(allow_origin)

@@ -2,6 +2,7 @@
 
 mod language;
 mod template;
+mod vendor;
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -12,6 +13,7 @@ use granary_core::id::GrainType;
 
 use self::language::Language;
 use self::template::{File, Template};
+use self::vendor::Source;
 use crate::Failure;
 use crate::output::out;
 
@@ -21,15 +23,18 @@ pub(crate) struct New {
     /// Directory to create; also the name of the guest and its grain type
     #[arg(value_name = "NAME")]
     folder: PathBuf,
-    /// Guest language
-    #[arg(long, value_enum, default_value_t)]
-    lang: Language,
+    /// Guest language [default: rust, or typescript for a template that only it has]
+    #[arg(long, value_enum)]
+    lang: Option<Language>,
     /// Project template
     #[arg(long, value_enum, default_value_t)]
     template: Template,
     /// Depend on this `guest-sdk` directory of a Granary checkout instead of vendoring the SDK
     #[arg(long, value_name = "PATH")]
     sdk: Option<PathBuf>,
+    /// Depend on this release's packages in your crate or npm registry instead of vendoring them
+    #[arg(long, conflicts_with = "sdk")]
+    no_vendor: bool,
 }
 
 impl New {
@@ -51,33 +56,51 @@ impl New {
             _ => Failure::Refused(format!("cannot create {}: {error}", self.folder.display())),
         })?;
         let folder = self.folder.display();
-        let next = match self.lang {
+        let next = match self.language() {
             Language::Rust => "cargo test     # run the tests; no host needed",
             Language::Typescript => "npm install\n  npm test       # run the tests; no host needed",
             _ => "cat sdk/README.md    # build requirements",
         };
-        out!("created {folder}\n\n  cd {folder}\n  {next}\n  granary dev    # serve it and redeploy on every change");
+        let serve = match self.template {
+            Template::React => "npm run dev    # serve the page and its grains, and reload both on every change",
+            _ => "granary dev    # serve it and redeploy on every change",
+        };
+        out!("created {folder}\n\n  cd {folder}\n  {next}\n  {serve}");
         Ok(())
     }
 
+    fn language(&self) -> Language {
+        self.lang.unwrap_or(match self.template.is_typescript_only() {
+            true => Language::Typescript,
+            false => Language::Rust,
+        })
+    }
+
     fn files(&self, name: &str) -> Result<Vec<File>, Failure> {
-        let unavailable = || {
-            Failure::Usage(match self.template {
-                Template::Chat | Template::Agent => {
-                    "this --template is available in TypeScript only: add --lang typescript".to_owned()
-                }
-                _ => "this --template is available in Rust only: use counter or bank".to_owned(),
-            })
+        let usage = |what: &str| Failure::Usage(what.to_owned());
+        let source = match (&self.sdk, self.language()) {
+            (Some(sdk), Language::Rust) => Source::Checkout(sdk_in(sdk)?),
+            (Some(_), _) => {
+                return Err(usage(
+                    "`--sdk` applies only to Rust: omit it, and the SDK is copied into the project",
+                ));
+            }
+            (None, _) if !self.no_vendor => Source::Vendor,
+            (None, Language::Rust | Language::Typescript) => Source::Registry,
+            (None, _) => {
+                return Err(usage(
+                    "`--no-vendor` applies only to Rust and TypeScript, which have packages",
+                ));
+            }
         };
-        if self.lang == Language::Rust {
-            let sdk = self.sdk.as_deref().map(sdk_in).transpose()?;
-            return self.template.files(name, sdk.as_deref()).ok_or_else(unavailable);
-        }
-        if self.sdk.is_some() {
-            let what = "`--sdk` applies only to Rust: omit it, and the SDK is copied into the project";
-            return Err(Failure::Usage(what.to_owned()));
-        }
-        self.lang.files(self.template, name).ok_or_else(unavailable)
+        let files = match self.language() {
+            Language::Rust => self.template.files(name, &source),
+            other => other.files(self.template, name, &source),
+        };
+        files.ok_or_else(|| match self.template.is_typescript_only() {
+            true => usage("this --template is available in TypeScript only: omit --lang"),
+            false => usage("this --template is available in Rust only: use counter or bank"),
+        })
     }
 }
 

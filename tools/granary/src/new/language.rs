@@ -3,13 +3,13 @@
 use clap::ValueEnum;
 
 use super::template::{File, Template};
+use super::vendor::{self, Source};
 use crate::grain_toml;
 use crate::{embedded, script};
 
 /// The language of a new project
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Language {
-    #[default]
     Rust,
     #[value(alias = "ts")]
     Typescript,
@@ -24,12 +24,12 @@ const IGNORED: &str = "*.wasm\n.zig-cache/\nnode_modules/\n";
 
 impl Language {
     /// The files of a project of this name; `None` if the language has no such template.
-    pub(super) fn files(self, template: Template, name: &str) -> Option<Vec<File>> {
+    pub(super) fn files(self, template: Template, name: &str, source: &Source) -> Option<Vec<File>> {
         let sdk = format!("guest-sdk/{}", self.to_possible_value()?.get_name());
         let example = template.to_possible_value()?.get_name().to_owned();
         let folder = format!("{sdk}/templates/{example}");
         if self == Language::Typescript {
-            return script_files(&folder, &example, name);
+            return script_files(&folder, &example, name).map(|files| vendor::with_packages(files, source));
         }
         let of_template = embedded::below(&folder)
             .map(|(path, text)| File::new(renamed(path, &example, name), self.renamed_source(text, &example, name)));
@@ -63,7 +63,14 @@ fn script_files(template: &str, example: &str, name: &str) -> Option<Vec<File>> 
     // A template's further types have its name as a prefix.
     let rename = |text: &str| {
         let replace = |text: &str, before| text.replace(&format!("{before}'{example}"), &format!("{before}'{name}"));
-        replace(&replace(text, "name: "), "const TYPE = ")
+        // In the generated types, a name with a hyphen has quotes.
+        let property = if name.contains('-') {
+            format!("'{name}'")
+        } else {
+            name.to_owned()
+        };
+        let text = text.replace(&format!("\n  {example}: {{"), &format!("\n  {property}: {{"));
+        replace(&replace(&text, "name: "), "const TYPE = ")
     };
     // A template with packages of its own has its own manifest.
     let is_replaced = |path: &str| embedded::below(template).any(|(own, _)| own == path);
@@ -73,7 +80,7 @@ fn script_files(template: &str, example: &str, name: &str) -> Option<Vec<File>> 
     let settings = files.iter_mut().find(|file| file.path == grain_toml::NAME)?;
     settings.text += &grain_toml::new_salt();
     files.extend(script::sdk().map(|(path, text)| File::new(format!("{}/{path}", script::SDK), text)));
-    files.push(File::new(".gitignore", "/.granary\n/target\nnode_modules/\n"));
+    files.push(File::new(".gitignore", "/.granary\n/dist\n/target\nnode_modules/\n"));
     Some(files)
 }
 
@@ -99,11 +106,15 @@ mod tests {
     fn a_script_and_its_tests_use_the_project_s_name_for_their_types() {
         for template in Template::value_variants() {
             let example = format!("'{}", template.to_possible_value().unwrap().get_name());
-            let files = Language::Typescript.files(*template, "shop").unwrap_or_default();
+            let files = Language::Typescript
+                .files(*template, "shop", &Source::Vendor)
+                .unwrap_or_default();
             for file in files.iter().filter(|file| !file.path.starts_with(script::SDK)) {
-                let is_left = ["'", "-"]
-                    .iter()
-                    .any(|end| file.text.contains(&format!("{example}{end}")));
+                let is_left = ["'", "-"].iter().any(|end| {
+                    file.text
+                        .replace("from 'react", "")
+                        .contains(&format!("{example}{end}"))
+                });
                 assert!(!is_left, "{example} in {}", file.path);
             }
         }
@@ -113,7 +124,7 @@ mod tests {
     fn each_language_has_its_templates_under_the_project_s_name() {
         for language in [Language::C, Language::Zig, Language::Go, Language::Assemblyscript] {
             for template in [Template::Counter, Template::Bank] {
-                let files = language.files(template, "chat-room").unwrap();
+                let files = language.files(template, "chat-room", &Source::Vendor).unwrap();
                 let text = |end: &str| {
                     files
                         .iter()
@@ -139,6 +150,6 @@ mod tests {
                 }
             }
         }
-        assert!(Language::C.files(Template::Presence, "chat").is_none());
+        assert!(Language::C.files(Template::Presence, "chat", &Source::Vendor).is_none());
     }
 }

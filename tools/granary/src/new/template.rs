@@ -1,8 +1,8 @@
 //! What a new crate begins as: one of this repository's examples, under the crate's own name.
 
 use clap::ValueEnum;
-use serde_json::Value;
 
+use super::vendor::{self, Source};
 use crate::embedded;
 
 /// An example to begin with
@@ -25,6 +25,8 @@ pub(super) enum Template {
     Workflow,
     /// An assistant on the `ai` package that streams its answers and waits for approvals (TypeScript only)
     Agent,
+    /// A shared to-do list with a React page, optimistic updates and hot reloading (TypeScript only)
+    React,
 }
 
 /// A file of the new crate.
@@ -37,9 +39,9 @@ pub(super) struct File {
 /// Words of an example and what a new crate has instead.
 type Names = Vec<(&'static str, String)>;
 
-const SDK: &str = "vendor/guest-sdk";
 const EDITION: &str = "features = [\"edition-2\"]";
-const MODULE: &str = "[lib]\ncrate-type = [\"cdylib\"]\n";
+/// With `rlib`, a backend can depend on the crate for its types.
+const MODULE: &str = "[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n";
 const PROFILE: &str = "[profile.release]\n\
     # An integer overflow traps and rolls the call back, instead of committing a wrapped value.\noverflow-checks = true\n";
 
@@ -47,7 +49,9 @@ impl Template {
     /// The grain types of a crate of this name.
     pub(super) fn types(self, name: &str) -> Vec<String> {
         match self {
-            Template::Counter | Template::Bank | Template::Chat | Template::Agent => vec![name.to_owned()],
+            Template::Counter | Template::Bank | Template::Chat | Template::Agent | Template::React => {
+                vec![name.to_owned()]
+            }
             Template::Checkout => vec![format!("{name}-stock"), format!("{name}-order")],
             Template::Presence => vec![format!("{name}-player"), format!("{name}-session")],
             Template::Shop => vec![format!("{name}-order"), format!("{name}-stock")],
@@ -55,9 +59,13 @@ impl Template {
         }
     }
 
-    /// The crate's files. Without the path of an SDK there is a copy among them. `None` if Rust has no such template.
-    pub(super) fn files(self, name: &str, sdk: Option<&str>) -> Option<Vec<File>> {
-        let quoted = Value::from(sdk.unwrap_or(SDK)).to_string();
+    pub(super) fn is_typescript_only(self) -> bool {
+        matches!(self, Template::Chat | Template::Agent | Template::React)
+    }
+
+    /// The crate's files. `None` if Rust has no such template.
+    pub(super) fn files(self, name: &str, source: &Source) -> Option<Vec<File>> {
+        let sdk = source.of_rust_sdk();
         let mut files = match self {
             Template::Counter => {
                 let named = format!("#[grain(name = \"{name}\")]\n");
@@ -65,30 +73,30 @@ impl Template {
                     "",
                     "examples/counter",
                     &vec![("#[grain]\n", named)],
-                    manifest(name, &quoted),
+                    manifest(name, &sdk),
                 )
             }
             Template::Bank => {
                 let names = vec![("name = \"bank\"", format!("name = \"{name}\""))];
-                crate_of("", "examples/bank", &names, manifest(name, &quoted))
+                crate_of("", "examples/bank", &names, manifest(name, &sdk))
             }
-            Template::Chat | Template::Agent => return None,
-            Template::Checkout => checkout(name, &quoted),
-            Template::Presence => presence(name, &quoted),
+            Template::Chat | Template::Agent | Template::React => return None,
+            Template::Checkout => checkout(name, &sdk),
+            Template::Presence => presence(name, &sdk),
             Template::Shop => {
                 let names = vec![("name = \"shop-", format!("name = \"{name}-"))];
-                crate_of("", "examples/shop", &names, manifest(name, &quoted))
+                crate_of("", "examples/shop", &names, manifest(name, &sdk))
             }
             Template::Workflow => {
                 let names = vec![("name = \"approval\"", format!("name = \"{name}\""))];
-                crate_of("", "examples/approval", &names, manifest(name, &quoted))
+                crate_of("", "examples/approval", &names, manifest(name, &sdk))
             }
         };
         files.push(File::new(".gitignore", "/target\n"));
         // The versions that the SDK was tested with: cargo leaves out what the crate doesn't need.
         files.extend(embedded::file("Cargo.lock").map(|text| File::new("Cargo.lock", text)));
-        if sdk.is_none() {
-            files.extend(vendored());
+        if *source == Source::Vendor {
+            files.extend(vendor::crates());
         }
         Some(files)
     }
@@ -106,7 +114,7 @@ impl File {
 /// A crate that is a workspace of its own, so that it builds wherever it is.
 fn manifest(name: &str, sdk: &str) -> String {
     format!(
-        "{}\n{MODULE}\n[dependencies]\ngranary-sdk = {{ path = {sdk}, {EDITION} }}\n\n[workspace]\nexclude = [\"vendor\"]\n\n{PROFILE}",
+        "{}\n{MODULE}\n[dependencies]\ngranary-sdk = {{ {sdk}, {EDITION} }}\n\n[workspace]\nexclude = [\"vendor\"]\n\n{PROFILE}",
         package(name)
     )
 }
@@ -137,10 +145,10 @@ fn presence(name: &str, sdk: &str) -> Vec<File> {
 fn two_crates(example: &str, [callee, caller]: [&str; 2], name: &str, sdk: &str, names: &Names) -> Vec<File> {
     let workspace = format!(
         "[workspace]\nresolver = \"3\"\nmembers = [\"{callee}\", \"{caller}\"]\nexclude = [\"vendor\"]\n\n\
-         [workspace.dependencies]\ngranary-sdk = {{ path = {sdk}, {EDITION} }}\n\n{PROFILE}"
+         [workspace.dependencies]\ngranary-sdk = {{ {sdk}, {EDITION} }}\n\n{PROFILE}"
     );
     let of_callee = format!(
-        "{}\n[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n\n\
+        "{}\n{MODULE}\n\
          [features]\n# Disable in guests that use this crate only for its client: a module exports one grain type.\n\
          default = [\"export\"]\nexport = []\n\n[dependencies]\ngranary-sdk.workspace = true\n",
         package(&format!("{name}-{callee}"))
@@ -182,23 +190,6 @@ fn crate_of(at: &str, example: &str, names: &Names, manifest: String) -> Vec<Fil
     files
 }
 
-/// The SDK for Rust, without its tests and its workspace.
-fn vendored() -> impl Iterator<Item = File> {
-    let is_rust = |path: &str| {
-        ["Cargo.toml", "src/", "macros/", "testkit/"]
-            .iter()
-            .any(|start| path.starts_with(start))
-    };
-    let is_test = |path: &str| path.split('/').any(|part| part == "tests" || part == "tests.rs");
-    let sdk = embedded::below("guest-sdk").filter(move |(path, _)| is_rust(path) && !is_test(path));
-    sdk.map(|(path, text)| {
-        File::new(
-            format!("{SDK}/{path}"),
-            text.replace("\n[lints]\nworkspace = true\n", ""),
-        )
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -206,7 +197,7 @@ mod tests {
     #[test]
     fn only_the_manifest_selects_the_edition_and_every_type_denies_drops() {
         let templates = Template::value_variants().iter();
-        for files in templates.filter_map(|template| template.files("shop", Some("sdk"))) {
+        for files in templates.filter_map(|template| template.files("shop", &Source::Registry)) {
             assert!(files[0].text.contains(EDITION), "{}", files[0].text);
             for file in files {
                 assert!(!file.text.contains("edition = 2"), "{}", file.text);

@@ -1,0 +1,80 @@
+import type { Task } from 'granary-client';
+import { useLive, useTask, useTopic } from 'granary-client/react';
+import { type SubmitEvent, useState } from 'react';
+
+import { client, TYPE } from './client.ts';
+import type { Item } from './grains.ts';
+
+export function Board({ name }: { name: string }) {
+  const board = client.grain(TYPE, name);
+  const { value: items, error, isPending, call } = useLive(board, 'items');
+  const [text, setText] = useState('');
+  const [failure, setFailure] = useState<Error>();
+
+  const [activity, setActivity] = useState('');
+  useTopic(board, 'activity', { onEvent: setActivity, onGap: () => setActivity('') });
+
+  const [clearing, setClearing] = useState<Task<number>>();
+  const cleared = useTask(clearing);
+
+  function add(event: SubmitEvent) {
+    event.preventDefault();
+    const id = crypto.getRandomValues(new Uint32Array(2)).join('-');
+    setText('');
+    setFailure(undefined);
+    // The item shows at once. If the call fails, it disappears again.
+    call('add', { id, text }, { optimistic: (items) => [...items, { id, text, done: false }] }).catch((error) => {
+      setFailure(error);
+      setText((typed) => typed || text);
+    });
+  }
+
+  function toggle({ id, done }: Item) {
+    const optimistic = (items: Item[]) => items.map((item) => (item.id === id ? { ...item, done: !done } : item));
+    call('setDone', { id, done: !done }, { optimistic }).catch(setFailure);
+  }
+
+  const problem = failure ?? error ?? (cleared.error?.code === 'cancelled' ? undefined : cleared.error);
+  return (
+    <main>
+      <h1>{name}</h1>
+      <form onSubmit={add}>
+        <input
+          aria-label="New item"
+          placeholder="What needs doing?"
+          required
+          value={text}
+          onChange={(event) => setText(event.target.value)}
+        />
+        <button type="submit">Add</button>
+      </form>
+      {problem && <p role="alert">{problem.message}</p>}
+      <ul aria-label="Items">
+        {items?.map((item) => (
+          <li key={item.id}>
+            <label>
+              <input type="checkbox" checked={item.done} onChange={() => toggle(item)} />
+              <span>{item.text}</span>
+            </label>
+          </li>
+        ))}
+      </ul>
+      <footer>
+        <output>{isPending ? 'Saving…' : activity}</output>
+        {cleared.state === 'running' ? (
+          <button type="button" onClick={() => clearing?.cancel().catch(setFailure)}>
+            Undo clearing
+          </button>
+        ) : (
+          <button
+            type="button"
+            disabled={!items?.some((item) => item.done)}
+            onClick={() => board.start('clear').then(setClearing, setFailure)}
+          >
+            Clear finished
+          </button>
+        )}
+      </footer>
+    </main>
+  );
+}

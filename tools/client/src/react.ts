@@ -1,0 +1,196 @@
+'use client';
+// `granary-client/react`: hooks for live reads, lists, topics and tasks.
+//
+// Handles and arguments are compared by what they name, so a component can create them while it renders.
+
+import { useEffect, useLayoutEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react';
+
+import { Call, type CallOptions } from './calls.js';
+import type { Client } from './client.js';
+import type { Status } from './connection.js';
+import type { GranaryError } from './error.js';
+import type { Grain, GrainType, Methods, Part, Reads, Snapshots, Topics } from './grain.js';
+import { INTERNALS } from './internals.js';
+import { Live, type Snapshot } from './live.js';
+import { type Index, type Lookup, plain } from './lookups.js';
+import type { Caller, IndexType, KeyedRow, Page } from './rows.js';
+import { type AnyGrain, followSource, listSource, readSource } from './sources.js';
+import type { SubscribeHandlers } from './streams.js';
+import type { Task } from './tasks.js';
+
+export interface OptimisticOptions<Value> extends Omit<CallOptions, 'retry'> {
+  /** Returns the value as the call will leave it, and must not change its argument. It may run many times. */
+  optimistic?: (value: Value) => Value;
+}
+
+/** Arguments that may be left out if none is required. */
+type Optional<Args, Rest extends unknown[] = []> =
+  Record<never, never> extends Args ? [args?: Args, ...rest: Rest] : [args: Args, ...rest: Rest];
+
+export interface LiveRead<T extends GrainType, Value> extends Snapshot<Value> {
+  /**
+   * Calls a method of the same grain. Its `optimistic` update is shown at once. It is removed in the render that
+   * first has the call's commit, or when the call fails.
+   */
+  call<M extends Methods<T>>(
+    method: M,
+    ...parameters: Optional<Part<T, M, 'args'>, [options?: OptimisticOptions<Value>]>
+  ): Promise<Part<T, M, 'result'>>;
+}
+
+export interface LiveList<Row> extends Omit<Snapshot<unknown>, 'value'> {
+  /** The first page's rows, with the optimistic updates. `undefined` until the first page has arrived. */
+  readonly rows: KeyedRow<Row>[] | undefined;
+  /** That page, with its `cursor`, and with `missing` for a `partial` lookup. */
+  readonly page: Page<Row> | undefined;
+  /**
+   * Runs an action, such as a call to any grain, and shows `optimistic` until a page has its commit. The list takes no
+   * other changes while an action runs, so start a task in it rather than awaiting one.
+   */
+  mutate<Result>(
+    action: () => Promise<Result>,
+    optimistic: (rows: KeyedRow<Row>[]) => KeyedRow<Row>[],
+  ): Promise<Result>;
+}
+
+export type TaskState<Result> =
+  | { state: 'none' | 'running'; value?: undefined; error?: undefined }
+  | { state: 'completed'; value: Result; error?: undefined }
+  | { state: 'failed'; value?: undefined; error: GranaryError };
+
+/** The value of a read method, now and after each change. */
+export function useLive<T extends GrainType, M extends Reads<T>>(
+  grain: Grain<T>,
+  method: M,
+  ...[args]: Optional<Part<T, M, 'args'>>
+): LiveRead<T, Part<T, M, 'result'>> {
+  const [stable, json] = [useStableGrain(grain), JSON.stringify(args ?? {})];
+  const live = useMemo(() => new Live(readSource(stable, method, JSON.parse(json))), [stable, method, json]);
+  return useLiveRead(stable, live) as LiveRead<T, Part<T, M, 'result'>>;
+}
+
+/**
+ * A state that events keep current, such as a long chat. `method` returns it with the topic's `cursor`, and `reduce`
+ * returns it with one more event. After a gap the state is read again.
+ */
+export function useFollow<T extends GrainType, M extends Snapshots<T>, N extends Topics<T>>(
+  grain: Grain<T>,
+  method: M,
+  topic: N,
+  reduce: (state: Part<T, M, 'result'>, event: T['topics'][N]) => Part<T, M, 'result'>,
+): LiveRead<T, Part<T, M, 'result'>> {
+  const stable = useStableGrain(grain);
+  const latest = useLatest(reduce as (state: unknown, event: unknown) => unknown);
+  const live = useMemo(
+    () => new Live(followSource(stable, method, topic, (state, event) => latest.current(state, event))),
+    [stable, method, topic, latest],
+  );
+  return useLiveRead(stable, live) as LiveRead<T, Part<T, M, 'result'>>;
+}
+
+/** The first page of a lookup, now and after each change. */
+export function useList<I extends IndexType>(index: Index<I>, ...[lookup]: Optional<Lookup<I>>): LiveList<I['row']> {
+  const { connection, name } = index[INTERNALS];
+  const [stable, json] = [useStable(index as unknown as Index, connection, name), JSON.stringify(plain(lookup))];
+  const live = useMemo(() => new Live(listSource(stable, JSON.parse(json))), [stable, json]);
+  const { value, error, isPending } = useSnapshot(live);
+  const mutate = useMemo<LiveList<Record<string, unknown>>['mutate']>(
+    () => (run, optimistic) => {
+      const result = (async () => run())().finally(() => {
+        action.isOver = true;
+      });
+      const action = { result, isOver: false };
+      return live.update(action, (page) => ({ ...page, rows: optimistic(page.rows) }));
+    },
+    [live],
+  );
+  return { rows: value?.rows, page: value, error, isPending, mutate } as LiveList<I['row']>;
+}
+
+/** Runs `onEvent` for each event while the component is mounted. `error` is why the subscription has ended for good. */
+export function useTopic<T extends GrainType, N extends Topics<T>>(
+  grain: Grain<T>,
+  topic: N,
+  handlers: Omit<SubscribeHandlers<T['topics'][N]>, 'onError'>,
+): { error: GranaryError | undefined } {
+  const [stable, latest] = [useStableGrain(grain), useLatest(handlers as SubscribeHandlers<unknown>)];
+  // An effect can run again without a new component, as after a hot reload, and must then not repeat events.
+  const position = useMemo(() => ({ stable, topic, cursor: undefined as string | undefined }), [stable, topic]);
+  const [ended, setEnded] = useState<{ of: object; error: GranaryError }>();
+  useEffect(() => {
+    const stream = position.stable.subscribe(position.topic, {
+      cursor: position.cursor ?? latest.current.cursor,
+      onEvent(event, cursor) {
+        position.cursor = cursor ?? position.cursor;
+        latest.current.onEvent(event, cursor);
+      },
+      onGap: latest.current.onGap && ((gap) => latest.current.onGap?.(gap)),
+      onReady: () => latest.current.onReady?.(),
+      onError: (error) => setEnded({ of: position, error }),
+    });
+    return () => stream.close();
+  }, [position, latest]);
+  return { error: ended?.of === position ? ended.error : undefined };
+}
+
+/** The outcome of a task, from `grain.start` or `grain.task(id)`. Unmounting leaves the task running. */
+export function useTask<Result>(task: Task<Result> | undefined): TaskState<Result> {
+  const stable = useStable(task, task?.[INTERNALS].connection, task?.[INTERNALS].path);
+  const [ended, setEnded] = useState<{ of: object; outcome: TaskState<Result> }>();
+  useEffect(() => {
+    const waiting = new AbortController();
+    const end = (outcome: TaskState<Result>) => stable && !waiting.signal.aborted && setEnded({ of: stable, outcome });
+    stable?.result({ signal: waiting.signal }).then(
+      (value) => end({ state: 'completed', value }),
+      (error: GranaryError) => end({ state: 'failed', error }),
+    );
+    return () => waiting.abort();
+  }, [stable]);
+  if (!stable) return { state: 'none' };
+  return ended?.of === stable ? ended.outcome : { state: 'running' };
+}
+
+/** The state of the client's connection. */
+export function useStatus<Grains extends Record<keyof Grains, GrainType>>(client: Client<Grains, Caller>): Status {
+  const { onStatus } = client[INTERNALS].router;
+  return useSyncExternalStore(
+    onStatus,
+    () => client.status,
+    () => 'connecting',
+  );
+}
+
+function useLiveRead(grain: AnyGrain, live: Live<unknown>): unknown {
+  const call = useMemo(() => {
+    const { router, target } = grain[INTERNALS];
+    return async (method: string, args: unknown, { optimistic, ...options }: OptimisticOptions<unknown> = {}) => {
+      const action = new Call(router, target, method, args, { ...options, retry: true });
+      return optimistic ? live.update(action, optimistic) : action.result;
+    };
+  }, [grain, live]);
+  return { ...useSnapshot(live), call };
+}
+
+function useSnapshot<Value>(live: Live<Value>): Snapshot<Value> {
+  const read = () => live.snapshot;
+  return useSyncExternalStore(live.subscribe, read, read);
+}
+
+function useStableGrain<T extends GrainType>(grain: Grain<T>): AnyGrain {
+  const { router, target } = grain[INTERNALS];
+  return useStable(grain as unknown as AnyGrain, router, `${target.type}/${target.key}`);
+}
+
+/** The first of the handles that have this client and this name. */
+function useStable<Handle>(handle: Handle, client: object | undefined, name: string | undefined): Handle {
+  // biome-ignore lint/correctness/useExhaustiveDependencies: the two identify the handle, which is new in each render
+  return useMemo(() => handle, [client, name]);
+}
+
+function useLatest<Value>(value: Value): { readonly current: Value } {
+  const latest = useRef(value);
+  useLayoutEffect(() => {
+    latest.current = value;
+  });
+  return latest;
+}
