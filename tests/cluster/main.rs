@@ -15,6 +15,7 @@ mod bulk_upgrades;
 mod changes;
 mod chaos;
 mod circles;
+mod clients;
 mod clocks;
 mod compatibility;
 mod copied_folders;
