@@ -50,7 +50,7 @@ usage: cargo xtask COMMAND
   openapi         test the OpenAPI document against a live host: --seconds N, --planted
   dashboard       test the dashboard in Chromium: --times N, --screenshots DIR
   browser         test the examples in Chromium while a host is killed: --screenshots DIR
-  package         build the release packages into target/package: --out DIR, --binary FILE, --test
+  package         build the release packages into target/package: --cross, --binary FILE, --out DIR, --test
   pgo             build target/pgo/granary with profile-guided optimization; needs llvm-profdata
   bench [ARGS]    run the benchmarks: --quick, --only CASE, --peers
 ";

@@ -1,90 +1,125 @@
-//! `cargo xtask package`: a Debian package and a tar archive of the `dist` binary.
+//! `cargo xtask package`: everything that a release consists of. For each architecture that is a Debian package, a tar
+//! archive and an npm package of the `dist` binary, and for all of them the SDK and the clients.
 //!
 //! **Not here:** the container image, which `tools/packaging/Containerfile` builds.
 
+mod arch;
 mod archive;
 mod deb;
 mod notices;
+mod registries;
 mod tree;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use self::arch::Arch;
+use crate::guests;
 use crate::work::run_quietly;
 use crate::workspace::{Workspace, printed};
-use crate::{guests, host};
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The shells that get a file with completions.
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
+const USAGE: &str = "`cargo xtask package` takes `--cross`, `--binary FILE`, `--out DIR` and `--test`";
 
 /// What all packages are made of.
 #[derive(Debug)]
 struct Release {
     workspace: Workspace,
-    /// Where packages are put together. It also has the stripped binary.
+    /// Where packages are put together.
     folder: PathBuf,
-    /// The binary's own word for its version.
-    version: String,
+    /// Where they are written.
+    out: PathBuf,
+    /// A binary that runs on this machine, for help texts and completions.
+    native: PathBuf,
     /// The time of the last commit: with it, equal sources give equal packages.
     seconds: String,
     /// The same time as mails have it.
     date: String,
+}
+
+/// What the packages of one architecture are made of.
+#[derive(Debug)]
+struct Platform<'a> {
+    release: &'a Release,
+    arch: Arch,
     /// Names and licences of what others wrote.
     notices: String,
 }
 
 /// Makes the packages, and tries them if asked to.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
-    let (mut out, mut binary, mut is_test) = (None, None, false);
-    let mut rest = args;
-    loop {
-        rest = match rest {
-            [] => break,
-            ["--out", folder, rest @ ..] => {
-                out = Some(PathBuf::from(folder));
-                rest
-            }
-            ["--binary", file, rest @ ..] => {
-                binary = Some(PathBuf::from(file));
-                rest
-            }
-            ["--test", rest @ ..] => {
-                is_test = true;
-                rest
-            }
-            _ => return Err("`cargo xtask package` takes `--out FOLDER`, `--binary FILE` and `--test`".to_owned()),
-        };
+    let (mut out, mut binaries, mut is_cross, mut is_test) = (None, Vec::new(), false, false);
+    let mut args = args.iter().copied();
+    while let Some(flag) = args.next() {
+        let mut path = || std::path::absolute(args.next().ok_or(USAGE)?).map_err(|_| USAGE);
+        match flag {
+            "--out" => out = Some(path()?),
+            "--binary" => binaries.push(
+                path()
+                    .map_err(str::to_owned)
+                    .and_then(|file| Ok((Arch::of_binary(&file)?, file)))?,
+            ),
+            "--cross" => is_cross = true,
+            "--test" => is_test = true,
+            _ => return Err(USAGE.to_owned()),
+        }
     }
     let workspace = Workspace::find()?;
-    let out = out.unwrap_or_else(|| workspace.target.join("package"));
-    fs::create_dir_all(&out).map_err(|error| format!("{}: {error}", out.display()))?;
-    let binary = match binary {
-        Some(binary) => binary,
-        None => build(&workspace)?,
-    };
-    let release = Release::prepare(workspace, &binary)?;
-    let (deb, libraries) = deb::make(&release, &out)?;
-    tell(&release.workspace, &deb, &libraries)?;
-    let (archive, needs) = archive::make(&release, &out)?;
-    tell(&release.workspace, &archive, &needs)?;
+    for arch in arch::ALL.into_iter().filter(|arch| is_cross || arch.is_native()) {
+        if binaries.iter().all(|(given, _)| *given != arch) {
+            binaries.push((arch, arch.build(&workspace)?));
+        }
+    }
+    let native = binaries.iter().find(|(arch, _)| arch.is_native());
+    let (_, native) = native.ok_or("packages are made on x86-64 or aarch64")?;
+    let release = Release::prepare(workspace, native, out)?;
+    let mut installable = Vec::new();
+    for (arch, binary) in &binaries {
+        let platform = Platform::prepare(&release, *arch, binary)?;
+        let (deb, libraries) = deb::make(&platform)?;
+        release.tell(&deb, Some(&libraries))?;
+        let (archive, glibc) = archive::make(&platform)?;
+        release.tell(&archive, Some(&glibc))?;
+        release.tell(&registries::npm_binary(&platform)?, Some(&glibc))?;
+        installable.extend(arch.is_native().then_some([deb, archive]).into_iter().flatten());
+    }
+    for package in registries::portable(&release)? {
+        release.tell(&package, None)?;
+    }
     if is_test {
-        test(&release.workspace, &[deb, archive])?;
+        test(&release.workspace, &installable)?;
+        let mut script = Command::new(release.packaging("test-registries"));
+        let said = printed("test-registries", script.arg(&release.out).arg(VERSION))?;
+        let timing = said.lines().find(|line| line.starts_with("from the installation"));
+        println!(
+            "  ✓ projects in TypeScript, Python and Rust  {}",
+            timing.unwrap_or_default()
+        );
     }
     fs::remove_dir_all(&release.folder).map_err(|error| format!("{}: {error}", release.folder.display()))
 }
 
 impl Release {
-    fn prepare(workspace: Workspace, binary: &Path) -> Result<Release, String> {
+    fn prepare(workspace: Workspace, native: &Path, out: Option<PathBuf>) -> Result<Release, String> {
+        let version = printed("granary --version", Command::new(native).arg("--version"))?;
+        if version.trim() != format!("granary {VERSION}") {
+            return Err(format!(
+                "{} is {}, but the sources are {VERSION}",
+                native.display(),
+                version.trim()
+            ));
+        }
         // cargo-deb reads assets from this path, which tools/granary/Cargo.toml names.
         let folder = workspace.root.join("target/package-parts");
+        let out = out.unwrap_or_else(|| workspace.target.join("package"));
         // What a run before has left would be packed, too.
         let _ = fs::remove_dir_all(&folder);
-        fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-        let stripped = folder.join("granary");
-        printed("strip", Command::new("strip").arg("-o").arg(&stripped).arg(binary))?;
-        let version = printed("granary --version", Command::new(&stripped).arg("--version"))?;
-        let version = version.trim().trim_start_matches("granary ").to_owned();
+        for directory in [&folder, &out] {
+            fs::create_dir_all(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+        }
         let mut engine = Command::new("node");
         engine.arg(workspace.root.join("guest-sdk/typescript/engine/build.mjs"));
         run_quietly("the JavaScript engine", engine.arg(folder.join("engine")))?;
@@ -94,18 +129,13 @@ impl Release {
         let times = printed("git log", &mut git)?;
         let (seconds, date) = times.trim().split_once(' ').ok_or("git log printed no time")?;
         Ok(Release {
-            notices: notices::collect(&workspace)?,
+            native: native.to_owned(),
             seconds: seconds.to_owned(),
             date: date.to_owned(),
             workspace,
             folder,
-            version,
+            out,
         })
-    }
-
-    /// The stripped binary.
-    fn binary(&self) -> PathBuf {
-        self.folder.join("granary")
     }
 
     /// A file that is kept for packages.
@@ -115,22 +145,32 @@ impl Release {
 
     /// What a shell reads to complete command lines.
     fn completions(&self, shell: &str) -> Result<String, String> {
-        let mut granary = Command::new(self.binary());
+        let mut granary = Command::new(&self.native);
         printed("granary completions", granary.args(["completions", shell]))
+    }
+
+    fn tell(&self, package: &Path, needs: Option<&str>) -> Result<(), String> {
+        let size = fs::metadata(package).map_err(|error| format!("{}: {error}", package.display()))?;
+        #[expect(clippy::cast_precision_loss, reason = "a size for people")]
+        let size = size.len() as f64 / 1e6;
+        let needs = needs.map(|needs| format!(", needs {needs}")).unwrap_or_default();
+        println!("  ✓ {}  {size:.2} MB{needs}", self.workspace.shorten(package));
+        Ok(())
     }
 }
 
-fn build(workspace: &Workspace) -> Result<PathBuf, String> {
-    host::build_shipped(workspace)?;
-    Ok(workspace.shipped())
-}
+impl<'a> Platform<'a> {
+    fn prepare(release: &'a Release, arch: Arch, binary: &Path) -> Result<Platform<'a>, String> {
+        let notices = notices::collect(&release.workspace, &arch.target())?;
+        let platform = Platform { release, arch, notices };
+        printed("strip", arch.tool("strip").arg("-o").arg(platform.binary()).arg(binary))?;
+        Ok(platform)
+    }
 
-fn tell(workspace: &Workspace, package: &Path, needs: &str) -> Result<(), String> {
-    let size = fs::metadata(package).map_err(|error| format!("{}: {error}", package.display()))?;
-    #[expect(clippy::cast_precision_loss, reason = "a size for people")]
-    let size = size.len() as f64 / 1e6;
-    println!("  ✓ {}  {size:.1} MB, needs {needs}", workspace.shorten(package));
-    Ok(())
+    /// The stripped binary, until the next architecture's replaces it.
+    fn binary(&self) -> PathBuf {
+        self.release.folder.join("granary")
+    }
 }
 
 /// Installs the packages, has each serve calls, and removes them again.

@@ -10,6 +10,7 @@ mod documents;
 mod files;
 mod manifests;
 mod unsafety;
+mod versions;
 
 use std::path::{Path, PathBuf};
 
@@ -65,6 +66,7 @@ fn findings(workspace: &Workspace, sources: &[Source]) -> Result<Vec<Finding>, S
     findings.extend(documents::check(&workspace.root, sources)?);
     findings.extend(unsafety::check(sources));
     findings.extend(manifests::check(workspace)?);
+    findings.extend(versions::check(workspace)?);
     Ok(findings)
 }
 

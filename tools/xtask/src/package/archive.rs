@@ -4,21 +4,22 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::tree::Tree;
-use super::{Release, SHELLS};
+use super::{Platform, Release, SHELLS, VERSION};
 use crate::workspace::printed;
 
-/// Makes the archive in a folder, and says which glibc its binary needs.
-pub(super) fn make(release: &Release, out: &Path) -> Result<(PathBuf, String), String> {
-    let name = format!("granary-{}-{}-linux", release.version, std::env::consts::ARCH);
+/// Makes the archive, and says which glibc its binary needs.
+pub(super) fn make(platform: &Platform<'_>) -> Result<(PathBuf, String), String> {
+    let release = platform.release;
+    let name = format!("granary-{VERSION}-{}-linux", platform.arch.name);
     let mut tree = Tree::create(release.folder.join(&name))?;
-    tree.copy("granary", 0o755, &release.binary())?;
+    tree.copy("granary", 0o755, &platform.binary())?;
     tree.copy("granary.service", 0o644, &release.packaging("granary.service"))?;
     for file in ["README.md", "LICENSE", "CHANGELOG.md"] {
         tree.copy(file, 0o644, &release.workspace.root.join(file))?;
     }
     tree.copy_all("docs", &release.workspace.root.join("docs"))?;
     tree.copy_all("engine", &release.folder.join("engine"))?;
-    tree.write("THIRD-PARTY", 0o644, &release.notices)?;
+    tree.write("THIRD-PARTY", 0o644, &platform.notices)?;
     for shell in SHELLS {
         tree.write(
             &format!("completions/granary.{shell}"),
@@ -27,11 +28,11 @@ pub(super) fn make(release: &Release, out: &Path) -> Result<(PathBuf, String), S
         )?;
     }
 
-    let archive = out.join(format!("{name}.tar.gz"));
+    let archive = release.out.join(format!("{name}.tar.gz"));
     let mut tar = tar(release, &archive, &release.folder);
     tar.args(["--create", "--use-compress-program", "gzip -9n", &name]);
     printed("tar", &mut tar)?;
-    Ok((archive, format!("glibc {}", glibc(release)?)))
+    Ok((archive, format!("glibc {}", glibc(platform)?)))
 }
 
 /// `tar` for files of a folder, told to write equal bytes for equal files.
@@ -44,9 +45,9 @@ fn tar(release: &Release, archive: &Path, folder: &Path) -> Command {
 }
 
 /// The oldest glibc that has all that the binary asks for.
-fn glibc(release: &Release) -> Result<String, String> {
-    let mut objdump = Command::new("objdump");
-    let symbols = printed("objdump", objdump.arg("--dynamic-syms").arg(release.binary()))?;
+fn glibc(platform: &Platform<'_>) -> Result<String, String> {
+    let mut objdump = platform.arch.tool("objdump");
+    let symbols = printed("objdump", objdump.arg("--dynamic-syms").arg(platform.binary()))?;
     newest(&symbols).ok_or_else(|| "the binary asks for no glibc".to_owned())
 }
 

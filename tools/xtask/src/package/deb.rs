@@ -1,17 +1,18 @@
 //! Generates the Debian package's derived files and runs cargo-deb. `tools/granary/Cargo.toml` has the layout.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use super::tree::Tree;
-use super::{Release, SHELLS};
+use super::{Platform, Release, SHELLS, VERSION};
 use crate::plugin;
 use crate::workspace::printed;
 
 const DOCUMENTS: &str = "usr/share/doc/granary";
 
-/// Builds the package in `out`. Returns its path and its dependencies.
-pub(super) fn make(release: &Release, out: &Path) -> Result<(PathBuf, String), String> {
+/// Builds the package. Returns its path and its dependencies.
+pub(super) fn make(platform: &Platform<'_>) -> Result<(PathBuf, String), String> {
+    let release = platform.release;
     let mut tree = Tree::create(release.folder.clone())?;
     for shell in SHELLS {
         tree.write(&format!("granary.{shell}"), 0o644, release.completions(shell)?)?;
@@ -19,27 +20,28 @@ pub(super) fn make(release: &Release, out: &Path) -> Result<(PathBuf, String), S
     let changes = format!(
         "granary ({}) stable; urgency=medium\n\n  * See CHANGELOG.md in the sources.\n\n \
          -- Granary maintainers <maintainers@granary.invalid>  {}\n",
-        release.version, release.date
+        VERSION, release.date
     );
     for (name, text) in [
         ("changelog", &changes),
-        ("THIRD-PARTY", &release.notices),
+        ("THIRD-PARTY", &platform.notices),
         ("granary.1", &manual(release)?),
     ] {
         tree.write(name, 0o644, text)?;
-        printed("gzip", Command::new("gzip").arg("-9n").arg(release.folder.join(name)))?;
+        printed("gzip", Command::new("gzip").arg("-9nf").arg(release.folder.join(name)))?;
     }
-    let out = std::path::absolute(out).map_err(|error| format!("{}: {error}", out.display()))?;
     let mut deb = plugin::DEB.command(&release.workspace)?;
     deb.args([
         "--package=granary",
         "--no-build",
         "--no-strip",
         "--deb-version",
-        &release.version,
+        VERSION,
+        "--target",
+        &platform.arch.target(),
         "--output",
     ])
-    .arg(out)
+    .arg(&release.out)
     .env("SOURCE_DATE_EPOCH", &release.seconds);
     let package = PathBuf::from(printed("cargo deb", &mut deb)?.trim());
     let depends = printed(
@@ -53,7 +55,7 @@ pub(super) fn make(release: &Release, out: &Path) -> Result<(PathBuf, String), S
 fn manual(release: &Release) -> Result<String, String> {
     let mut help = String::new();
     for args in [&["--help"][..], &["up", "--help"]] {
-        help += &printed("granary --help", Command::new(release.binary()).args(args))?;
+        help += &printed("granary --help", Command::new(&release.native).args(args))?;
         help += "\n";
     }
     let help = help.replace('\\', "\\e").replace('-', "\\-").replace("\n.", "\n\\&.");
@@ -62,6 +64,6 @@ fn manual(release: &Release) -> Result<String, String> {
          .SH NAME\ngranary \\- host for stateful WebAssembly functions\n\
          .SH DESCRIPTION\n.nf\n{help}.fi\n\
          .SH SEE ALSO\n`granary help VERB`, and the documents in /{DOCUMENTS}\n",
-        release.version
+        VERSION
     ))
 }

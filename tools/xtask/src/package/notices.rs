@@ -11,10 +11,9 @@ use crate::workspace::{Workspace, metadata, printed, text};
 const NAMES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"];
 
 /// Lists the crates, then each text with the crates that it's for.
-pub(super) fn collect(workspace: &Workspace) -> Result<String, String> {
-    let platform = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
+pub(super) fn collect(workspace: &Workspace, platform: &str) -> Result<String, String> {
     let mut args = vec!["tree", "--locked", "--package", "granary", "--edges", "normal"];
-    args.extend(["--prefix", "none", "--format", "{p}", "--target", &platform]);
+    args.extend(["--prefix", "none", "--format", "{p}", "--target", platform]);
     let tree = printed("cargo tree", &mut workspace.cargo(&args))?;
     // `NAME vVERSION`, then a path for what is of this workspace.
     let linked: BTreeSet<&str> = tree.lines().filter(|line| !line.contains(" (/")).collect();
@@ -23,7 +22,7 @@ pub(super) fn collect(workspace: &Workspace) -> Result<String, String> {
         .map(|line| line.split(' ').take(2).collect::<Vec<&str>>().join(" "))
         .collect();
 
-    let all = metadata(&workspace.root, &["--filter-platform", &platform])?;
+    let all = metadata(&workspace.root, &["--filter-platform", platform])?;
     let packages = all["packages"].as_array().ok_or("cargo metadata names no packages")?;
     let mut list = "Crates that are linked into granary, and their licences:\n\n".to_owned();
     let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();

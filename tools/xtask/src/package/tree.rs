@@ -19,6 +19,11 @@ impl Tree {
         Ok(Tree { root })
     }
 
+    /// A folder that exists, and whose mode stays.
+    pub(super) fn open(root: PathBuf) -> Tree {
+        Tree { root }
+    }
+
     /// Adds a file, and the folders that it's in.
     pub(super) fn write(&mut self, path: &str, mode: u32, content: impl AsRef<[u8]>) -> Result<(), String> {
         let content = content.as_ref();

@@ -45,8 +45,13 @@ pub(super) fn all(workspace: &Workspace, options: &Options) -> Result<Vec<Part>,
     parts.extend(suites(options));
     parts.extend(faults(options.seed));
     parts.extend(searches(workspace, options)?);
-    let summary = "the Debian package and the archive, installed and removed";
+    let summary = "all packages, installed and used outside the checkout";
     parts.push(Part::xtask("package", summary, tools::PACKAGE, "package --test"));
+    let summary = "the cross-built host under emulation, alone and in a mixed cluster";
+    parts.push(Part {
+        tools: tools::AARCH64.to_vec(),
+        ..Part::script("aarch64", summary, "tests/aarch64/run".to_owned())
+    });
     let summary = "the `faults` and `cluster` tests against the `dist` binary";
     parts.push(Part::xtask(SHIPPED, summary, tools::TESTS, "test-shipped"));
     Ok(parts)

@@ -33,6 +33,19 @@ const PYTHON: Tool = Debian("python3", "python3-venv");
 const UNSHARE: Tool = Debian("unshare", "util-linux");
 const XZ: Tool = Debian("xz", "xz-utils");
 
+pub(super) const AARCH64: &[Tool] = &[
+    IP,
+    NODE,
+    NPM,
+    PYTHON,
+    UNSHARE,
+    Debian("aarch64-linux-gnu-gcc", "gcc-aarch64-linux-gnu"),
+    Debian("cpio", "cpio"),
+    Debian("depmod", "kmod"),
+    Debian("mkfs.ext4", "e2fsprogs"),
+    Debian("qemu-system-aarch64", "qemu-system-arm"),
+    Root,
+];
 pub(super) const AUTOBAHN: &[Tool] = &[Micromamba];
 pub(super) const BROWSER: &[Tool] = &[CHROMIUM, NODE, NPM];
 pub(super) const FAULTS: &[Tool] = &[
@@ -52,6 +65,7 @@ pub(super) const PACKAGE: &[Tool] = &[
     IP,
     NODE,
     NPM,
+    PYTHON,
     UNSHARE,
     Debian("dpkg-shlibdeps", "dpkg-dev"),
     Debian("strip", "binutils"),

@@ -1,0 +1,118 @@
+//! The packages for crates.io, PyPI and npm. Nothing here publishes them.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::arch::{self, Arch};
+use super::tree::Tree;
+use super::{Platform, Release, VERSION};
+use crate::work::run_quietly;
+use crate::workspace::printed;
+
+/// In the order in which they have to be published.
+const CRATES: [&str; 4] = ["granary-sdk-macros", "granary-sdk", "granary-testkit", "granary-client"];
+const CLI: &str = "granary-cli";
+
+/// Makes the packages that are the same for all architectures.
+pub(super) fn portable(release: &Release) -> Result<Vec<PathBuf>, String> {
+    let mut packages = crates(release)?;
+    packages.extend([wheel(release)?, npm_client(release)?, npm_launcher(release)?]);
+    Ok(packages)
+}
+
+fn crates(release: &Release) -> Result<Vec<PathBuf>, String> {
+    // `--test` builds projects against them, which is more than cargo would verify.
+    let mut cargo = release
+        .workspace
+        .cargo(&["package", "--locked", "--allow-dirty", "--no-verify"]);
+    cargo.args(CRATES.map(|name| format!("--package={name}")));
+    run_quietly("cargo package", cargo.arg("--target-dir").arg(&release.folder))?;
+    let mut out = Tree::open(release.out.clone());
+    let copy = |name| {
+        let file = format!("{name}-{VERSION}.crate");
+        out.copy(&file, 0o644, &release.folder.join("package").join(&file))?;
+        Ok(release.out.join(file))
+    };
+    CRATES.into_iter().map(copy).collect()
+}
+
+fn wheel(release: &Release) -> Result<PathBuf, String> {
+    let sources = stage(release, "tools/client-python")?;
+    let mut pip = Command::new("python3");
+    pip.args(["-m", "pip", "wheel", "--no-deps", "--wheel-dir"])
+        .arg(&release.out);
+    run_quietly("pip wheel", pip.arg(sources).env("SOURCE_DATE_EPOCH", &release.seconds))?;
+    Ok(release.out.join(format!("granary_client-{VERSION}-py3-none-any.whl")))
+}
+
+fn npm_client(release: &Release) -> Result<PathBuf, String> {
+    let sources = stage(release, "tools/client")?;
+    let mut npm = Command::new("npm");
+    npm.args(["ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"]);
+    run_quietly("the client's compiler", npm.current_dir(&sources))?;
+    pack(release, &sources)
+}
+
+/// npm installs only that optional dependency whose `os` and `cpu` fit the machine.
+fn npm_launcher(release: &Release) -> Result<PathBuf, String> {
+    let binaries = arch::ALL.map(|arch| (binary_package(arch), json!(VERSION)));
+    let fields = json!({"name": CLI, "optionalDependencies": Value::from_iter(binaries), "engines": {"node": ">=20"}});
+    let (directory, mut tree) = npm_package(release, fields)?;
+    tree.copy("granary", 0o755, &release.packaging("npm/granary"))?;
+    pack(release, &directory)
+}
+
+/// The binary and its JavaScript engine. The package also works without the launcher.
+pub(super) fn npm_binary(platform: &Platform<'_>) -> Result<PathBuf, String> {
+    let Platform { release, arch, .. } = platform;
+    let fields = json!({"name": binary_package(*arch), "os": ["linux"], "cpu": [arch.npm], "libc": ["glibc"]});
+    let (directory, mut tree) = npm_package(release, fields)?;
+    tree.copy("granary", 0o755, &platform.binary())?;
+    tree.copy_all("engine", &release.folder.join("engine"))?;
+    tree.write("THIRD-PARTY", 0o644, &platform.notices)?;
+    pack(release, &directory)
+}
+
+fn binary_package(arch: Arch) -> String {
+    format!("{CLI}-linux-{}", arch.npm)
+}
+
+/// Begins a package that provides the command `granary`.
+fn npm_package(release: &Release, mut manifest: Value) -> Result<(PathBuf, Tree), String> {
+    let directory = release.folder.join(manifest["name"].as_str().unwrap_or_default());
+    manifest["version"] = json!(VERSION);
+    manifest["description"] = json!("The Granary host and command line");
+    manifest["license"] = json!("Apache-2.0");
+    manifest["bin"] = json!({"granary": "granary"});
+    let mut tree = Tree::create(directory.clone())?;
+    tree.write("package.json", 0o644, format!("{manifest:#}\n"))?;
+    tree.copy("README.md", 0o644, &release.packaging("npm/README.md"))?;
+    tree.copy("LICENSE", 0o644, &release.workspace.root.join("LICENSE"))?;
+    Ok((directory, tree))
+}
+
+/// Copies a directory without what git ignores, and adds the licence.
+fn stage(release: &Release, path: &str) -> Result<PathBuf, String> {
+    let (from, to) = (release.workspace.root.join(path), release.folder.join(path));
+    let mut git = Command::new("git");
+    git.current_dir(&from)
+        .args(["ls-files", "--cached", "--others", "--exclude-standard"]);
+    let mut tree = Tree::create(to.clone())?;
+    for file in printed("git ls-files", &mut git)?.lines() {
+        tree.copy(file, 0o644, &from.join(file))?;
+    }
+    tree.copy("LICENSE", 0o644, &release.workspace.root.join("LICENSE"))?;
+    Ok(to)
+}
+
+fn pack(release: &Release, directory: &Path) -> Result<PathBuf, String> {
+    let mut npm = Command::new("npm");
+    npm.args(["pack", "--loglevel=warn", "--pack-destination"])
+        .arg(&release.out);
+    let said = printed("npm pack", npm.current_dir(directory))?;
+    Ok(release
+        .out
+        .join(said.lines().last().ok_or("npm pack has named no file")?))
+}
