@@ -95,14 +95,17 @@ fn committed_covers_all_attempts() {
     let host = host_with(&[]);
     let proxy = Proxy::start(host.address());
     for mut client in connect(&[proxy.url()]) {
+        // A socket may still be waiting to reconnect after the last client's turn.
+        client.ok(&json!({"op": "call", "method": "balance"}));
         proxy.lose(1);
         client.fails(&with(deposit(1), &json!({"retry": false})), "disconnected", "unknown");
         assert_eq!(balance(&host, &client), 1);
 
-        // The first attempt commits, and all later ones are refused before they are sent.
+        // The first attempt that is sent commits, and all later ones are refused before they are sent.
         proxy.lose_and_close();
-        let lost = client.fails(&with(deposit(10), &json!({"timeout_ms": 3000})), "deadline", "unknown");
-        assert_eq!(balance(&host, &client), 11);
+        let lost = client.times_out_until(&deposit(10), |error| error["committed"] == "unknown");
+        wait::until_equal("the attempt has committed", 11, || balance(&host, &client));
+        proxy.until_closed();
         let (key, briefly) = (json!({"idempotency_key": lost["key"]}), json!({"timeout_ms": 300}));
         client.fails(&with(deposit(100), &briefly), "deadline", "no");
         // A repeat that reaches no host must not claim that nothing has happened.
@@ -166,6 +169,21 @@ fn hosts_that_refuse_connections_or_never_answer_are_passed_over() {
     }
 }
 
+/// Each request's time is up while its first host is still silent.
+#[test]
+fn short_timeouts_do_not_keep_a_client_on_a_silent_host() {
+    let host = host_with(&[]);
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut clients =
+        connect(&[silent.local_addr().unwrap(), host.address()].map(|address| format!("http://{address}")));
+    for client in &mut clients {
+        wait::until("a call succeeds", || {
+            client.begin(&with(deposit(1), &json!({"timeout_ms": 1000})));
+            client.finish().get("value").cloned()
+        });
+    }
+}
+
 #[test]
 fn an_expired_token_is_replaced_and_streams_resume() {
     let keys = Keys::generate();
@@ -175,8 +193,7 @@ fn an_expired_token_is_replaced_and_streams_resume() {
     let (expired, lasting) = (token(now() - 10), token(now() + 3600));
 
     for mut client in Driver::all(&json!({"urls": [host.url()], "tokens": [expired], "is_fixed": true})) {
-        client.begin(&deposit(1));
-        assert_eq!(client.finish()["error"]["code"], "unauthenticated", "{}", client.name);
+        client.fails(&deposit(1), "unauthenticated", "no");
         assert_eq!(balance(&host, &client), 0);
     }
 
@@ -188,7 +205,11 @@ fn an_expired_token_is_replaced_and_streams_resume() {
         client.ok(&json!({"op": "connect", "urls": [host.url()], "tokens": tokens}));
         client.ok(&json!({"op": "subscribe", "stream": "events", "topic": "deposits"}));
         assert_eq!(client.ok(&deposit(1)), 1);
-        client.fails(&json!({"op": "call", "method": "key"}), "forbidden", "no");
+        client.fails(
+            &json!({"op": "call", "method": "key", "retry": false}),
+            "forbidden",
+            "no",
+        );
     }
     wait::until("the token has expired", || (now() > expires).then_some(()));
     for client in &mut clients {
@@ -238,11 +259,11 @@ fn messages_are_stored_and_tasks_are_awaited_and_cancelled() {
         client.fails(&json!({"op": "result", "id": id}), "cancelled", "yes");
 
         // A call waits for the task's end. If it gives up, the task goes on and can be found again.
-        let late = client.fails(
-            &with(pay.clone(), &json!({"op": "call", "timeout_ms": 1500})),
-            "deadline",
-            "unknown",
-        );
+        let call = with(pay.clone(), &json!({"op": "call", "idempotency_key": "late"}));
+        let late = client.times_out_until(&call, |error| error["task"].is_string());
+        assert_eq!(late["committed"], "unknown");
+        // The key may expire while the task runs, so a repeat under it could start a second one.
+        assert_eq!(late["key"], Value::Null);
         client.begin(&json!({"op": "result", "id": late["task"]}));
         host.served(&format!("wallet/{}/approve", client.name), "[true]");
         assert_eq!(client.finish(), json!({"value": 6}));

@@ -53,8 +53,10 @@ fn a_host_that_restarts_is_there_until_the_others_have_taken_its_grains() {
     let cluster = Cluster::start(3);
     cluster.deploy("counter");
     add(&cluster, 0, 0..GRAINS, 1);
-    let held = (0..GRAINS).filter(|grain| cluster.holder(&format!("counter/{grain}")) == 0);
-    assert!(held.count() > 0);
+    let held = (0..GRAINS).find(|grain| cluster.holder(&format!("counter/{grain}")) == 0);
+    // Only grains that were called lately go to other hosts, so one of this host's is called last.
+    let others = (0..GRAINS).filter(|grain| Some(*grain) != held);
+    add(&cluster, 0, others.chain([held.unwrap()]), 2);
     let all_others = |sent: &str| cluster.hosts[1..].iter().for_each(|other| signal(other.pid(), sent));
     let restarting = &cluster.hosts[0];
     all_others("STOP");
@@ -69,7 +71,7 @@ fn a_host_that_restarts_is_there_until_the_others_have_taken_its_grains() {
     assert!(!log.contains("stopping"), "{log}");
     restarting.next_program();
     cluster.settle();
-    add(&cluster, 0, 0..GRAINS, 2);
+    add(&cluster, 0, 0..GRAINS, 3);
 }
 
 /// The hosts begin as those of the release before, and talk in its form to each other until the last one is new.

@@ -32,7 +32,8 @@ fn a_component_behaves_like_the_core_module_and_each_upgrades_to_the_other() {
             r#"variables [("NO_COLOR", "1")]"#,
             "arguments 0",
             "input Some(0)",
-            "terminal false",
+            // Preview 1 describes the streams as character devices, which its libc takes for terminals.
+            format!("terminal {}", round != 2),
             "file false",
             "tcp false",
             "name false",

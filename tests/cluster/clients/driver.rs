@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use granary_tests::{built, cli};
+use granary_tests::{built, cli, wait};
 use serde_json::{Value, json};
 
 use super::rust;
@@ -110,6 +110,17 @@ impl Driver {
             self.name
         );
         error.clone()
+    }
+
+    /// Repeats an operation with a short timeout, until it has come far enough in that time. Returns its error.
+    #[track_caller]
+    pub(super) fn times_out_until(&mut self, operation: &Value, is_far_enough: impl Fn(&Value) -> bool) -> Value {
+        wait::until("an attempt has come far enough", || {
+            self.begin(&super::with(json!({"timeout_ms": 1500}), operation));
+            let error = self.finish()["error"].clone();
+            assert_eq!(error["code"], "deadline", "{}: {operation}", self.name);
+            is_far_enough(&error).then_some(error)
+        })
     }
 
     #[track_caller]

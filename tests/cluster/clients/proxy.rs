@@ -60,6 +60,12 @@ impl Proxy {
         self.state.lock().unwrap().closes_after_loss = true;
     }
 
+    pub(super) fn until_closed(&self) {
+        wait::until("the reply is lost", || {
+            self.state.lock().unwrap().listener.is_none().then_some(())
+        });
+    }
+
     pub(super) fn reopen(&self) {
         let listener = wait::until("the port is free", || TcpListener::bind(self.address).ok());
         listener.set_nonblocking(true).unwrap();

@@ -64,6 +64,33 @@ class Scripted(unittest.TestCase):
         call = Call("a", "b", "m", None, {"timeout": 3600}, window=0.2)
         self.fails("deadline", "unknown", client._run, call.result(client._hosts))
 
+    def test_a_slow_token_source_sends_no_retry_after_the_window(self):
+        self.serve((502, {}, ""), (401, HOST, '{"code": "unauthenticated"}'), (200, HOST, "1"))
+        client = self.enterContext(Client([self.url] * 3, token=lambda: time.sleep(len(self.requests) * 0.3) or str(len(self.requests))))
+        self.fails("deadline", "unknown", client._run, Call("a", "b", "m", None, window=0.5).result(client._hosts))
+        self.assertLess(len(self.requests), 3)
+
+    def test_a_host_that_accepts_a_stream_and_sends_only_comments_is_left(self):
+        events, ended = HOST | {"content-type": "text/event-stream"}, threading.Event()
+        self.serve((200, events, ": alive\n\n", ended.wait))
+        cut_off = self.url
+        self.serve((200, events, "data: 1\n\n", ended.wait))
+        self.addCleanup(ended.set)
+
+        async def watch():
+            async with AsyncClient([cut_off, self.url], attempt_timeout=0.01) as client, client.watch("a", "b", "m") as stream:
+                return await anext(stream)
+
+        async def both():
+            client = self.enterContext(Client([cut_off, self.url], attempt_timeout=0.01))
+            return await asyncio.gather(watch(), asyncio.to_thread(client.watch, "a", "b", "m"))
+
+        value, stream = asyncio.run(both())
+        self.assertEqual([value, next(stream)], [1, 1])
+        threading.Timer(0.05, stream.close).start()
+        self.assertEqual(list(stream), [])
+        self.fails("deadline", "no", self.enterContext(Client(cut_off, timeout=0.2)).watch, "a", "b", "m")
+
     def test_arguments_are_json_or_refused_before_they_are_sent(self):
         client = self.serve((200, HOST, "1"))
         for value in [float("nan"), datetime.datetime(2030, 1, 1), b"bytes", "\ud800", decimal.Decimal("inf")]:

@@ -23,7 +23,7 @@ pub struct Client(pub(crate) Arc<Shared>);
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) transport: Transport,
-    /// The index of the host that has last responded.
+    /// The index of the host that requests begin with.
     pub(crate) current: AtomicUsize,
     pub(crate) timeout: Duration,
     pub(crate) attempt_timeout: Duration,

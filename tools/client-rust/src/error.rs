@@ -102,7 +102,8 @@ impl<E> Error<E> {
         self.problem.error.as_deref().map(RawValue::get)
     }
 
-    /// The key under which the request was sent.
+    /// The key under which the request was sent. `None` once it has started a [task](Self::task): attach to that instead
+    /// of repeating the request.
     pub fn idempotency_key(&self) -> Option<&str> {
         self.problem.idempotency_key.as_deref()
     }

@@ -11,6 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Client;
+use crate::client::Shared;
 use crate::error::Problem;
 use crate::transport::Reply;
 
@@ -80,12 +81,17 @@ impl Exchange {
         }
     }
 
+    /// How long a host may be silent before it counts as failed.
+    pub(crate) fn silence(&self) -> Duration {
+        self.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT) + GRACE
+    }
+
     /// A problem's `committed` is about all attempts.
     pub(crate) async fn run(&self, client: &Client) -> Result<Reply, Problem> {
         let mut is_in_doubt = false;
         let outcome = self.repeat(client, &mut is_in_doubt).await;
         outcome.map_err(|mut problem| {
-            problem.idempotency_key = self.key().map(Box::from);
+            problem.idempotency_key = self.key().filter(|_| problem.task.is_none()).map(Box::from);
             // Only a host's final answer covers an earlier request under the caller's key.
             let may_be_repeat = matches!(self.effect, Effect::Keyed { is_own: true, .. })
                 && (problem.retryable || ["disconnected", "unauthenticated"].contains(&&*problem.code));
@@ -107,16 +113,19 @@ impl Exchange {
             let (host, now) = ((first + failures) % hosts.len(), Instant::now());
             let time = self.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT).min(deadline - now);
             let request = self.request(&hosts[host], time)?;
-            let silence = deadline.min(now + time + GRACE);
+            let silence = deadline.min(now + self.silence());
+            // This also leaves a host whose attempt is dropped, as by a caller's timeout that is shorter than ours.
+            let leave = Leave(shared, host);
             let outcome = shared
                 .transport
                 .attempt(&hosts[host], request, self.is_stream, silence)
                 .await;
+            match &outcome {
+                Err(problem) if problem.retryable => drop(leave),
+                _ => std::mem::forget(leave),
+            }
             let problem = match outcome {
-                Ok(reply) => {
-                    shared.current.store(host, Ordering::Relaxed);
-                    return Ok(reply);
-                }
+                Ok(reply) => return Ok(Reply { host, ..reply }),
                 Err(problem) => problem,
             };
             if problem.committed == Committed::Unknown {
@@ -133,10 +142,6 @@ impl Exchange {
             let is_final = problem.task.is_some() || !(problem.retryable || renews);
             // A host has not run a request whose token it has refused, so even one that is sent only once can go again.
             if is_final || !(self.retries || renews) {
-                // Otherwise requests that are not retried would never leave a dead host.
-                shared
-                    .current
-                    .store((host + usize::from(!is_final)) % hosts.len(), Ordering::Relaxed);
                 return Err(problem);
             }
             self.log(&problem, failures);
@@ -194,6 +199,17 @@ impl Exchange {
         }
         let request = request.body(Full::new(self.body.clone()));
         request.map_err(|error| Problem::bad_arguments(format!("invalid idempotency key or URL: {error}")))
+    }
+}
+
+/// Moves a client on from this host when it is dropped, unless another request has already done so.
+pub(crate) struct Leave<'a>(pub(crate) &'a Shared, pub(crate) usize);
+
+impl Drop for Leave<'_> {
+    fn drop(&mut self) {
+        let Leave(shared, host) = *self;
+        let next = (host + 1) % shared.transport.urls.len();
+        let _ = (shared.current).compare_exchange(host, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 }
 

@@ -268,21 +268,16 @@ impl Prepared {
 
     async fn result(&self, is_read: bool) -> Result<(hyper::body::Bytes, Option<Box<str>>), Problem> {
         let began = Instant::now();
-        let (id, outcome, key) = match self.call(is_read).await? {
+        let (id, outcome) = match self.call(is_read).await? {
             (Answer::Value(reply), key) => return Ok((reply.body, key)),
-            (Answer::Task(id, outcome), key) => (id, outcome, key),
+            (Answer::Task(id, outcome), _) => (id, outcome),
         };
         let task = Task::<(), ()>::new(&self.client, [&self.call.grain_type, &self.call.key, &id], outcome);
         let left = self
             .timeout
             .map_or(Duration::MAX, |timeout| timeout.saturating_sub(began.elapsed()));
-        match task.wait(left).await {
-            Ok(json) => Ok((json, key)),
-            Err(mut problem) => {
-                problem.idempotency_key = key;
-                Err(problem)
-            }
-        }
+        // The key may expire while the task runs, so errors have the task's ID instead.
+        Ok((task.wait(left).await?, None))
     }
 
     /// A watch takes its arguments by name, in the query.

@@ -17,7 +17,7 @@ use sse_stream::{Sse, SseByteStream};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::Problem;
-use crate::exchange::{Exchange, backoff};
+use crate::exchange::{Exchange, Leave, backoff};
 use crate::request::decode;
 use crate::transport::causes;
 use crate::{Client, Error, Untyped};
@@ -148,8 +148,15 @@ struct Feed {
     client: Client,
     exchange: Exchange,
     cursor: Option<String>,
-    connection: Option<(BoxStream<'static, Result<Sse, sse_stream::Error>>, Instant)>,
+    connection: Option<Connection>,
     failures: usize,
+}
+
+struct Connection {
+    events: BoxStream<'static, Result<Sse, sse_stream::Error>>,
+    host: usize,
+    opened: Instant,
+    has_begun: bool,
 }
 
 impl Feed {
@@ -189,16 +196,20 @@ impl Feed {
             {
                 return Message::Ended(problem);
             }
-            let late = |_| {
-                Err(Problem::transient(
-                    "deadline",
-                    "the stream has not begun within the timeout",
-                ))
+            // A host that is cut off from its cluster accepts a stream, and then sends only comments.
+            let connection = self.connection.as_mut().expect("it has connected");
+            let limit = match std::mem::replace(&mut connection.has_begun, true) {
+                true => Duration::MAX,
+                false => self.exchange.silence().min(left()),
             };
-            let problem = match timeout(left(), self.receive()).await.unwrap_or_else(late) {
+            let (host, opened) = (connection.host, connection.opened);
+            let late = |_| Err(Problem::transient("deadline", "the stream has not begun in time"));
+            let problem = match timeout(limit, self.receive()).await.unwrap_or_else(late) {
                 Ok(message) => return message,
                 Err(problem) => problem,
             };
+            self.connection = None;
+            drop(problem.retryable.then(|| Leave(&self.client.0, host)));
             // The next request is refused too, and that replaces the token.
             let renews = &*problem.code == "unauthenticated" && self.client.0.transport.token.is_renewable();
             if !(problem.retryable || renews) || left().is_zero() {
@@ -206,11 +217,7 @@ impl Feed {
             }
             let Problem { code, detail, .. } = problem;
             tracing::info!(stream = self.exchange.path.join("/"), code, detail, "reconnecting");
-            if self
-                .connection
-                .take()
-                .is_some_and(|(_, opened)| opened.elapsed() >= STABLE)
-            {
+            if opened.elapsed() >= STABLE {
                 self.failures = 0;
             }
             sleep(backoff(self.failures).min(left())).await;
@@ -224,14 +231,19 @@ impl Feed {
         exchange
             .query
             .extend(self.cursor.clone().map(|cursor| ("cursor".to_owned(), cursor)));
-        let body = exchange.run(&self.client).await?.events;
-        self.connection = Some((events(body.expect("the exchange is a stream")), Instant::now()));
+        let reply = exchange.run(&self.client).await?;
+        self.connection = Some(Connection {
+            events: events(reply.events.expect("the exchange is a stream")),
+            host: reply.host,
+            opened: Instant::now(),
+            has_begun: false,
+        });
         Ok(())
     }
 
     /// The connection's next message, or why it has ended.
     async fn receive(&mut self) -> Result<Message, Problem> {
-        let (events, _) = self.connection.as_mut().expect("the caller has connected");
+        let Connection { events, .. } = self.connection.as_mut().expect("the caller has connected");
         let lost = |why: String| Problem::transient("disconnected", why);
         loop {
             let event = events

@@ -40,6 +40,8 @@ pub(crate) struct Transport {
 /// A successful response.
 #[derive(Debug)]
 pub(crate) struct Reply {
+    /// The index of its host, which the exchange sets.
+    pub(crate) host: usize,
     pub(crate) status: StatusCode,
     /// The task that the request has started or is about.
     pub(crate) task: Option<String>,
@@ -87,6 +89,10 @@ impl Transport {
     ) -> Result<Reply, Problem> {
         let late = |_| Problem::transient("unauthenticated", "the token source has not returned in time");
         let token = timeout_at(deadline, self.token.header()).await.map_err(late)??;
+        // The process may have been paused, and a retry that is sent after its window could run a second time.
+        if Instant::now() >= deadline {
+            return Err(Problem::transient("deadline", "no time was left for an attempt"));
+        }
         request
             .headers_mut()
             .extend(token.clone().map(|token| (AUTHORIZATION, token)));
@@ -121,6 +127,7 @@ async fn read(url: &str, response: hyper::Response<Incoming>, is_stream: bool) -
     let (head, body) = response.into_parts();
     let task = head.headers.get("granary-task").and_then(|id| id.to_str().ok());
     let mut reply = Reply {
+        host: 0,
         status: head.status,
         task: task.map(str::to_owned),
         body: Bytes::new(),
@@ -153,6 +160,10 @@ async fn read(url: &str, response: hyper::Response<Incoming>, is_stream: bool) -
     let problem = serde_json::from_slice::<Problem>(&reply.body).ok();
     let mut problem = problem.unwrap_or_else(|| proxy_error(url, head.status));
     problem.task = reply.task;
+    // A host says `unknown` of any keyed request that it refuses, since that may be a repeat. This attempt has not run.
+    if &*problem.code == "unauthenticated" {
+        problem.committed = Committed::No;
+    }
     Err(problem)
 }
 

@@ -72,7 +72,13 @@ export class Call implements Operation, QueuedCall {
     options: CallOptions & Purpose,
     queue?: CallQueue,
   ) {
-    if (options.signal?.aborted) throw new GranaryError(ABORTED);
+    if (options.signal?.aborted) {
+      const { idempotencyKey } = options;
+      throw new GranaryError(
+        { ...ABORTED, committed: idempotencyKey === undefined ? 'no' : 'unknown' },
+        idempotencyKey,
+      );
+    }
     this.#router = router;
     this.#target = target;
     this.#options = { ...options };

@@ -94,6 +94,7 @@ export class Connection {
   /** In the order of their creation, which is the order in which they are sent again. */
   readonly #operations = new Set<Operation>();
   readonly #sent = new Map<number, Operation>();
+  readonly #listeners = new Set<() => void>();
   /** Shared by a client's connections, because a call that loses one continues on another. */
   readonly #missedPing: { at: number; timeoutMs: number };
   #socket: Socket | undefined;
@@ -180,7 +181,18 @@ export class Connection {
     this.status = 'closed';
     this.#closedBy = problem;
     for (const operation of [...this.#operations]) operation.fail(problem);
-    (this.#direct ?? this.#options).onStatus?.('closed', problem === CLOSED ? undefined : new GranaryError(problem));
+    this.#announce('closed', problem === CLOSED ? undefined : new GranaryError(problem));
+  }
+
+  /** Adds a listener for `status`, and returns the function that removes it. */
+  readonly onStatus = (listener: () => void): (() => void) => {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  };
+
+  #announce(status: Status, cause?: GranaryError): void {
+    for (const listener of [...this.#listeners]) listener();
+    (this.#direct ?? this.#options).onStatus?.(status, cause);
   }
 
   #renews(): boolean {
@@ -257,7 +269,7 @@ export class Connection {
     this.#openedAt = Date.now();
     this.#watchSilence();
     for (const operation of [...this.#operations]) operation.start();
-    (this.#direct ?? this.#options).onStatus?.('open');
+    this.#announce('open');
   }
 
   async #renew(failures: number): Promise<void> {
@@ -313,7 +325,7 @@ export class Connection {
     this.problem = cause;
     this.#timer = after(backoffMs(this.#failures++), () => void this.#connect());
     for (const operation of operations) operation.interrupt(this);
-    (this.#direct ?? this.#options).onStatus?.('connecting', new GranaryError(cause));
+    this.#announce('connecting', new GranaryError(cause));
   }
 
   #dropSocket(): void {

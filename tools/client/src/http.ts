@@ -100,7 +100,7 @@ async function attempt(
     const problem = parseProblem(text);
     if (!problem) {
       const other = disconnected(`${url} answered with the status ${response.status}`);
-      return response.status >= 500 || response.status === 429 ? { retry: other } : { problem: other };
+      return response.status >= 500 || [408, 429].includes(response.status) ? { retry: other } : { problem: other };
     }
     return isFinal?.(response) || !connection.canRetry(problem) ? { problem } : { retry: problem };
   } catch (error) {

@@ -123,7 +123,8 @@ export class Live<Value> {
         // A call that the grain has refused is sent again after the read behind it.
         end(haveEnded() && (isLatest || (isOrdered && !wasRepeated)), { value });
       },
-      (error: GranaryError) => end(!error.retryable, undefined, error),
+      // The read has had its retries, so the stream takes over. Only calls that wait for a connection are worth another.
+      (error: GranaryError) => end(haveEnded() || !error.retryable, undefined, error),
     );
   }
 

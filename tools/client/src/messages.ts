@@ -35,7 +35,11 @@ export async function sendMessage(
     },
   };
   const outcome = await send(connection, request, { timeoutMs, signal });
-  if (!('problem' in outcome)) return;
-  const isUnknown = isInDoubt || (outcome.gaveUp && idempotencyKey !== undefined);
-  throw new GranaryError(isUnknown ? { ...outcome.problem, committed: 'unknown' } : outcome.problem, key);
+  // A host's acknowledgement is empty.
+  if ('value' in outcome && outcome.value === null) return;
+  const problem: Problem =
+    'problem' in outcome ? outcome.problem : { code: 'bad_reply', detail: 'the response is not from a Granary host' };
+  // A proxy's error says nothing about the message, and giving up nothing about an earlier one under the caller's key.
+  const isOpen = 'gaveUp' in outcome ? idempotencyKey !== undefined : problem.committed === undefined;
+  throw new GranaryError(isInDoubt || isOpen ? { ...problem, committed: 'unknown' } : problem, key);
 }

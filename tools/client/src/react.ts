@@ -113,19 +113,22 @@ export function useTopic<T extends GrainType, N extends Topics<T>>(
   topic: N,
   handlers: Omit<SubscribeHandlers<T['topics'][N]>, 'onError'>,
 ): { error: GranaryError | undefined } {
-  const [stable, latest] = [useStableGrain(grain), useLatest(handlers as SubscribeHandlers<unknown>)];
-  // An effect can run again without a new component, as after a hot reload, and must then not repeat events.
+  const stable = useStableGrain(grain);
+  // An effect can run again without a new component, as after a hot reload, and must then continue where it was.
   const position = useMemo(() => ({ stable, topic, cursor: undefined as string | undefined }), [stable, topic]);
+  const latest = useLatest({ position, handlers: handlers as SubscribeHandlers<unknown> });
   const [ended, setEnded] = useState<{ of: object; error: GranaryError }>();
   useEffect(() => {
+    // A render for another grain has new handlers before this effect is cleaned up.
+    const current = (cursor?: string) => {
+      position.cursor = cursor ?? position.cursor;
+      return latest.current.position === position ? latest.current.handlers : undefined;
+    };
     const stream = position.stable.subscribe(position.topic, {
-      cursor: position.cursor ?? latest.current.cursor,
-      onEvent(event, cursor) {
-        position.cursor = cursor ?? position.cursor;
-        latest.current.onEvent(event, cursor);
-      },
-      onGap: latest.current.onGap && ((gap) => latest.current.onGap?.(gap)),
-      onReady: () => latest.current.onReady?.(),
+      cursor: position.cursor ?? current()?.cursor,
+      onEvent: (event, cursor) => current(cursor)?.onEvent(event, cursor),
+      onGap: current()?.onGap && ((gap) => current()?.onGap?.(gap)),
+      onReady: (cursor) => current(cursor)?.onReady?.(cursor),
       onError: (error) => setEnded({ of: position, error }),
     });
     return () => stream.close();
@@ -152,7 +155,7 @@ export function useTask<Result>(task: Task<Result> | undefined): TaskState<Resul
 
 /** The state of the client's connection. */
 export function useStatus<Grains extends Record<keyof Grains, GrainType>>(client: Client<Grains, Caller>): Status {
-  const { onStatus } = client[INTERNALS].router;
+  const { onStatus } = client[INTERNALS].router.main;
   return useSyncExternalStore(
     onStatus,
     () => client.status,

@@ -14,17 +14,11 @@ export class Router {
   #routes = new Map<string, string>();
   #olderRoutes = new Map<string, string>();
   readonly #queues = new Map<string, CallQueue>();
-  readonly #statusListeners = new Set<() => void>();
 
   constructor(options: ConnectionOptions) {
     const urls = [options.url].flat();
     if (options.direct && urls.length < 2) throw new TypeError('`direct` needs a `url` that lists every host');
-    const onStatus: ConnectionOptions['onStatus'] = (status, cause) => {
-      for (const listener of [...this.#statusListeners]) listener();
-      options.onStatus?.(status, cause);
-    };
-    // The options may be an instance whose members are inherited.
-    this.main = new Connection(Object.create(options, { onStatus: { value: onStatus } }));
+    this.main = new Connection(options);
     this.#direct = options.direct ? urls.map((url) => connectDirectly(options, url, this.main)) : [];
     const fail = (): void => {
       for (const connection of this.#direct) connection.close();
@@ -32,12 +26,6 @@ export class Router {
     // Only so that they are closed with the main connection.
     this.main.add({ start() {}, receive() {}, interrupt() {}, fail });
   }
-
-  /** Adds a listener for the main connection's status, and returns the function that removes it. */
-  readonly onStatus = (listener: () => void): (() => void) => {
-    this.#statusListeners.add(listener);
-    return () => void this.#statusListeners.delete(listener);
-  };
 
   /** A grain's queue, which exists for as long as it has calls. */
   queueOf(target: Target): CallQueue {

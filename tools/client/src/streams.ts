@@ -32,8 +32,8 @@ export interface SubscribeHandlers<Event> extends StreamHandlers {
   onEvent: (event: Event, cursor: string | undefined) => void;
   /** The events that are still kept follow. Without this handler, a gap ends the subscription with an error. */
   onGap?: (gap: Gap) => void;
-  /** The subscription has begun or resumed. Ephemeral events from before were not delivered. */
-  onReady?: () => void;
+  /** The subscription has begun or resumed, after this cursor. Ephemeral events from before were not delivered. */
+  onReady?: (cursor: string) => void;
 }
 
 export function report(handler: StreamHandlers['onError'], error: GranaryError): void {
@@ -154,7 +154,7 @@ export class Subscription<Event> extends Reopening {
   protected deliver({ op, cursor, data, missed = 0 }: Message): void {
     this.#cursor = cursor ?? this.#cursor;
     if (op === 'event') this.#handlers.onEvent(data as Event, cursor);
-    else if (op === 'ready') this.#handlers.onReady?.();
+    else if (op === 'ready') this.#handlers.onReady?.(cursor as string);
     else if (op === 'gap') this.#gap({ kind: 'gap', missed });
     else if (op === 'reset') this.#gap({ kind: 'reset' });
   }

@@ -135,3 +135,20 @@ test("a grain's update is removed when its commit arrives, while later ones are 
   }
   assert.deepEqual([...new Set(seen)], ['a?,b?', 'a,b?', 'a,b']);
 });
+
+test('a list whose read fails shows the error, and goes back to its stream', async () => {
+  const model = new Model(false, () => 0);
+  let reads = 0;
+  model.read = async () => {
+    reads++;
+    throw new GranaryError({ code: 'disconnected', retryable: true });
+  };
+  const live = new Live(model);
+  live.subscribe(() => {});
+  live.update(model.add('a'), (items) => [...items, 'a?']);
+  for (let step = 0; step < 2; step++) model.steps()[0]();
+  await tick();
+  assert.deepEqual([reads, live.snapshot.error?.code], [1, 'disconnected']);
+  while (model.steps().length > 0) model.steps()[0]();
+  assert.deepEqual(live.snapshot, { value: ['a'], error: undefined, isPending: false });
+});

@@ -12,7 +12,7 @@ mod origin;
 
 use std::collections::HashSet;
 
-use wasmparser::{CanonicalFunction, CanonicalOption, Parser, Payload, TypeRef};
+use wasmparser::{CanonicalFunction, CanonicalOption, Parser, Payload, TypeRef, Validator, WasmFeatures};
 
 use self::origin::Origin;
 use super::census::Census;
@@ -39,6 +39,10 @@ pub fn unwrap_component(bytes: &[u8]) -> Result<Option<Vec<u8>>, ModuleError> {
     if census.exported_function(&format!("{HANDLER}call")).is_none() {
         return Err(refuse("it does not export `granary:grain/handler@0.1.0`".to_owned()));
     }
+    // Compact imports share one name, which the result would repeat for each. The check judges all other features.
+    Validator::new_with_features(WasmFeatures::all() - WasmFeatures::COMPACT_IMPORTS)
+        .validate_all(main)
+        .map_err(|error| ModuleError::Invalid(error.to_string()))?;
     if let Some(import) = census.imports.iter().find(|import| link::is_missing(import)) {
         return Err(refuse(format!(
             "it imports `{:.100}` `{:.100}`, which the host does not provide",

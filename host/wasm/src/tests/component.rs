@@ -201,6 +201,29 @@ fn strings_in_another_encoding_are_refused() {
 }
 
 #[test]
+fn repeated_names_do_not_multiply_the_size() {
+    let long = "x".repeat(10_000);
+    let stubs = format!(r#"(import "wasi:sockets/{long}@0.2.0" "f" (func))"#);
+    let sections = r#"(@custom "name" "")"#.repeat(300);
+    let guest = |imports: String, extra: String| {
+        Guest {
+            imports: imports.leak(),
+            extra: extra.leak(),
+            ..Guest::default()
+        }
+        .text()
+    };
+    let upload = component(&[&guest(stubs, sections)]);
+    assert!(unwrap_component(&upload).unwrap().unwrap().len() < upload.len());
+    let items = r#"(item "f" (func))"#.repeat(300);
+    let compact = guest(
+        format!(r#"(import "wasi:sockets/{long}@0.2.0" {items})"#),
+        String::new(),
+    );
+    refused(&[&compact], ["not valid WebAssembly", "compact"]);
+}
+
+#[test]
 fn no_prefix_of_a_component_panics() {
     let guest = Guest {
         imports: TIMERS,

@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Sequence
+from contextlib import closing, suppress
 from typing import Any, Generic, Self, TypeVar, Unpack
 
 import httpx
@@ -81,16 +82,17 @@ class AsyncClient:
     async def _run(self, steps: Steps[T]) -> T:
         resume: Callable[[Any], Step] = steps.send
         outcome: object = None
-        while True:
-            try:
-                step = resume(outcome)
-            except StopIteration as end:
-                result: T = end.value
-                return result
-            try:
-                resume, outcome = steps.send, await self._perform(step)
-            except Exception as error:
-                resume, outcome = steps.throw, error
+        with closing(steps):
+            while True:
+                try:
+                    step = resume(outcome)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
+                try:
+                    resume, outcome = steps.send, await self._perform(step)
+                except Exception as error:
+                    resume, outcome = steps.throw, error
 
     async def _perform(self, step: Step) -> object:
         match step:
@@ -104,8 +106,10 @@ class AsyncClient:
                         token = self._source()
                         self._token = await token if inspect.isawaitable(token) else token
                     return self._token
-            case Receive(response):
-                return await anext(response.extensions["events"], None)
+            case Receive(response, limit):
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(limit):
+                        return await anext(response.extensions["events"], None)
             case Close(response):
                 await response.aclose()
         return None

@@ -90,15 +90,12 @@ class Call:
             raise TypeError(f"unknown option {min(unknown)!r}: the options are {', '.join(Options.__annotations__)}")
 
     def result(self, hosts: Hosts) -> Steps[Any]:
-        began, exchange = time.monotonic(), self._post("grains")
-        answer = yield from self._call(hosts, exchange)
+        began, timeout = time.monotonic(), self.options.get("timeout")
+        answer = yield from self._call(hosts, self._post("grains"))
         if not isinstance(answer, TaskState):
             return answer.json()
-        try:
-            return (yield from answer.result(hosts, self.options.get("timeout", math.inf) - (time.monotonic() - began)))
-        except GranaryError as error:
-            error.idempotency_key = exchange.key
-            raise
+        # The key may expire while the task runs, so errors have the task's ID instead.
+        return (yield from answer.result(hosts, None if timeout is None else timeout - (time.monotonic() - began)))
 
     def start(self, hosts: Hosts) -> Steps[TaskState]:
         answer = yield from self._call(hosts, self._post("grains"))

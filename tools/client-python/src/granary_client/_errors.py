@@ -19,7 +19,7 @@ class GranaryError(Exception):
     """The method's own error value, or the details of `duplicate`, `incomplete` or `gap`."""
     request_id: str | None = None
     idempotency_key: str | None = None
-    """Repeat the request with this key to resolve `committed == "unknown"`."""
+    """Repeat the request with this key to resolve `committed == "unknown"`. None once there is a `task`: attach to that."""
     task: str | None = None
     """The ID of the task that has failed, or that the client has stopped waiting for."""
 

@@ -60,9 +60,10 @@ class GetToken:
 
 @dataclass
 class Receive:
-    """Returns the next event of this stream's response, or None after the last."""
+    """Returns the next event of this stream's response, or None after the last or after the timeout."""
 
     response: httpx.Response
+    timeout: float | None
 
 
 @dataclass
@@ -76,7 +77,7 @@ Steps: TypeAlias = Generator[Step, Any, T]
 
 
 class Hosts:
-    """A client's settings, and the host that has last responded."""
+    """A client's settings, and the host that requests begin with."""
 
     def __init__(self, url: str | Sequence[str], renews: bool, timeout: float, attempt_timeout: float) -> None:
         self.urls = [_base_url(url) for url in ([url] if isinstance(url, str) else url)]
@@ -84,6 +85,11 @@ class Hosts:
             raise ValueError("`url` is empty: give the URL of at least one host")
         self.renews, self.timeout, self.attempt_timeout = renews, timeout, attempt_timeout
         self.current = 0
+
+    def leave(self, host: int) -> None:
+        """Moves on from a host that has failed, unless another request has already done so."""
+        if self.current == host:
+            self.current = (host + 1) % len(self.urls)
 
 
 @dataclass
@@ -105,7 +111,12 @@ class Exchange:
     retry: bool = True
     timeout: float | None = None
     attempt_timeout: float | None = None
+    host: int = 0
+    """The index of the last attempt's host."""
     _is_in_doubt: bool = False
+
+    def host_timeout(self, hosts: Hosts) -> float:
+        return min(hosts.attempt_timeout if self.attempt_timeout is None else self.attempt_timeout, MAX_ATTEMPT_TIMEOUT)
 
     def run(self, hosts: Hosts) -> Steps[httpx.Response]:
         """Returns a successful response. An error's `committed` is about all attempts."""
@@ -116,7 +127,7 @@ class Exchange:
         try:
             return (yield from self._repeat(hosts))
         except GranaryError as error:
-            error.idempotency_key = self.key
+            error.idempotency_key = self.key if error.task is None else None
             # Only a host's final answer covers an earlier request under the caller's key.
             may_be_repeat = self.is_own_key and (error.retryable or error.code in ("disconnected", "unauthenticated", "closed"))
             if error.committed != "yes" and not self.is_write:
@@ -131,15 +142,18 @@ class Exchange:
         first, size = hosts.current, len(hosts.urls)
         refused, refusals, incomplete = None, 0, None
         for failures in count():
-            host, now, token = (first + failures) % size, time.monotonic(), None
+            self.host, now, token = (first + failures) % size, time.monotonic(), None
             try:
                 token = yield from self._token(refused, deadline - now)
-                response = yield from self._attempt(hosts, hosts.urls[host], token, deadline - time.monotonic())
+                return (yield from self._attempt(hosts, hosts.urls[self.host], token, deadline - time.monotonic()))
             except GranaryError as failure:
                 error = failure
-            else:
-                hosts.current = host
-                return response
+            except GeneratorExit:
+                # The caller has given up, perhaps by a timeout that is shorter than ours.
+                hosts.leave(self.host)
+                raise
+            if error.retryable:
+                hosts.leave(self.host)
             if error.committed == "unknown":
                 self._is_in_doubt = True
                 # A retry after the host has forgotten this attempt's reply would run the call a second time.
@@ -151,8 +165,6 @@ class Exchange:
             is_final = error.task is not None or not (error.retryable or renews)
             # A host has not run a request whose token it has refused, so even one that is sent only once can go again.
             if is_final or not (self.retry or renews):
-                # Otherwise requests that are not retried would never leave a dead host.
-                hosts.current = (host + (not is_final)) % size
                 raise error
             # One failure is routine, such as an expired token or a host that restarts.
             log.log(logging.WARNING if failures else logging.DEBUG, "retrying %r after %s", "/".join(self.path), error)
@@ -177,6 +189,9 @@ class Exchange:
 
     def _attempt(self, hosts: Hosts, url: str, token: str | None, left: float) -> Steps[httpx.Response]:
         """An error's `committed` is about this attempt alone."""
+        # The token source may have been slow, and a retry that is sent after its window could run a second time.
+        if left <= 0:
+            raise GranaryError("deadline", "no time was left for an attempt", retryable=True)
         try:
             response: httpx.Response = yield Send(self._request(hosts, url, token, left), self.is_stream)
         except httpx.RequestError as failure:
@@ -185,6 +200,8 @@ class Exchange:
         if not response.is_success:
             error = parse_problem(response.content) or _proxy_error(url, response.status_code)
             error.task = response.headers.get("granary-task")
+            # A host says `unknown` of any keyed request that it refuses, since that may be a repeat. This attempt has not run.
+            error.committed = "no" if error.code == "unauthenticated" else error.committed
             raise error
         if "granary-request-id" not in response.headers:
             yield Close(response)
@@ -192,8 +209,7 @@ class Exchange:
         return response
 
     def _request(self, hosts: Hosts, url: str, token: str | None, left: float) -> httpx.Request:
-        left = max(left, 0.001)
-        allowed = min(hosts.attempt_timeout if self.attempt_timeout is None else self.attempt_timeout, MAX_ATTEMPT_TIMEOUT, left)
+        allowed = min(self.host_timeout(hosts), left)
         headers = {"user-agent": "granary-client-python", **self.headers}
         if not self.is_stream:
             headers["granary-timeout"] = milliseconds(allowed)

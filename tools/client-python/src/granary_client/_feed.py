@@ -11,7 +11,7 @@ import httpx
 from httpx_sse import ServerSentEvent
 
 from ._errors import GapError, GranaryError, disconnected, parse_problem
-from ._exchange import Close, Exchange, Hosts, Receive, Sleep, Steps, backoff, log
+from ._exchange import GRACE, Close, Exchange, Hosts, Receive, Sleep, Steps, backoff, log
 
 T = TypeVar("T")
 
@@ -34,7 +34,7 @@ class Feed(Generic[T]):
         self._convert, self._cursor = convert, cursor
         self._response: httpx.Response | None = None
         self._first: ServerSentEvent | None = None
-        self._opened, self._failures = 0.0, 0
+        self._host, self._opened, self._failures = 0, 0.0, 0
 
     def open(self, hosts: Hosts) -> Steps[None]:
         """Returns after the first message. Until then a subscription has no cursor, and a reconnection could skip events."""
@@ -68,17 +68,23 @@ class Feed(Generic[T]):
 
     def _next_event(self, hosts: Hosts, deadline: float) -> Steps[ServerSentEvent | None]:
         while not self.has_ended:
+            limit = None
             try:
-                response = self._response or (yield from self._connect(hosts, deadline))
+                if (response := self._response) is None:
+                    response = yield from self._connect(hosts, deadline)
+                    # A host that is cut off from its cluster accepts a stream, and then sends only comments.
+                    limit = min(time.monotonic() + self._exchange.host_timeout(hosts) + GRACE, deadline)
             except GranaryError:
                 self.has_ended = True
                 raise
-            outcome = yield from _receive(response)
+            outcome = yield from _receive(response, limit)
             if isinstance(outcome, ServerSentEvent):
                 return outcome
             yield from self.disconnect()
             if self.has_ended:
                 break
+            if outcome.retryable:
+                hosts.leave(self._host)
             # The next request is refused too, and that replaces the token.
             renews = outcome.code == "unauthenticated" and hosts.renews
             if not (outcome.retryable or renews) or time.monotonic() >= deadline:
@@ -95,19 +101,23 @@ class Feed(Generic[T]):
         response = yield from exchange.run(hosts)
         # The headers had the attempt's timeout. httpx reads this again when it begins with the body.
         response.request.extensions["timeout"]["read"] = SILENCE_TIMEOUT
-        self._response, self._opened = response, time.monotonic()
+        self._response, self._host, self._opened = response, exchange.host, time.monotonic()
         return response
 
 
-def _receive(response: httpx.Response) -> Steps[ServerSentEvent | GranaryError]:
-    """The connection's next event, or why it has ended."""
+def _receive(response: httpx.Response, limit: float | None) -> Steps[ServerSentEvent | GranaryError]:
+    """The connection's next event, or why it has ended. `limit` is the time by which its first one is due."""
     while True:
+        event: ServerSentEvent | None = None
+        why = "the host has closed the stream"
         try:
-            event: ServerSentEvent | None = yield Receive(response)
+            event = yield Receive(response, None if limit is None else limit - time.monotonic())
         except (httpx.RequestError, httpx.StreamError) as error:
-            return disconnected(f"the stream was cut off: {error!r}")
+            why = f"the stream was cut off: {error!r}"
+        if event is None and limit is not None and time.monotonic() >= limit:
+            return GranaryError("deadline", "the stream has not begun in time", retryable=True)
         if event is None:
-            return disconnected("the host has closed the stream")
+            return disconnected(why)
         if event.event == "end":
             return _problem(event)
         # The parser makes an empty event of a comment.

@@ -1,9 +1,11 @@
 """The blocking client, which carries out an operation's steps with `httpx.Client`."""
 
+import socket
 import ssl
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, suppress
 from typing import Any, Generic, Self, TypeVar, Unpack
 
 import httpx
@@ -93,16 +95,17 @@ class Client:
     def _run(self, steps: Steps[T]) -> T:
         resume: Callable[[Any], Step] = steps.send
         outcome: object = None
-        while True:
-            try:
-                step = resume(outcome)
-            except StopIteration as end:
-                result: T = end.value
-                return result
-            try:
-                resume, outcome = steps.send, self._perform(step)
-            except Exception as error:
-                resume, outcome = steps.throw, error
+        with closing(steps):
+            while True:
+                try:
+                    step = resume(outcome)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
+                try:
+                    resume, outcome = steps.send, self._perform(step)
+                except Exception as error:
+                    resume, outcome = steps.throw, error
 
     def _perform(self, step: Step) -> object:
         match step:
@@ -115,9 +118,18 @@ class Client:
                     if self._source is not None and self._token in (None, refused):
                         self._token = self._source()
                     return self._token
-            case Receive(response):
+            case Receive(response, None):
                 return next(response.extensions["events"], None)
+            case Receive(response, float(limit)):
+                # httpx has only a timeout for each read, which the host's comments keep from expiring.
+                timer = threading.Timer(limit, _interrupt, [response])
+                timer.start()
+                try:
+                    return next(response.extensions["events"], None)
+                finally:
+                    timer.cancel()
             case Close(response):
+                _interrupt(response)
                 response.close()
         return None
 
@@ -130,6 +142,14 @@ class Client:
         elif step.is_stream:
             response.read()
         return response
+
+
+def _interrupt(response: httpx.Response) -> None:
+    """Ends a read that blocks another thread. A closed response's connection may already serve another request."""
+    if not response.is_closed:
+        with suppress(OSError):
+            # Not the method of a TLS socket, which would take its state away from under the reader.
+            socket.socket.shutdown(response.extensions["network_stream"].get_extra_info("socket"), socket.SHUT_RDWR)
 
 
 class Stream(Generic[T]):
@@ -147,7 +167,7 @@ class Stream(Generic[T]):
         return self._feed.has_ended
 
     def close(self) -> None:
-        """Ends the stream and frees its connection."""
+        """Ends the stream and frees its connection. Another thread may call it."""
         self._feed.has_ended = True
         self._client._run(self._feed.disconnect())
 

@@ -11,7 +11,7 @@ class Options(TypedDict, total=False):
 
     idempotency_key: str | None
     """Replaces the random key, so that you can repeat the call later, even from another process."""
-    timeout: float
+    timeout: float | None
     """The time for all attempts together. Unlike the client's timeout, it also limits the wait for a task."""
     attempt_timeout: float
     """The deadline that a host gets for one attempt, up to 60 s."""

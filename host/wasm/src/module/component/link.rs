@@ -78,6 +78,7 @@ struct Linker {
     stubs: Vec<(u32, Function, String)>,
     first_stub: u32,
     library: LibraryIndexes,
+    has_names: bool,
 }
 
 /// Moves the library's indexes to their place in the result.
@@ -104,6 +105,7 @@ impl Linker {
             stubs: Vec::new(),
             first_stub: first_of_library + LIBRARY.bodies.len() as u32,
             library: LibraryIndexes::default(),
+            has_names: false,
         };
         let mut next_staying = 0..;
         let in_library = |index: u32| first_of_library + index - LIBRARY.imported_functions;
@@ -144,14 +146,14 @@ impl Linker {
         }
         body.instructions().end();
         self.stubs
-            .push((ty, body, format!("{}#{}", import.module, import.name)));
+            .push((ty, body, format!("{:.100}#{:.100}", import.module, import.name)));
         self.first_stub + self.stubs.len() as u32 - 1
     }
 
     fn moved(&self, function: u32) -> u32 {
         match self.imported.get(function as usize) {
             Some(new) => *new,
-            // The module has not been validated yet.
+            // Validation does not cover the indexes in a name section.
             None => (function - self.imported.len() as u32).saturating_add(self.first_own),
         }
     }
@@ -235,6 +237,8 @@ impl Reencode for Linker {
         section: wasmparser::CustomSectionReader<'_>,
     ) -> Reencoded<()> {
         match section.as_known() {
+            // Each section would repeat the names of all stubs.
+            KnownCustom::Name(_) if std::mem::replace(&mut self.has_names, true) => {}
             KnownCustom::Name(names) => _ = module.section(&self.names(names)),
             // DWARF refers to offsets in the code, which have changed.
             _ if section.name().starts_with(".debug_") => {}
