@@ -71,7 +71,7 @@ fn the_python_example_runs_with_the_types_that_are_generated_today() {
     let generated = cli::run(python().args(["-m", "granary_client.generate", "--host", &host.url()]));
     let stored = std::fs::read_to_string(example.join("grains.py")).unwrap();
     assert!(
-        generated.ok() == stored,
+        generated.stdout == stored,
         "example/grains.py is stale:\n{}",
         generated.ok()
     );

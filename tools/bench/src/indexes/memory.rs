@@ -1,8 +1,8 @@
 //! The memory of a host with rows and indexes, against one with the same grains without rows. Both are standalone,
 //! which loads faster than a cluster of three, whose hosts each have all rows too.
 //!
-//! Every stored grain takes some memory, and caches fill up with the first rows. So the result is how the difference
-//! between the two hosts grows from half of the grains to all of them.
+//! Every stored grain takes some memory, and caches fill up with the first rows. Write buffers fill and empty by tens of
+//! MiB, which would swamp the difference between two samples. So the result is the slope of a line through many.
 
 use super::tickets::{PLAIN, ROW_BYTES, Tickets, WITH_ROW};
 use crate::Outcome;
@@ -13,6 +13,9 @@ use crate::table::{Row, thousands};
 
 /// Bytes per further row: above the noise, and below what its two entries would take in any index in memory.
 const BAR_BYTES: f64 = ROW_BYTES as f64 / 4.0;
+const STEPS: usize = 20;
+/// The line begins here, when the caches are full.
+const FIRST_STEP: usize = 5;
 
 /// The bytes of each host.
 #[derive(Debug)]
@@ -23,7 +26,7 @@ struct Usages {
 }
 
 pub(super) fn measure(effort: Effort) -> Outcome<[Row; 3]> {
-    let large = effort.grains(1_000_000)?;
+    let large = effort.grains(2_000_000)?;
     let (mut indexed, mut plain) = (
         Tickets::start(&binary()?, WITH_ROW, 1)?,
         Tickets::start(&binary()?, PLAIN, 1)?,
@@ -40,8 +43,33 @@ pub(super) fn measure(effort: Effort) -> Outcome<[Row; 3]> {
             plain: bytes(&plain)?,
         })
     };
-    let (half, all) = (usages_at(large / 2)?, usages_at(large)?);
-    Ok([half.row(), all.row(), all.growth_since(&half)])
+    let mut samples = Vec::new();
+    for step in FIRST_STEP..=STEPS {
+        let sample = usages_at(large * step / STEPS)?;
+        let Row { ours, against, .. } = sample.row();
+        eprintln!("{ours} with rows, {against} without");
+        samples.push(sample);
+    }
+    Ok([samples[0].row(), samples[samples.len() - 1].row(), growth(&samples)])
+}
+
+fn growth(samples: &[Usages]) -> Row {
+    let (indexed, plain) = (slope(samples, |it| it.indexed), slope(samples, |it| it.plain));
+    Row {
+        case: format!("memory per further grain above {}", thousands(samples[0].grains)),
+        ours: format!("{indexed:.0} bytes"),
+        against: format!("{plain:.0} bytes"),
+        ratio: format!("{:+.0} bytes", indexed - plain),
+        bar: format!("<= +{BAR_BYTES} bytes"),
+        holds: Some(indexed - plain <= BAR_BYTES),
+    }
+}
+
+/// Bytes per grain, by least squares.
+fn slope(samples: &[Usages], bytes: fn(&Usages) -> f64) -> f64 {
+    let mean = samples.iter().map(|it| it.grains).sum::<f64>() / samples.len() as f64;
+    let weighted = |of: fn(&Usages) -> f64| samples.iter().map(|it| (it.grains - mean) * of(it)).sum::<f64>();
+    weighted(bytes) / weighted(|it| it.grains)
 }
 
 impl Usages {
@@ -53,20 +81,6 @@ impl Usages {
             against: text(self.plain),
             ratio: format!("{:.2}x", self.indexed / self.plain),
             ..Row::default()
-        }
-    }
-
-    fn growth_since(&self, earlier: &Usages) -> Row {
-        let grains = self.grains - earlier.grains;
-        let indexed = (self.indexed - earlier.indexed) / grains;
-        let plain = (self.plain - earlier.plain) / grains;
-        Row {
-            case: format!("memory per further grain above {}", thousands(earlier.grains)),
-            ours: format!("{indexed:.0} bytes"),
-            against: format!("{plain:.0} bytes"),
-            ratio: format!("{:.2}x; {:+.0} bytes", indexed / plain, indexed - plain),
-            bar: format!("<= +{BAR_BYTES} bytes"),
-            holds: Some(indexed - plain <= BAR_BYTES),
         }
     }
 }
