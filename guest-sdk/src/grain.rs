@@ -163,6 +163,10 @@ pub trait Grain: Sized + 'static {
     type CallbackMethods<S>: From<S>;
     /// The typed client that [`Task::grain`] returns. Its methods return a [`PendingCall`](crate::tasks::PendingCall).
     type TaskClient: From<crate::__private::TaskTarget>;
+    /// The public methods, for the crate `granary-client`.
+    #[cfg(not(target_arch = "wasm32"))]
+    #[doc(hidden)]
+    type RemoteMethods<B>: From<B>;
 
     /// Creates the typed client. Use [`Context::grain`] instead.
     fn client(ctx: &Context, key: String) -> Self::Client<'_>;

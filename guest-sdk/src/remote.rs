@@ -43,20 +43,6 @@ pub trait Finder {
     fn lookup<R>(self, grain_type: &str, index: &str) -> Self::Lookup<R>;
 }
 
-/// A grain type that a client can call. `#[grain]` implements it.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` is not a grain type",
-    label = "expected a type with a `#[grain]` block",
-    note = "if it has one, its crate and granary-client use different copies of granary-sdk: take both from the same place"
-)]
-pub trait Remote: Grain {
-    /// Has the public methods.
-    type Methods<B>;
-
-    /// Creates it.
-    fn methods<B>(backend: B) -> Self::Methods<B>;
-}
-
 /// A grain type whose indexes a client can search. `#[row]` implements it.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no row",

@@ -111,6 +111,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
     let home = client::home(grain);
     let (client, calls) = (quote!(#home::#client), quote!(#home::#calls));
     let effect_types = effects::associated_types(grain);
+    let remote_type = crate::remote::associated_type(grain);
     let (task_home, task_client) = tasks::client_name(grain);
     let acts = if is_mistaken { nothing() } else { acts(grain) };
     let passage = quote_spanned!(ident.span()=> ::granary_sdk::__private::Typed::<Self>::new().passage());
@@ -129,6 +130,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
             type Client<'c> = #client<'c>;
             type Calls = #calls;
             #effect_types
+            #remote_type
             type TaskClient = #task_home::#task_client;
 
             fn client(ctx: &::granary_sdk::Context, key: ::std::string::String) -> #client<'_> {

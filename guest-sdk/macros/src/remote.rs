@@ -4,7 +4,7 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
-use syn::Type;
+use syn::{Ident, Type};
 
 use crate::client;
 use crate::effects::Access;
@@ -12,10 +12,26 @@ use crate::parse::GrainBlock;
 use crate::rows::Index;
 use crate::signature::{Method, Param, plain};
 
+/// The associated type for the `Grain` implementation.
+pub(crate) fn associated_type(grain: &GrainBlock) -> TokenStream {
+    let (home, name) = names(grain);
+    quote! {
+        #[cfg(not(target_arch = "wasm32"))]
+        type RemoteMethods<__Backend> = #home::#name<__Backend>;
+    }
+}
+
+fn names(grain: &GrainBlock) -> (Ident, Ident) {
+    let span = Span::call_site();
+    (
+        format_ident!("{}_remote", client::home(grain), span = span),
+        format_ident!("{}Remote", grain.ident, span = span),
+    )
+}
+
+/// The type that it names.
 pub(crate) fn methods(grain: &GrainBlock) -> TokenStream {
-    let (ident, span) = (&grain.ident, Span::call_site());
-    let home = format_ident!("{}_remote", client::home(grain), span = span);
-    let name = format_ident!("{ident}Remote", span = span);
+    let (home, name) = names(grain);
     let public = grain.callable().filter(|method| method.access == Access::Public);
     let methods = public.map(method);
     quote! {
@@ -25,22 +41,18 @@ pub(crate) fn methods(grain: &GrainBlock) -> TokenStream {
             /// Has the grain's public methods, as requests of a client.
             #[derive(Debug, Clone)]
             pub struct #name<B>(pub(super) B);
+
+            impl<B> ::core::convert::From<B> for #name<B> {
+                fn from(backend: B) -> Self {
+                    Self(backend)
+                }
+            }
         }
 
         #[cfg(not(target_arch = "wasm32"))]
         #[allow(dead_code, clippy::too_many_arguments, reason = "mirrors the grain's own methods")]
         impl<__Backend: ::granary_sdk::remote::Backend> #home::#name<__Backend> {
             #(#methods)*
-        }
-
-        #[cfg(not(target_arch = "wasm32"))]
-        #[automatically_derived]
-        impl ::granary_sdk::remote::Remote for #ident {
-            type Methods<__Backend> = #home::#name<__Backend>;
-
-            fn methods<__Backend>(backend: __Backend) -> #home::#name<__Backend> {
-                #home::#name(backend)
-            }
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use granary_sdk::__private::CallTo;
-use granary_sdk::remote::{self, Backend, Finder, Remote, RemoteIndexes};
+use granary_sdk::remote::{self, Backend, Finder, RemoteIndexes};
 use granary_sdk::{AnyError, Call, RawCall};
 use serde::Serialize;
 
@@ -30,7 +30,7 @@ pub(crate) struct Shared {
 }
 
 /// A handle for one grain of the type `G`. It has the type's public methods, each of which returns a [`Request`].
-pub type Grain<G> = <G as Remote>::Methods<Target>;
+pub type Grain<G> = <G as granary_sdk::Grain>::RemoteMethods<Target>;
 
 /// The grain that a [`Grain`] handle is for.
 #[derive(Debug, Clone)]
@@ -80,9 +80,9 @@ impl Client {
     }
 
     /// Returns a handle for a grain. Creating it sends nothing.
-    pub fn grain<G: Remote>(&self, key: impl Into<String>) -> Grain<G> {
+    pub fn grain<G: granary_sdk::Grain>(&self, key: impl Into<String>) -> Grain<G> {
         let window = G::IDEMPOTENCY_WINDOW.map(humantime::parse_duration);
-        G::methods(Target {
+        Grain::<G>::from(Target {
             client: self.clone(),
             to: remote::target::<G>(key.into()),
             window: window.map_or(DEFAULT_WINDOW, |window| window.expect("`#[grain]` has checked it")),

@@ -23,6 +23,8 @@ impl ::granary_sdk::Grain for Counter {
     type Calls = __counter_a463ce9b::CounterCalls;
     type MessageMethods<__Sink> = __counter_a463ce9b_effects::CounterMessages<__Sink>;
     type CallbackMethods<__Sink> = __counter_a463ce9b_effects::CounterCallbacks<__Sink>;
+    #[cfg(not(target_arch = "wasm32"))]
+    type RemoteMethods<__Backend> = __counter_a463ce9b_remote::CounterRemote<__Backend>;
     type TaskClient = __counter_a463ce9b_tasks::CounterTaskClient;
     fn client(
         ctx: &::granary_sdk::Context,
@@ -443,5 +445,71 @@ impl __counter_a463ce9b_tasks::CounterTaskClient {
                 ::granary_sdk::__private::Typed::<(String,)>::new()
                     .call(self.0.to(), "mirror", &(to,)),
             )
+    }
+}
+#[cfg(not(target_arch = "wasm32"))]
+#[allow(dead_code, unnameable_types, reason = "only a client makes this type")]
+mod __counter_a463ce9b_remote {
+    /// Has the grain's public methods, as requests of a client.
+    #[derive(Debug, Clone)]
+    pub struct CounterRemote<B>(pub(super) B);
+    impl<B> ::core::convert::From<B> for CounterRemote<B> {
+        fn from(backend: B) -> Self {
+            Self(backend)
+        }
+    }
+}
+#[cfg(not(target_arch = "wasm32"))]
+#[allow(
+    dead_code,
+    clippy::too_many_arguments,
+    reason = "mirrors the grain's own methods"
+)]
+impl<
+    __Backend: ::granary_sdk::remote::Backend,
+> __counter_a463ce9b_remote::CounterRemote<__Backend> {
+    /// Adds `n` and returns the new value.
+    pub fn add(
+        &self,
+        n: i64,
+        note: Option<String>,
+    ) -> __Backend::Request<i64, ::granary_sdk::AnyError, ::granary_sdk::remote::Write> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        __Backend::request(
+            &self.0,
+            ::granary_sdk::__private::Typed::<(i64, Option<String>)>::new()
+                .call(__Backend::target(&self.0), "add", &(n, note)),
+            &["n", "note"],
+        )
+    }
+    pub fn get(
+        &self,
+    ) -> __Backend::Request<i64, ::granary_sdk::AnyError, ::granary_sdk::remote::Read> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        __Backend::request(
+            &self.0,
+            ::granary_sdk::__private::Typed::<[(); 0]>::new()
+                .call(__Backend::target(&self.0), "get", &[(); 0]),
+            &[],
+        )
+    }
+    pub fn mirror(
+        &self,
+        to: String,
+    ) -> __Backend::Request<
+        Counter,
+        <CallError as ::granary_sdk::MethodError>::Callee,
+        ::granary_sdk::remote::Write,
+    > {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        __Backend::request(
+            &self.0,
+            ::granary_sdk::__private::Typed::<(String,)>::new()
+                .call(__Backend::target(&self.0), "mirror", &(to,)),
+            &["to"],
+        )
     }
 }

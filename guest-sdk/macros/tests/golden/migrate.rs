@@ -11,6 +11,8 @@ impl ::granary_sdk::Grain for Room {
     type Calls = __room_c91c7e60::RoomCalls;
     type MessageMethods<__Sink> = __room_c91c7e60_effects::RoomMessages<__Sink>;
     type CallbackMethods<__Sink> = __room_c91c7e60_effects::RoomCallbacks<__Sink>;
+    #[cfg(not(target_arch = "wasm32"))]
+    type RemoteMethods<__Backend> = __room_c91c7e60_remote::RoomRemote<__Backend>;
     type TaskClient = __room_c91c7e60_tasks::RoomTaskClient;
     fn client(
         ctx: &::granary_sdk::Context,
@@ -227,5 +229,39 @@ impl __room_c91c7e60_tasks::RoomTaskClient {
                 ::granary_sdk::__private::Typed::<[(); 0]>::new()
                     .call(self.0.to(), "say", &[(); 0]),
             )
+    }
+}
+#[cfg(not(target_arch = "wasm32"))]
+#[allow(dead_code, unnameable_types, reason = "only a client makes this type")]
+mod __room_c91c7e60_remote {
+    /// Has the grain's public methods, as requests of a client.
+    #[derive(Debug, Clone)]
+    pub struct RoomRemote<B>(pub(super) B);
+    impl<B> ::core::convert::From<B> for RoomRemote<B> {
+        fn from(backend: B) -> Self {
+            Self(backend)
+        }
+    }
+}
+#[cfg(not(target_arch = "wasm32"))]
+#[allow(
+    dead_code,
+    clippy::too_many_arguments,
+    reason = "mirrors the grain's own methods"
+)]
+impl<
+    __Backend: ::granary_sdk::remote::Backend,
+> __room_c91c7e60_remote::RoomRemote<__Backend> {
+    pub fn say(
+        &self,
+    ) -> __Backend::Request<(), ::granary_sdk::AnyError, ::granary_sdk::remote::Write> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        __Backend::request(
+            &self.0,
+            ::granary_sdk::__private::Typed::<[(); 0]>::new()
+                .call(__Backend::target(&self.0), "say", &[(); 0]),
+            &[],
+        )
     }
 }
