@@ -11,6 +11,7 @@ mod compiler;
 mod config;
 mod describe;
 mod engine;
+mod engine_error;
 mod failure;
 pub mod fuzzing;
 mod gate;
@@ -31,7 +32,8 @@ pub use self::abi::{GuestCall, GuestCallError};
 pub use self::compiler::compile_child;
 pub use self::config::{CompilerConfig, CompilerPlace, ModuleLimits, WasmConfig};
 pub use self::describe::{DescribeError, DescribeFailure, describe};
-pub use self::engine::{Engine, EngineError, Prepared};
+pub use self::engine::{Engine, Prepared};
+pub use self::engine_error::EngineError;
 pub use self::failure::{Fault, FaultKind, StartError, TurnFailure};
 pub use self::gate::{Growth, MemoryGate};
 pub use self::imports::{
