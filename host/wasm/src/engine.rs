@@ -1,7 +1,6 @@
 //! The one engine of a host: memories, stacks, interrupt ticks, and what guests may import.
 
 use std::collections::HashMap;
-use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
