@@ -275,6 +275,21 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     entries.flat_map(|entry| below(entry.unwrap().path())).collect()
 }
 
+/// The files of an open storage at one moment, as a snapshot of its disk has them. Background threads create, rename and
+/// delete files, so a single pass can mix two moments. Two equal passes show the state between them.
+fn snapshot(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let read = |path: PathBuf| match std::fs::read(&path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+        bytes => Some((path, bytes.unwrap())),
+    };
+    let pass = || files(dir).into_iter().map(read).collect::<Option<BTreeMap<_, _>>>();
+    loop {
+        if let Some(first) = pass().filter(|first| pass().as_ref() == Some(first)) {
+            return first;
+        }
+    }
+}
+
 #[test]
 fn a_scrub_leaves_neither_a_deleted_row_nor_a_copy_in_the_index_files() {
     let dir = tempfile::tempdir().unwrap();
@@ -309,11 +324,10 @@ fn a_consumer_scans_again_if_the_directory_is_put_back_from_a_copy() {
         world.put("old", (1, 1), u64::MAX);
         world.work();
         let (_, before, _) = world.changes(Position::default());
-        // As a snapshot of a running host's disk.
-        for file in files(dir.path()) {
+        for (file, bytes) in snapshot(dir.path()) {
             let to = copy.path().join(file.strip_prefix(dir.path()).unwrap());
             std::fs::create_dir_all(to.parent().unwrap()).unwrap();
-            std::fs::copy(file, to).unwrap();
+            std::fs::write(to, bytes).unwrap();
         }
         if restarts {
             world = world.restart(dir.path(), || ());
