@@ -59,6 +59,23 @@ class Scripted(unittest.TestCase):
     def test_a_success_from_another_server_is_an_error(self):
         self.fails("bad_reply", "unknown", self.serve((200, {}, "{}")).send, "a", "b", "m")
 
+    def test_a_gateways_outage_is_retried_even_if_its_json_has_a_code(self):
+        outages = [(status, {}, '{"code": "Unavailable"}') for status in (429, 503)]
+        client = self.serve(*outages, (500, HOST, '{"code": "trap"}'))
+        self.fails("trap", "unknown", client.call, "a", "b", "m")
+
+    def test_a_reply_that_is_cut_short_says_that_the_call_has_committed(self):
+        client = self.serve((200, HOST, '{"a":'))
+        self.assertTrue(self.fails("bad_reply", "yes", client.call, "a", "b", "m").idempotency_key)
+        self.assertEqual(self.fails("bad_reply", "yes", client.task("a", "b", "t").result).task, "t")
+        self.fails("bad_reply", "no", client.index("a", "i").find)
+
+    def test_closing_a_stream_ends_its_reconnection(self):
+        events = HOST | {"content-type": "text/event-stream"}
+        client = self.serve((200, events, "data: 1\n\n"), (502, {}, lambda: stream.close()), (200, events, "data: 2\n\n"))
+        stream = client.watch("a", "b", "m")
+        self.assertEqual((list(stream), len(self.requests)), ([1], 2))
+
     def test_retries_end_with_the_idempotency_window(self):
         client = self.serve((502, {}, ""))
         call = Call("a", "b", "m", None, {"timeout": 3600}, window=0.2)
@@ -96,7 +113,9 @@ class Scripted(unittest.TestCase):
         for value in [float("nan"), datetime.datetime(2030, 1, 1), b"bytes", "\ud800", decimal.Decimal("inf")]:
             self.fails("bad_arguments", "no", client.call, "a", "b", "m", [value])
         self.fails("bad_arguments", "no", client.call, "a", 17, "m")
-        self.fails("bad_arguments", "no", client.call, "a", "b", "m", idempotency_key="a\r\nb: c")
+        for key in ["a\r\nb: c", "a ", " a", "", 17]:
+            self.fails("bad_arguments", "no", client.call, "a", "b", "m", idempotency_key=key)
+        self.fails("bad_arguments", "no", self.enterContext(Client(self.url, token="\n")).call, "a", "b", "m")
         self.fails("bad_arguments", "no", client.call, "a", "b", "m", delay=5)
         self.fails("bad_arguments", "no", client.index("a", "i").find, equals="ann")
         self.assertRaises(TypeError, client.call, "a", "b", "m", idempotencyKey="k")

@@ -1,27 +1,25 @@
-"""The client for asyncio, which carries out an operation's steps with `httpx.AsyncClient`."""
+"""The client for asyncio, which carries out an operation's steps."""
 
 import asyncio
 import inspect
+import os
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from typing import Any, Generic, Self, TypeVar, Unpack
 
-import httpx
-from httpx_sse import EventSource
-
 from ._calls import Arguments, Call, TaskState
-from ._errors import GranaryError
-from ._exchange import LIMITS, Close, Exchange, GetToken, Hosts, Receive, Send, Sleep, Step, Steps
+from ._exchange import Close, Exchange, GetToken, Hosts, Receive, Send, Sleep, Step, Steps
 from ._feed import Feed
 from ._lookups import IndexName, Pages, to_page
+from ._pool import AsyncPool, Network
 from ._values import Event, Found, Lookup, Options, Page, TaskStatus
 
 T = TypeVar("T")
 
 
 class AsyncClient:
-    """Like `Client`, for one asyncio event loop. The token's function may be async.
+    """Like `Client`, for asyncio. Each event loop gets its own connections. The token's function may be async.
 
     Cancelling a call ends the wait, but the call may still take effect. To find out later, give it an `idempotency_key`.
     """
@@ -38,8 +36,8 @@ class AsyncClient:
         self._hosts = Hosts(url, callable(token), timeout, attempt_timeout)
         self._source = token if callable(token) else None
         self._token = None if callable(token) else token
-        self._renewal = asyncio.Lock()
-        self._http = httpx.AsyncClient(verify=ssl_context or ssl.create_default_context(), limits=LIMITS)
+        self._network = Network(self._hosts.urls, ssl_context)
+        self._pools: dict[tuple[int, asyncio.AbstractEventLoop], AsyncPool] = {}
 
     async def call(self, grain_type: str, key: str, method: str, args: Arguments = None, **options: Unpack[Options]) -> Any:
         """Calls a method, with its arguments by name or by position. For a task, waits until the task has ended."""
@@ -70,8 +68,9 @@ class AsyncClient:
         return AsyncIndex(self, IndexName(grain_type, name))
 
     async def aclose(self) -> None:
-        """Closes all connections. Later requests fail with `closed`."""
-        await self._http.aclose()
+        """Closes this event loop's connections. Open streams and later requests fail with `closed`."""
+        self._network.is_closed = True
+        await self._pool().close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -95,34 +94,33 @@ class AsyncClient:
                     resume, outcome = steps.throw, error
 
     async def _perform(self, step: Step) -> object:
+        pool = self._pool()
         match step:
             case Send():
-                return await self._send(step)
+                return await pool.send(step)
             case Sleep(seconds):
                 await asyncio.sleep(seconds)
             case GetToken(refused, timeout):
-                async with asyncio.timeout(timeout), self._renewal:
+                async with asyncio.timeout(timeout), pool.renewal:
                     if self._source is not None and self._token in (None, refused):
                         token = self._source()
                         self._token = await token if inspect.isawaitable(token) else token
                     return self._token
             case Receive(response, limit):
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(limit):
-                        return await anext(response.extensions["events"], None)
+                return await pool.receive(response, limit)
             case Close(response):
-                await response.aclose()
+                await pool.close_stream(response)
         return None
 
-    async def _send(self, step: Send) -> httpx.Response:
-        if self._http.is_closed:
-            raise GranaryError("closed", "the client was closed")
-        response = await self._http.send(step.request, stream=step.is_stream)
-        if step.is_stream and response.is_success:
-            response.extensions["events"] = EventSource(response).aiter_sse()
-        elif step.is_stream:
-            await response.aread()
-        return response
+    def _pool(self) -> AsyncPool:
+        """A connection works only in the process and the event loop that have opened it."""
+        owner = (os.getpid(), asyncio.get_running_loop())
+        if owner not in self._pools:
+            for process, loop in self._pools.copy():
+                if loop.is_closed():
+                    self._pools.pop((process, loop), None)
+            self._pools[owner] = AsyncPool(self._network)
+        return self._pools[owner]
 
 
 class AsyncStream(Generic[T]):
@@ -157,8 +155,12 @@ class AsyncStream(Generic[T]):
 
     async def __anext__(self) -> T:
         await self
+        # The end of an earlier event loop has cancelled the read, but has not ended the stream.
+        if self._pending is not None and self._pending.cancelled() and not self.has_ended:
+            self._pending = None
         pending = self._pending = self._pending or asyncio.create_task(self._client._run(self._feed.next(self._client._hosts)))
-        await asyncio.wait([pending])
+        if not pending.done():
+            await asyncio.wait([pending])
         if self._pending is not pending:
             raise RuntimeError("two tasks iterate over one stream")
         self._pending = None

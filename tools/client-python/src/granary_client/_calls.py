@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 import httpx
 
 from ._errors import GranaryError, bad_arguments
-from ._exchange import DEFAULT_WINDOW, Exchange, Hosts, Sleep, Steps, milliseconds, to_json
+from ._exchange import DEFAULT_WINDOW, Exchange, Hosts, Sleep, Steps, from_json, milliseconds, to_json
 from ._values import Options, TaskStatus
 
 Arguments: TypeAlias = Mapping[str, Any] | list[Any] | tuple[Any, ...] | None
@@ -34,13 +34,13 @@ class TaskState:
         if isinstance(self.outcome, GranaryError):
             raise self.outcome
         response = self.outcome or (yield from self._wait(hosts, math.inf if timeout is None else timeout))
-        return response.json()
+        return from_json(response.content, "yes", task=self.id)
 
     def ask(self, hosts: Hosts, *action: str) -> Steps[TaskStatus]:
         """Returns the status, after the action if there is one."""
         exchange = Exchange("POST" if action else "GET", self._path(*action), is_write=bool(action))
         try:
-            status: TaskStatus = (yield from exchange.run(hosts)).json()
+            status: TaskStatus = from_json((yield from exchange.run(hosts)).content, "yes" if action else "no")
         except GranaryError as error:
             error.task = self.id
             raise
@@ -91,9 +91,10 @@ class Call:
 
     def result(self, hosts: Hosts) -> Steps[Any]:
         began, timeout = time.monotonic(), self.options.get("timeout")
-        answer = yield from self._call(hosts, self._post("grains"))
+        exchange = self._post("grains")
+        answer = yield from self._call(hosts, exchange)
         if not isinstance(answer, TaskState):
-            return answer.json()
+            return from_json(answer.content, "no" if self.is_read else "yes", key=exchange.key)
         # The key may expire while the task runs, so errors have the task's ID instead.
         return (yield from answer.result(hosts, None if timeout is None else timeout - (time.monotonic() - began)))
 

@@ -59,5 +59,9 @@ def bad_arguments(message: str) -> GranaryError:
     return GranaryError("bad_arguments", message)
 
 
+def closed() -> GranaryError:
+    return GranaryError("closed", "the client was closed")
+
+
 def disconnected(message: str, committed: Committed = "no") -> GranaryError:
     return GranaryError("disconnected", message, committed, retryable=True)

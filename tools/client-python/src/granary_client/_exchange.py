@@ -9,7 +9,7 @@ import logging
 import math
 import random
 import time
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime
 from decimal import Decimal
@@ -20,7 +20,7 @@ from uuid import UUID
 
 import httpx
 
-from ._errors import GranaryError, bad_arguments, disconnected, parse_problem
+from ._errors import Committed, GranaryError, bad_arguments, closed, disconnected, parse_problem
 
 T = TypeVar("T")
 log = logging.getLogger("granary_client")
@@ -33,16 +33,16 @@ GRACE = 2.0
 MAX_ATTEMPT_TIMEOUT = 60.0
 MAX_REFUSED_TOKENS = 3
 """A source that keeps returning refused tokens is misconfigured, and waiting will not help."""
-LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=50)
-"""Each stream holds a connection, so a limit would let streams block calls."""
 
 
 @dataclass
 class Send:
     """Returns the `httpx.Response`. Its body is read, unless it is the success of a stream."""
 
+    url: str
     request: httpx.Request
     is_stream: bool
+    deadline: float
 
 
 @dataclass
@@ -111,6 +111,8 @@ class Exchange:
     retry: bool = True
     timeout: float | None = None
     attempt_timeout: float | None = None
+    is_abandoned: Callable[[], bool] | None = None
+    """Ends the retries of a stream that another thread has closed."""
     host: int = 0
     """The index of the last attempt's host."""
     _is_in_doubt: bool = False
@@ -122,8 +124,8 @@ class Exchange:
         """Returns a successful response. An error's `committed` is about all attempts."""
         if not all(isinstance(segment, str) and segment for segment in self.path):
             raise bad_arguments(f"a key, a name or a task's ID must be a text that is not empty: {self.path[1:]!r}")
-        if self.key is not None and not (self.key and self.key.isascii() and self.key.isprintable()):
-            raise bad_arguments(f"invalid idempotency key {self.key!r}: expected visible ASCII characters")
+        if self.key is not None and not _is_header_value(self.key):
+            raise bad_arguments(f"invalid idempotency key {self.key!r}: expected a text of visible ASCII characters")
         try:
             return (yield from self._repeat(hosts))
         except GranaryError as error:
@@ -142,6 +144,8 @@ class Exchange:
         first, size = hosts.current, len(hosts.urls)
         refused, refusals, incomplete = None, 0, None
         for failures in count():
+            if self.is_abandoned and self.is_abandoned():
+                raise closed()
             self.host, now, token = (first + failures) % size, time.monotonic(), None
             try:
                 token = yield from self._token(refused, deadline - now)
@@ -183,8 +187,8 @@ class Exchange:
             token: str | None = yield GetToken(refused, min(timeout, MAX_ATTEMPT_TIMEOUT))
         except Exception as error:
             raise GranaryError("unauthenticated", f"the token source failed: {error!r}", retryable=True) from error
-        if token is not None and not (isinstance(token, str) and token.isascii() and token.strip().isprintable()):
-            raise bad_arguments("the token must be a text of visible ASCII characters")
+        if token is not None and not (isinstance(token, str) and _is_header_value(token.strip())):
+            raise bad_arguments("the token must be None, or a text of visible ASCII characters that is not empty")
         return token
 
     def _attempt(self, hosts: Hosts, url: str, token: str | None, left: float) -> Steps[httpx.Response]:
@@ -193,12 +197,12 @@ class Exchange:
         if left <= 0:
             raise GranaryError("deadline", "no time was left for an attempt", retryable=True)
         try:
-            response: httpx.Response = yield Send(self._request(hosts, url, token, left), self.is_stream)
+            response: httpx.Response = yield Send(url, self._request(hosts, url, token, left), self.is_stream, time.monotonic() + left)
         except httpx.RequestError as failure:
-            was_sent = not isinstance(failure, httpx.ConnectError | httpx.ConnectTimeout | httpx.PoolTimeout)
+            was_sent = not isinstance(failure, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError)
             raise disconnected(f"no response from {url}: {failure!r}", "unknown" if was_sent else "no") from failure
         if not response.is_success:
-            error = parse_problem(response.content) or _proxy_error(url, response.status_code)
+            error = _error_of(url, response)
             error.task = response.headers.get("granary-task")
             # A host says `unknown` of any keyed request that it refuses, since that may be a repeat. This attempt has not run.
             error.committed = "no" if error.code == "unauthenticated" else error.committed
@@ -229,6 +233,18 @@ class Exchange:
             raise bad_arguments(f"the request cannot be encoded: {error}") from error
 
 
+def _is_header_value(text: object) -> bool:
+    """httpx would report any other as a failure of the connection."""
+    return isinstance(text, str) and text.isascii() and text.isprintable() and text == text.strip() != ""
+
+
+def _error_of(url: str, response: httpx.Response) -> GranaryError:
+    problem, by_status = parse_problem(response.content), _proxy_error(url, response.status_code)
+    # A gateway's JSON may have a `code` too, which does not make its 503 final.
+    is_outage = by_status.retryable and "granary-request-id" not in response.headers
+    return problem if problem and (problem.retryable or not is_outage) else by_status
+
+
 def _proxy_error(url: str, status: int) -> GranaryError:
     """A proxy may have passed the request on before it has failed, but not before it has refused it."""
     has_failed = status >= 500 or status == 408
@@ -255,6 +271,16 @@ def backoff(failures: int) -> float:
 
 def milliseconds(seconds: float) -> str:
     return f"{math.ceil(seconds * 1000)}ms"
+
+
+def from_json(text: str | bytes, committed: Committed = "no", *, key: str | None = None, task: str | None = None) -> Any:
+    """Decodes a reply, which a proxy may have cut short. The other arguments are for the error."""
+    try:
+        return json.loads(text)
+    except (ValueError, RecursionError) as cause:
+        error = GranaryError("bad_reply", f"the reply cannot be read as JSON: {cause}", committed)
+        error.idempotency_key, error.task = key, task
+        raise error from cause
 
 
 def to_json(value: object) -> str:

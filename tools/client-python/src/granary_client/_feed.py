@@ -1,6 +1,5 @@
 """Live reads and subscriptions: server-sent events that are opened again after a disconnection or a retryable error."""
 
-import json
 import math
 import time
 from collections.abc import Callable
@@ -11,7 +10,7 @@ import httpx
 from httpx_sse import ServerSentEvent
 
 from ._errors import GapError, GranaryError, disconnected, parse_problem
-from ._exchange import GRACE, Close, Exchange, Hosts, Receive, Sleep, Steps, backoff, log
+from ._exchange import GRACE, Close, Exchange, Hosts, Receive, Sleep, Steps, backoff, from_json, log
 
 T = TypeVar("T")
 
@@ -52,12 +51,12 @@ class Feed(Generic[T]):
             cursor = event.id if event.id and event.id != self._cursor else None
             self._cursor = cursor or self._cursor
             if event.event == "message":
-                return (self._convert(json.loads(event.data), cursor),)
+                return (self._convert(from_json(event.data), cursor),)
             if event.event == "failed":
                 raise _problem(event)
             if event.event in GAPS:
                 gap = GapError("gap", GAPS[event.event])
-                gap.error = json.loads(event.data)
+                gap.error = from_json(event.data)
                 raise gap
         return None
 
@@ -75,13 +74,22 @@ class Feed(Generic[T]):
                     # A host that is cut off from its cluster accepts a stream, and then sends only comments.
                     limit = min(time.monotonic() + self._exchange.host_timeout(hosts) + GRACE, deadline)
             except GranaryError:
+                if self.has_ended:
+                    break
                 self.has_ended = True
                 raise
-            outcome = yield from _receive(response, limit)
+            try:
+                outcome = None if self.has_ended else (yield from _receive(response, limit))
+            except GeneratorExit:
+                # The caller has given up before the stream began, perhaps by a timeout that is shorter than ours.
+                if limit is not None:
+                    self._response = None
+                    hosts.leave(self._host)
+                raise
             if isinstance(outcome, ServerSentEvent):
                 return outcome
             yield from self.disconnect()
-            if self.has_ended:
+            if outcome is None or self.has_ended:
                 break
             if outcome.retryable:
                 hosts.leave(self._host)
@@ -98,6 +106,7 @@ class Feed(Generic[T]):
     def _connect(self, hosts: Hosts, deadline: float) -> Steps[httpx.Response]:
         cursor = [] if self._cursor is None else [("cursor", self._cursor)]
         exchange = replace(self._exchange, query=self._exchange.query + cursor, timeout=deadline - time.monotonic())
+        exchange.is_abandoned = lambda: self.has_ended
         response = yield from exchange.run(hosts)
         # The headers had the attempt's timeout. httpx reads this again when it begins with the body.
         response.request.extensions["timeout"]["read"] = SILENCE_TIMEOUT

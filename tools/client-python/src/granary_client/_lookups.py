@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._errors import GranaryError, bad_arguments
-from ._exchange import Exchange, Hosts, Steps, to_json
+from ._exchange import Exchange, Hosts, Steps, from_json, to_json
 from ._values import Found, Lookup, Page
 
 MAX_PAGE_ROWS = 1000
@@ -26,7 +26,7 @@ class IndexName:
         exchange = Exchange("POST", ["find", self.grain_type, self.name], timeout=lookup.get("timeout"))
         exchange.headers["content-type"] = "application/json"
         exchange.body = to_json(_fields(lookup))
-        return to_page((yield from exchange.run(hosts)).json())
+        return to_page(from_json((yield from exchange.run(hosts)).content))
 
     def one(self, hosts: Hosts, values: tuple[Any, ...]) -> Steps[Found[Any] | None]:
         # Either would return any grain, since None is exempt from uniqueness.

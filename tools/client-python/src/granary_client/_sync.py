@@ -1,28 +1,24 @@
-"""The blocking client, which carries out an operation's steps with `httpx.Client`."""
+"""The blocking client, which carries out an operation's steps."""
 
-import socket
+import os
 import ssl
-import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from typing import Any, Generic, Self, TypeVar, Unpack
 
-import httpx
-from httpx_sse import EventSource
-
 from ._calls import Arguments, Call, TaskState
-from ._errors import GranaryError
-from ._exchange import LIMITS, Close, Exchange, GetToken, Hosts, Receive, Send, Sleep, Step, Steps
+from ._exchange import Close, Exchange, GetToken, Hosts, Receive, Send, Sleep, Step, Steps
 from ._feed import Feed
 from ._lookups import IndexName, Pages, to_page
+from ._pool import Network, Pool
 from ._values import Event, Found, Lookup, Options, Page, TaskStatus
 
 T = TypeVar("T")
 
 
 class Client:
-    """A pool of connections to a cluster's hosts, for one service or user. Threads can share it.
+    """A pool of connections to a cluster's hosts, for one service or user. Threads and forked processes can share it.
 
     Every write gets an idempotency key. After a lost connection or a retryable error it is sent again, to the next
     host, and takes effect once. A failure raises `GranaryError`, whose `committed` covers all attempts.
@@ -47,8 +43,8 @@ class Client:
         self._hosts = Hosts(url, callable(token), timeout, attempt_timeout)
         self._source = token if callable(token) else None
         self._token = None if callable(token) else token
-        self._renewal = threading.Lock()
-        self._http = httpx.Client(verify=ssl_context or ssl.create_default_context(), limits=LIMITS)
+        self._network = Network(self._hosts.urls, ssl_context)
+        self._pools: dict[int, Pool] = {}
 
     def call(self, grain_type: str, key: str, method: str, args: Arguments = None, **options: Unpack[Options]) -> Any:
         """Calls a method, with its arguments by name or by position. For a task, waits until the task has ended."""
@@ -79,8 +75,9 @@ class Client:
         return Index(self, IndexName(grain_type, name))
 
     def close(self) -> None:
-        """Closes all connections. Later requests fail with `closed`."""
-        self._http.close()
+        """Closes all connections. Open streams and later requests fail with `closed`."""
+        self._network.is_closed = True
+        self._pool().close()
 
     def __enter__(self) -> Self:
         return self
@@ -108,48 +105,27 @@ class Client:
                     resume, outcome = steps.throw, error
 
     def _perform(self, step: Step) -> object:
+        pool = self._pool()
         match step:
             case Send():
-                return self._send(step)
+                return pool.send(step)
             case Sleep(seconds):
                 time.sleep(seconds)
             case GetToken(refused):
-                with self._renewal:
+                with pool.renewal:
                     if self._source is not None and self._token in (None, refused):
                         self._token = self._source()
                     return self._token
-            case Receive(response, None):
-                return next(response.extensions["events"], None)
-            case Receive(response, float(limit)):
-                # httpx has only a timeout for each read, which the host's comments keep from expiring.
-                timer = threading.Timer(limit, _interrupt, [response])
-                timer.start()
-                try:
-                    return next(response.extensions["events"], None)
-                finally:
-                    timer.cancel()
+            case Receive(response, limit):
+                return pool.receive(response, limit)
             case Close(response):
-                _interrupt(response)
-                response.close()
+                pool.close_stream(response)
         return None
 
-    def _send(self, step: Send) -> httpx.Response:
-        if self._http.is_closed:
-            raise GranaryError("closed", "the client was closed")
-        response = self._http.send(step.request, stream=step.is_stream)
-        if step.is_stream and response.is_success:
-            response.extensions["events"] = EventSource(response).iter_sse()
-        elif step.is_stream:
-            response.read()
-        return response
-
-
-def _interrupt(response: httpx.Response) -> None:
-    """Ends a read that blocks another thread. A closed response's connection may already serve another request."""
-    if not response.is_closed:
-        with suppress(OSError):
-            # Not the method of a TLS socket, which would take its state away from under the reader.
-            socket.socket.shutdown(response.extensions["network_stream"].get_extra_info("socket"), socket.SHUT_RDWR)
+    def _pool(self) -> Pool:
+        """Processes that shared a connection after a fork would read each other's replies."""
+        process = os.getpid()
+        return self._pools.get(process) or self._pools.setdefault(process, Pool(self._network))
 
 
 class Stream(Generic[T]):

@@ -1,0 +1,217 @@
+"""The connections of one process and event loop, and one attempt at a request on them.
+
+Each connection is an httpx transport of its own. httpx's pool scans all connections for every request and offers an idle
+one to all waiting requests at once, so a thousand concurrent calls would spend their timeout in it.
+"""
+
+import asyncio
+import ipaddress
+import socket
+import ssl
+import threading
+import time
+import urllib.request
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+import httpx
+from httpx_sse import EventSource, ServerSentEvent
+
+from ._errors import closed
+from ._exchange import Send
+
+T = TypeVar("T")
+
+MAX_IDLE = 100
+"""For each host. Busy connections have no limit, because streams and waits for tasks would block calls."""
+LIMITS = httpx.Limits(keepalive_expiry=50)
+"""Below the idle timeouts of a host and of common proxies, so that a request rarely meets a closing connection."""
+
+
+class Network:
+    """What the pools of one client share."""
+
+    def __init__(self, urls: Sequence[str], ssl_context: ssl.SSLContext | None) -> None:
+        self.tls = ssl_context or ssl.create_default_context()
+        self.proxies = {url: _proxy(httpx.URL(url)) for url in urls}
+        self.is_closed = False
+
+
+@dataclass(eq=False)
+class _Connection(Generic[T]):
+    transport: T
+    peer: socket.socket | None = None
+
+    def trace(self, event: str, details: dict[str, Any]) -> None:
+        if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
+            self.peer = details["return_value"].get_extra_info("socket")
+
+    def interrupt(self) -> None:
+        """Ends a read that blocks another thread, which closing the socket does not."""
+        if self.peer is not None:
+            with suppress(OSError):
+                # Not the method of a TLS socket, which would take its state away from under the reader.
+                socket.socket.shutdown(self.peer, socket.SHUT_RDWR)
+
+
+class _Pool(Generic[T]):
+    """It has no lock, because the garbage collector may close a stream at any point."""
+
+    def __init__(self, network: Network, transport: Callable[..., T]) -> None:
+        self._network, self._transport = network, transport
+        self._open: set[_Connection[T]] = set()
+        self._idle: dict[str, list[_Connection[T]]] = {url: [] for url in network.proxies}
+
+    def _take(self, url: str) -> _Connection[T]:
+        self._check_open()
+        with suppress(IndexError):
+            return self._idle[url].pop()
+        connection = _Connection(self._transport(verify=self._network.tls, proxy=self._network.proxies[url], limits=LIMITS))
+        self._open.add(connection)
+        return connection
+
+    def _keep(self, url: str, connection: _Connection[T]) -> bool:
+        if is_kept := len(self._idle[url]) < MAX_IDLE and not self._network.is_closed:
+            self._idle[url].append(connection)
+        return is_kept
+
+    def _check_open(self) -> None:
+        if self._network.is_closed:
+            raise closed()
+
+    def _connection_of(self, stream: httpx.Response) -> _Connection[T] | None:
+        """None if it is closed, or belongs to another process or event loop."""
+        connection = stream.extensions.get("connection")
+        return connection if connection in self._open else None
+
+
+class Pool(_Pool[httpx.HTTPTransport]):
+    def __init__(self, network: Network) -> None:
+        super().__init__(network, httpx.HTTPTransport)
+        self.renewal = threading.Lock()
+
+    def send(self, step: Send) -> httpx.Response:
+        connection, body = self._take(step.url), []
+        step.request.extensions["trace"] = connection.trace
+        try:
+            response = connection.transport.handle_request(step.request)
+            if step.is_stream and response.is_success:
+                self._check_open()
+                return _copy(step, response, [], connection=connection, events=self._events(connection, response))
+            for chunk in response.iter_raw():
+                body.append(chunk)
+                _check_deadline(step)
+        except BaseException:
+            self._discard(connection)
+            raise
+        if not self._keep(step.url, connection):
+            self._discard(connection)
+        return _copy(step, response, body)
+
+    def receive(self, stream: httpx.Response, timeout: float | None) -> ServerSentEvent | None:
+        if (connection := self._connection_of(stream)) is None:
+            return None
+        if timeout is None:
+            return next(stream.extensions["events"], None)
+        # httpx has only a timeout for each read, which the host's comments keep from expiring.
+        timer = threading.Timer(timeout, connection.interrupt)
+        timer.start()
+        try:
+            return next(stream.extensions["events"], None)
+        finally:
+            timer.cancel()
+
+    def close_stream(self, stream: httpx.Response) -> None:
+        if connection := self._connection_of(stream):
+            connection.interrupt()
+            self._discard(connection)
+
+    def close(self) -> None:
+        for connection in self._open.copy():
+            connection.interrupt()
+            self._discard(connection)
+
+    def _events(self, connection: _Connection[httpx.HTTPTransport], response: httpx.Response) -> Iterator[ServerSentEvent]:
+        try:
+            yield from EventSource(response).iter_sse()
+        finally:
+            self._discard(connection)
+
+    def _discard(self, connection: _Connection[httpx.HTTPTransport]) -> None:
+        self._open.discard(connection)
+        connection.transport.close()
+
+
+class AsyncPool(_Pool[httpx.AsyncHTTPTransport]):
+    def __init__(self, network: Network) -> None:
+        super().__init__(network, httpx.AsyncHTTPTransport)
+        self.renewal = asyncio.Lock()
+
+    async def send(self, step: Send) -> httpx.Response:
+        connection, body = self._take(step.url), []
+        try:
+            response = await connection.transport.handle_async_request(step.request)
+            if step.is_stream and response.is_success:
+                self._check_open()
+                return _copy(step, response, [], connection=connection, events=self._events(connection, response))
+            async for chunk in response.aiter_raw():
+                body.append(chunk)
+                _check_deadline(step)
+        except BaseException:
+            await self._discard(connection)
+            raise
+        if not self._keep(step.url, connection):
+            await self._discard(connection)
+        return _copy(step, response, body)
+
+    async def receive(self, stream: httpx.Response, timeout: float | None) -> ServerSentEvent | None:
+        if self._connection_of(stream):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout):
+                    return await anext(stream.extensions["events"], None)
+        return None
+
+    async def close_stream(self, stream: httpx.Response) -> None:
+        if connection := self._connection_of(stream):
+            await self._discard(connection)
+
+    async def close(self) -> None:
+        for connection in self._open.copy():
+            await self._discard(connection)
+
+    async def _events(self, connection: _Connection[httpx.AsyncHTTPTransport], response: httpx.Response) -> AsyncIterator[ServerSentEvent]:
+        try:
+            async for event in EventSource(response).aiter_sse():
+                yield event
+        finally:
+            await self._discard(connection)
+
+    async def _discard(self, connection: _Connection[httpx.AsyncHTTPTransport]) -> None:
+        self._open.discard(connection)
+        await connection.transport.aclose()
+
+
+def _copy(step: Send, response: httpx.Response, body: list[bytes], **extensions: object) -> httpx.Response:
+    """Events that were stored in their own response would form a cycle, and a dropped stream would keep its connection."""
+    content = b"".join(body)
+    return httpx.Response(response.status_code, headers=response.headers, content=content, request=step.request, extensions=extensions)
+
+
+def _check_deadline(step: Send) -> None:
+    """httpx's timeout starts again with each part of a body."""
+    if time.monotonic() >= step.deadline:
+        raise httpx.ReadTimeout("the response has not ended within the timeout")
+
+
+def _proxy(url: httpx.URL) -> str | None:
+    """The environment's proxy for a host. httpx would fail on entries that are about other hosts, such as an IPv6 range."""
+    is_local = url.host == "localhost"
+    with suppress(ValueError):
+        is_local = ipaddress.ip_address(url.host).is_loopback
+    proxies = urllib.request.getproxies()
+    proxy = proxies.get(url.scheme) or proxies.get("all")
+    if not proxy or is_local or any(urllib.request.proxy_bypass(name) for name in (url.host, url.netloc.decode())):
+        return None
+    return proxy if "://" in proxy else f"http://{proxy}"

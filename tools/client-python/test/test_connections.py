@@ -1,0 +1,140 @@
+"""Who may use a connection, and when it is closed. The server keeps connections alive, and a call returns its client's port."""
+
+import asyncio
+import gc
+import os
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from unittest import mock
+
+import httpcore
+from granary_client import AsyncClient, Client, GranaryError
+from granary_client._pool import Network
+
+HEAD = "HTTP/1.1 200 OK\r\ngranary-request-id: 1\r\n"
+EVENTS = f"{HEAD}content-type: text/event-stream\r\n\r\n"
+HUNG = 30
+"""Only a failing test waits for so long. It is below the client's timeout for a silent stream."""
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        self.rfile.read(int(self.headers.get("content-length", 0)))
+        port, method = self.client_address[1], self.path.rpartition("/")[2]
+        self.server.arrived.release()
+        if method == "port":
+            self.wfile.write(f"{HEAD}content-length: 5\r\n\r\n{port:5}".encode())
+            return
+        self.close_connection = True
+        with suppress(OSError):
+            if method == "trickle":
+                self.wfile.write(f"{HEAD}\r\n".encode())
+                while self.wfile.write(b" "):
+                    time.sleep(0.01)
+            if method == "stream":
+                self.wfile.write((EVENTS if "silent" in self.path else f"{EVENTS}data: {port}\n\n").encode())
+            self.rfile.read()
+        self.server.closed.release()
+
+    do_POST = do_GET
+
+
+class Connections(unittest.TestCase):
+    def setUp(self):
+        self.server = server = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+        server.socket.listen(100)
+        server.arrived, server.closed = threading.Semaphore(0), threading.Semaphore(0)
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        self.addCleanup(server.shutdown)
+        self.url = f"http://127.0.0.1:{server.server_port}"
+        self.client = self.enterContext(Client(self.url, attempt_timeout=60))
+
+    def test_a_forked_process_neither_uses_nor_closes_its_parents_connections(self):
+        stream = self.client.watch("a", "b", "stream")
+        ports = {next(stream), self.client.call("a", "b", "port")}
+        if (child := os.fork()) == 0:
+            is_shared = True
+            try:
+                with self.client, stream:
+                    is_shared = self.client.call("a", "b", "port") in ports or next(stream) in ports
+            finally:
+                os._exit(is_shared)
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+        self.assertIn(self.client.call("a", "b", "port"), ports)
+
+    def test_a_client_and_its_streams_outlive_an_event_loop(self):
+        client = AsyncClient(self.url)
+        stream = client.watch("a", "b", "stream")
+
+        async def use():
+            await anext(stream)
+            await client.call("a", "b", "port", retry=False)
+            with self.assertRaises(TimeoutError):
+                await asyncio.wait_for(anext(stream), 0.01)
+
+        for _ in range(2):
+            asyncio.run(use())
+        asyncio.run(client.aclose())
+        self.assertEqual(len(client._pools), 1)
+
+    def test_concurrent_calls_reuse_connections_without_scanning_them(self):
+        async def bursts():
+            async with AsyncClient(self.url, attempt_timeout=60) as client:
+                return [await asyncio.gather(*(client.call("a", "b", "port") for _ in range(20))) for _ in range(2)]
+
+        with mock.patch.object(httpcore.AsyncHTTPConnection, "has_expired", return_value=False) as visit:
+            self.assertCountEqual(*asyncio.run(bursts()))
+        self.assertLess(visit.call_count, 200)
+
+    def test_a_dropped_stream_frees_its_connection_without_the_garbage_collector(self):
+        gc.disable()
+        self.addCleanup(gc.enable)
+        next(self.client.watch("a", "b", "stream"))
+        self.assertTrue(self.server.closed.acquire(timeout=HUNG))
+
+        async def drop():
+            async with AsyncClient(self.url) as client:
+                await anext(client.watch("a", "b", "stream"))
+                return await asyncio.to_thread(self.server.closed.acquire, timeout=HUNG)
+
+        self.assertTrue(asyncio.run(drop()))
+
+    def test_closing_the_client_wakes_other_threads(self):
+        stream = self.client.watch("a", "b", "stream")
+        with ThreadPoolExecutor() as threads:
+            waits = [threads.submit(list, stream), threads.submit(self.client.call, "a", "b", "hang")]
+            for _ in waits:
+                self.server.arrived.acquire()
+            self.client.close()
+            errors = [wait.exception(HUNG) for wait in waits]
+        self.assertEqual([(error.code, error.committed) for error in errors], [("closed", "no"), ("closed", "unknown")])
+
+    def test_a_caller_that_gives_up_on_a_silent_stream_gets_the_next_host(self):
+        async def watch():
+            async with AsyncClient([f"{self.url}/silent", self.url], attempt_timeout=60) as client:
+                # A slow machine may miss the healthy host too, so the timeout grows.
+                for doublings in range(6):
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(0.2 * 2**doublings), client.watch("a", "b", "stream"):
+                            return
+                self.fail("the client has stayed with the silent host")
+
+        asyncio.run(watch())
+
+    def test_the_timeout_ends_a_reply_that_trickles_in(self):
+        self.assertRaisesRegex(GranaryError, "^deadline", self.client.call, "a", "b", "trickle", timeout=0.2)
+        self.assertRaisesRegex(GranaryError, "^deadline", asyncio.run, AsyncClient(self.url).call("a", "b", "trickle", timeout=0.2))
+
+    def test_a_proxy_is_chosen_for_each_host(self):
+        environment = {"HTTP_PROXY": "proxy.test:1", "ALL_PROXY": "socks://proxy.test", "NO_PROXY": "fe80::/10,[::1],.lan.test,b.test:2"}
+        direct = ["http://a.lan.test:1", "http://b.test:2", "http://localhost", "https://[::1]", self.url]
+        expected = {"http://b.test": "http://proxy.test:1"} | dict.fromkeys(direct)
+        with mock.patch.dict(os.environ, environment, clear=True), Client(self.url) as client:
+            self.assertEqual(Network(list(expected), None).proxies, expected)
+            client.call("a", "b", "port")
