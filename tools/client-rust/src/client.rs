@@ -166,7 +166,7 @@ impl Builder {
         F: Future<Output = Result<String, E>> + Send + 'static,
         E: Display,
     {
-        let token = Ok(Token::renewed_by(Box::new(move || {
+        let token = Ok(Token::renewed_by(Arc::new(move || {
             let token = source();
             Box::pin(async move { token.await.map_err(|error| error.to_string()) })
         })));

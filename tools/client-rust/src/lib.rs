@@ -62,6 +62,8 @@ mod lookup;
 mod request;
 mod stream;
 mod task;
+#[cfg(test)]
+mod tests;
 mod token;
 mod transport;
 

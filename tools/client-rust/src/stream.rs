@@ -204,7 +204,12 @@ impl Feed {
             };
             let (host, opened) = (connection.host, connection.opened);
             let late = |_| Err(Problem::transient("deadline", "the stream has not begun in time"));
-            let problem = match timeout(limit, self.receive()).await.unwrap_or_else(late) {
+            // A caller whose timeout is shorter than ours drops the stream before its first message.
+            let client = (limit != Duration::MAX).then(|| self.client.clone());
+            let leave = client.as_ref().map(|client| Leave(&client.0, host));
+            let outcome = timeout(limit, self.receive()).await.unwrap_or_else(late);
+            std::mem::forget(leave);
+            let problem = match outcome {
                 Ok(message) => return message,
                 Err(problem) => problem,
             };

@@ -1,34 +1,45 @@
 //! The token that authenticates requests, and its renewal.
 
 use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt, Shared, WeakShared};
 use hyper::header::HeaderValue;
-use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout_at};
 
 use crate::error::Problem;
 
-type Source = Box<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>;
+type Source = Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>;
+type Renewal = BoxFuture<'static, Result<HeaderValue, Problem>>;
 
 #[derive(Default)]
 pub(crate) struct Token {
     source: Option<Source>,
-    /// Locked while the source runs, so that concurrent requests share one renewal.
-    current: Mutex<Option<HeaderValue>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+enum State {
+    #[default]
+    Missing,
+    /// Every request that waits for the renewal also drives it. With a lock, a stream that is not being polled would
+    /// block all others. The time is when the source counts as hung.
+    Renewing(WeakShared<Renewal>, Instant),
+    Known(HeaderValue),
 }
 
 impl Token {
     pub(crate) fn fixed(token: &str) -> Result<Self, Problem> {
         Ok(Self {
             source: None,
-            current: Mutex::new(Some(header(token)?)),
+            state: Mutex::new(State::Known(header(token)?)),
         })
     }
 
     pub(crate) fn renewed_by(source: Source) -> Self {
         Self {
             source: Some(source),
-            current: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
@@ -37,20 +48,58 @@ impl Token {
     }
 
     /// The value of the header `authorization`.
-    pub(crate) async fn header(&self) -> Result<Option<HeaderValue>, Problem> {
-        let mut current = self.current.lock().await;
-        if let (None, Some(source)) = (&*current, &self.source) {
-            let failed = |error| Problem::transient("unauthenticated", format!("the token source failed: {error}"));
-            *current = Some(header(&source().await.map_err(failed)?)?);
+    pub(crate) async fn header(&self, deadline: Instant) -> Result<Option<HeaderValue>, Problem> {
+        loop {
+            let (renewal, limit) = match (&mut *self.state(), &self.source) {
+                (State::Known(token), _) => return Ok(Some(token.clone())),
+                (_, None) => return Ok(None),
+                (state, Some(source)) => state.renew(source, deadline),
+            };
+            if let Ok(outcome) = timeout_at(limit.min(deadline), renewal.clone()).await {
+                let mut state = self.state();
+                if state.renewal().is_some_and(|(latest, _)| latest.ptr_eq(&renewal)) {
+                    *state = outcome.clone().map_or(State::Missing, State::Known);
+                }
+                return outcome.map(Some);
+            }
+            if Instant::now() >= deadline {
+                let detail = "the token source has not returned in time";
+                return Err(Problem::transient("unauthenticated", detail));
+            }
         }
-        Ok(current.clone())
     }
 
     /// Makes the next request get a new token, unless another request has done so since this one was refused.
-    pub(crate) async fn discard(&self, refused: &HeaderValue) {
-        if self.is_renewable() {
-            self.current.lock().await.take_if(|current| current == refused);
+    pub(crate) fn discard(&self, refused: &HeaderValue) {
+        let mut state = self.state();
+        if self.is_renewable() && matches!(&*state, State::Known(token) if token == refused) {
+            *state = State::Missing;
         }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn renewal(&self) -> Option<(Shared<Renewal>, Instant)> {
+        match self {
+            State::Renewing(renewal, limit) => Some((renewal.upgrade()?, *limit)),
+            State::Missing | State::Known(_) => None,
+        }
+    }
+
+    /// Joins the renewal in progress, or begins one.
+    fn renew(&mut self, source: &Source, deadline: Instant) -> (Shared<Renewal>, Instant) {
+        if let Some(running) = self.renewal().filter(|(_, limit)| Instant::now() < *limit) {
+            return running;
+        }
+        let source = Arc::clone(source);
+        let failed = |error| Problem::transient("unauthenticated", format!("the token source failed: {error}"));
+        let renewal = async move { header(&source().await.map_err(failed)?) }.boxed().shared();
+        *self = State::Renewing(renewal.downgrade().expect("it has not been polled"), deadline);
+        (renewal, deadline)
     }
 }
 

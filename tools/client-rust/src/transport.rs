@@ -87,8 +87,7 @@ impl Transport {
         is_stream: bool,
         deadline: Instant,
     ) -> Result<Reply, Problem> {
-        let late = |_| Problem::transient("unauthenticated", "the token source has not returned in time");
-        let token = timeout_at(deadline, self.token.header()).await.map_err(late)??;
+        let token = self.token.header(deadline).await?;
         // The process may have been paused, and a retry that is sent after its window could run a second time.
         if Instant::now() >= deadline {
             return Err(Problem::transient("deadline", "no time was left for an attempt"));
@@ -116,8 +115,7 @@ impl Transport {
         if let (Err(problem), Some(token)) = (&outcome, &token)
             && &*problem.code == "unauthenticated"
         {
-            // Whoever holds the lock for so long is renewing the token already.
-            let _ = timeout_at(deadline, self.token.discard(token)).await;
+            self.token.discard(token);
         }
         outcome
     }
@@ -158,7 +156,11 @@ async fn read(url: &str, response: hyper::Response<Incoming>, is_stream: bool) -
         return Ok(reply);
     }
     let problem = serde_json::from_slice::<Problem>(&reply.body).ok();
-    let mut problem = problem.unwrap_or_else(|| proxy_error(url, head.status));
+    let by_status = proxy_error(url, head.status);
+    // A gateway's JSON may have a `code` too, which does not make its 503 final.
+    let is_outage = by_status.retryable && !is_from_host;
+    let problem = problem.filter(|problem| problem.retryable || !is_outage);
+    let mut problem = problem.unwrap_or(by_status);
     problem.task = reply.task;
     // A host says `unknown` of any keyed request that it refuses, since that may be a repeat. This attempt has not run.
     if &*problem.code == "unauthenticated" {
