@@ -97,7 +97,13 @@ impl Backend for Replicated {
     fn status(&self) -> TaskStatus {
         let protocols = self.cluster.protocols();
         let replicas = || protocols.replicas().iter().map(|(_, replica)| replica);
-        let serves = |slot| protocols.replicas().replica(slot).and_then(|replica| replica.serves());
+        let serves = |slot| {
+            protocols
+                .replicas()
+                .replica(slot)
+                .filter(|it| !it.is_provisional())?
+                .serves()
+        };
         let unserved = |config: &Arc<Config>| {
             let own = Slot::all().filter(|slot| config.slot(*slot).replicas.position(protocols.me()).is_some());
             (

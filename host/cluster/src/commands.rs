@@ -198,7 +198,8 @@ pub(crate) struct TaskStatus {
     pub(crate) serving: usize,
     /// Slots that this host is taking over.
     pub(crate) installing: usize,
-    /// Slots that the configuration with this number gives this host, and that it does not serve yet.
+    /// Slots that the configuration with this number gives this host, and that it does not serve yet or has
+    /// provisional commits in.
     pub(crate) unserved: (ConfigNumber, BTreeSet<Slot>),
     /// Registers in memory.
     pub(crate) registers: usize,

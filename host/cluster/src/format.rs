@@ -29,6 +29,8 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between rounds while the level is below what this host supports.
 const POLL: Duration = Duration::from_millis(500);
+/// How often a new member looks for a host to ask.
+const MEETING_POLL: Duration = Duration::from_millis(10);
 
 /// Both the request and the response.
 #[derive(Serialize, Deserialize)]
@@ -75,6 +77,9 @@ impl Format {
             writing: tokio::sync::Mutex::default(),
         };
         format.publish(level);
+        if format.is_unknown() {
+            format.handle.set_format_level_known(false);
+        }
         Ok(Arc::new(format))
     }
 
@@ -84,6 +89,7 @@ impl Format {
 
     /// Runs until the level is the highest that this host supports.
     pub(super) async fn run(self: Arc<Self>) {
+        self.learn().await;
         while !self.is_settled() {
             let members = self.handle.members();
             if format_level::coordinator(&members) == Some(self.quic.me()) {
@@ -101,6 +107,34 @@ impl Format {
             let others = self.handle.others();
             self.exchange(&others.iter().copied().take(3).collect()).await;
         }
+    }
+
+    /// Asks the first hosts that a new member meets. Those of a release without levels do not answer.
+    async fn learn(&self) {
+        if !self.is_unknown() {
+            return;
+        }
+        while self.handle.others().is_empty() && self.handle.config().is_none() {
+            tokio::time::sleep(MEETING_POLL).await;
+        }
+        let mut hosts = self.hosts();
+        hosts.remove(&self.quic.me());
+        let mut requests = self
+            .handle
+            .request_all(hosts.into_iter().take(3), self.status(), RPC_TIMEOUT);
+        while let Some(Ok((host, response))) = requests.join_next().await {
+            match response {
+                Ok(status) => self.adopt(status.level).await,
+                Err(error) => tracing::debug!(%host, %error, "cannot ask a host for the format level"),
+            }
+        }
+        let _no_raise_meanwhile = self.writing.lock().await;
+        self.handle.set_format_level_known(true);
+    }
+
+    /// The first level is also that of a host which has stored none.
+    fn is_unknown(&self) -> bool {
+        self.handle.format_level() == FormatLevel::FIRST && !self.is_settled()
     }
 
     async fn raise(&self) {

@@ -407,6 +407,15 @@ impl Handle {
         }
     }
 
+    /// Holds handovers back while this host has yet to learn the format level.
+    pub(crate) fn set_format_level_known(&self, is_known: bool) {
+        self.tell(Input::FormatLevel(if is_known {
+            self.format_level()
+        } else {
+            FormatLevel::UNKNOWN
+        }));
+    }
+
     /// Returns whether the cluster task takes a command within `timeout`, and the network runs a task.
     pub async fn is_responsive(&self, timeout: Duration) -> bool {
         let (reply, answer) = oneshot::channel();

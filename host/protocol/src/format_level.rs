@@ -21,12 +21,14 @@ use serde::{Deserialize, Serialize};
 pub struct FormatLevel(pub u8);
 
 impl FormatLevel {
+    /// What the protocols of a new member assume until it has asked the others. Never stored or sent.
+    pub const UNKNOWN: FormatLevel = FormatLevel(0);
     /// Only what release 8bdc53f reads.
     pub const FIRST: FormatLevel = FormatLevel(1);
     /// Commit format 2, the imports for effects, and configuration per type.
     pub const EFFECTS: FormatLevel = FormatLevel(2);
-    /// Modules of edition 2, the records of retried turns, the controls of a grain's deliveries, and pauses in periodic
-    /// messages.
+    /// Modules of edition 2, the records of retried turns, the controls of a grain's deliveries, pauses in periodic
+    /// messages, and the provisional commits of handovers.
     pub const EDITIONS: FormatLevel = FormatLevel(3);
     /// The highest level that this release supports. Standalone hosts and new clusters are at this level.
     pub const NEWEST: FormatLevel = FormatLevel::EDITIONS;

@@ -59,7 +59,7 @@ enum Phase {
 enum Kind {
     Grain,
     Table(Editing),
-    /// Ends a deleted grain's tombstone; nobody waits for it.
+    /// Ends a deleted grain's tombstone, or brings this host's replica up to date; nobody waits for it.
     Tombstone,
 }
 
@@ -142,6 +142,7 @@ impl Activations {
         let room = TOMBSTONES_AT_ONCE.saturating_sub(at_work);
         for grain in idle.take(room).copied().collect::<Vec<_>>() {
             self.begin(Token(0), grain, None, false, Kind::Tombstone, to);
+            to.proposer(grain, proposer::Input::Vouch);
         }
     }
 
@@ -297,7 +298,10 @@ impl Activations {
                 to.out.push(Output::Edit { token, table, bytes });
             }
             // Closing this activation ends the tombstone. A grain that was created again meanwhile takes no harm.
-            Kind::Tombstone => self.close(grain, None, to),
+            Kind::Tombstone => {
+                to.proposer(grain, proposer::Input::Vouch);
+                self.close(grain, None, to);
+            }
         }
     }
 

@@ -219,6 +219,10 @@ impl Protocols {
             Input::FormatLevel(level) => {
                 self.reporter.set_format_level(level);
                 self.anti_entropy.set_format_level(level);
+                self.replicas.set_format_level(level);
+                let mut said = Vec::new();
+                self.replicas.resume(now, &mut said);
+                self.apply_replicas(now, None, &mut said, out);
             }
             Input::Activate { grain, have } => {
                 self.activating.insert(grain, have);

@@ -443,7 +443,7 @@ impl AntiEntropy {
     fn repaired(&mut self, now: Time, slot: Slot, event: RepairEvent) {
         match event {
             RepairEvent::Lagging => self.doubt(now, slot),
-            RepairEvent::Blocked(grains) => {
+            RepairEvent::Blocked(grains) | RepairEvent::Provisional(grains) => {
                 let room = MAX_BLOCKED.saturating_sub(self.blocked.len());
                 self.blocked.extend(grains.into_iter().take(room));
             }

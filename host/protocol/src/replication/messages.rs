@@ -36,6 +36,17 @@ impl Accepted {
     pub fn same_state(&self, other: &Accepted) -> bool {
         (self.seq, self.hash) == (other.seq, other.hash)
     }
+
+    /// The commit as reported by a replica that has it without having voted for it. No activation has such a ballot:
+    /// those of a cluster count from 1, and so do a host's starts.
+    pub(super) fn provisional_at(self, host: HostId) -> Accepted {
+        let ballot = Ballot { host, ..Ballot::LEAST };
+        Accepted { ballot, ..self }
+    }
+
+    pub(super) fn is_provisional(&self) -> bool {
+        *self == self.provisional_at(self.ballot.host)
+    }
 }
 
 /// A grain's whole state after one of its commits. The host defines the bytes' format.
@@ -315,7 +326,7 @@ pub enum Handover {
         after: Option<GrainId>,
         /// The slot's floor: grains that aren't listed accept nothing below it.
         floor: Option<Ballot>,
-        /// Grains in the order of their ids.
+        /// Grains in the order of their ids. From format level 3 on, a provisional one has a second head without a commit.
         heads: Vec<GrainHead>,
         /// Whether more grains follow.
         more: bool,

@@ -27,6 +27,7 @@ mod sealing;
 mod sending;
 #[cfg(test)]
 mod tests;
+mod vouching;
 mod window;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -76,6 +77,8 @@ pub struct Proposer {
     seen: u64,
     have: Option<CommitHash>,
     preempts: bool,
+    /// Whether empty promises wait for that of this host's replica, until the first timeout.
+    awaits_own: bool,
     window: Window,
     committed: Seq,
     /// The last commit that was in flight when the slot got its present replicas, until a quorum of them has it.
@@ -120,6 +123,7 @@ impl Proposer {
             seen: above,
             have: None,
             preempts: false,
+            awaits_own: false,
             window: Window::new(None),
             committed: Seq(0),
             moved_with: Seq(0),
@@ -176,6 +180,8 @@ impl Proposer {
                 Phase::Draining(_) | Phase::Released | Phase::Fenced => {}
             },
             Input::Seal => self.seal(now, out),
+            Input::Vouch if self.is_preparing() => self.awaits_own = true,
+            Input::Vouch => self.vouch(now, self.me, out),
             Input::Wake => self.wake(now, out),
         }
     }
@@ -316,7 +322,10 @@ impl Proposer {
                 self.acked(now, from, seq, hash, out);
             }
             ReplicaResponse::NeedSnap { ballot, accepted, .. } if is_current && ballot == self.ballot => {
-                self.need_snap(now, from, accepted, out);
+                match accepted.filter(Accepted::is_provisional) {
+                    Some(commit) => self.hear_provisional(now, from, commit, out),
+                    None => self.need_snap(now, from, accepted, out),
+                }
             }
             ReplicaResponse::Fetched { ballot, state, .. } if ballot == self.ballot => self.fetched(now, state, out),
             ReplicaResponse::Confirmed {
@@ -459,17 +468,17 @@ impl Proposer {
 
     fn let_go(&mut self, to: Option<HostId>, out: &mut Vec<Output>) {
         if !matches!(self.phase, Phase::Cold) {
-            for host in &self.set.hosts {
-                let ask = ReplicaRequest::Release {
-                    grain: self.grain,
-                    ballot: self.ballot,
-                    to,
-                };
-                self.send(*host, ask, out);
-            }
+            self.send_releases(to, out);
         }
         self.end(Phase::Released, out);
         out.push(Output::Released);
+    }
+
+    fn send_releases(&self, to: Option<HostId>, out: &mut Vec<Output>) {
+        let (grain, ballot) = (self.grain, self.ballot);
+        for host in &self.set.hosts {
+            self.send(*host, ReplicaRequest::Release { grain, ballot, to }, out);
+        }
     }
 
     fn wake(&mut self, now: Time, out: &mut Vec<Output>) {

@@ -63,6 +63,13 @@ pub enum ReplicaRecord {
     },
     /// All grains of the slot are dropped: other replicas have them.
     Discard,
+    /// Marks a grain's commit as one that the replica has not voted for, or ends that. Needs format level 3.
+    Provisional {
+        /// The marked grain.
+        grain: GrainId,
+        /// A commit below this ballot is no vote, and the ballot is promised. `None` ends the mark.
+        below: Option<Ballot>,
+    },
 }
 
 impl ReplicaRecord {

@@ -22,11 +22,12 @@
 //! - After a restart: [`Replica::replay`] of what is durable, in order, then the assignment.
 //!
 //! **Not here:** the rules for one grain (`register.rs`), how requests are served (`replica/asks.rs`), how a slot
-//! changes hands (`handover.rs`), how it catches up (`repair.rs`).
+//! changes hands (`handover.rs`, `provisional.rs`), how it catches up (`repair.rs`).
 
 mod asks;
 mod groups;
 mod handover;
+mod provisional;
 mod repair;
 #[cfg(test)]
 mod tests;
@@ -39,6 +40,7 @@ use granary_core::time::Time;
 
 use self::groups::Group;
 use self::handover::Install;
+use self::provisional::Marks;
 use self::repair::Repair;
 pub use self::repair::RepairEvent;
 use super::epochs::Displaced;
@@ -196,6 +198,9 @@ pub struct Replica {
     install: Option<Install>,
     /// Only while the replica serves.
     repair: Option<Box<Repair>>,
+    marks: Marks,
+    /// Whether the cluster's format level allows marks.
+    pub(super) may_mark: bool,
     /// The last ticket given out.
     pub(super) ticket: u64,
     persisted: u64,
@@ -224,6 +229,8 @@ impl Replica {
             digest: 0,
             install: None,
             repair: None,
+            marks: Marks::default(),
+            may_mark: true,
             ticket: 0,
             persisted: 0,
             waiting: VecDeque::new(),
@@ -256,6 +263,7 @@ impl Replica {
             ReplicaRecord::Forget { grain, floor } => {
                 self.floor = self.floor.max(Some(*floor));
                 self.remove(*grain);
+                self.set_mark(*grain, None);
             }
             ReplicaRecord::Install {
                 grain,
@@ -277,6 +285,7 @@ impl Replica {
                 self.discarded = None;
             }
             ReplicaRecord::Discard => self.empty(),
+            ReplicaRecord::Provisional { grain, below } => self.set_mark(*grain, *below),
         }
         self.displaced = Displaced::Nobody;
     }
@@ -297,7 +306,12 @@ impl Replica {
             accepted: register.accepted,
             body: None,
         });
-        records.into_iter().chain(installs)
+        let marks = self.marks.grains.clone().into_iter();
+        let marks = marks.map(|(grain, below)| ReplicaRecord::Provisional {
+            grain,
+            below: Some(below),
+        });
+        records.into_iter().chain(installs).chain(marks)
     }
 
     /// Takes one input and appends what is to be done, in order. No message can make it panic. Returns whose ballots
@@ -322,7 +336,13 @@ impl Replica {
             }
             Input::Collect => self.collect(now, out),
             Input::Repair { has_grace } => self.begin_repair(has_grace),
-            Input::Wake => self.compare(now, out),
+            Input::Wake => {
+                self.compare(now, out);
+                self.resolve_marks(now, out);
+            }
+        }
+        if !self.marks.grains.is_empty() || self.marks.retry_at.is_some() {
+            self.schedule_marks(now);
         }
         if served.is_some() && served != self.serves() {
             self.displaced = Displaced::Everybody;
@@ -332,7 +352,8 @@ impl Replica {
 
     /// When [`Input::Wake`] is due.
     pub fn deadline(&self) -> Option<Time> {
-        self.repair.as_ref()?.compare_at
+        let compare_at = self.repair.as_ref().and_then(|repair| repair.compare_at);
+        compare_at.into_iter().chain(self.marks.retry_at).min()
     }
 
     /// The requests of the handover or repair in progress. [`Replicas`](super::replicas::Replicas) sends them.
@@ -463,6 +484,7 @@ impl Replica {
     pub(super) fn empty(&mut self) {
         self.grains = Registers::default();
         self.groups.clear();
+        self.marks = Marks::default();
         self.digest = 0;
         self.ready = None;
         self.discarded = Some(self.sealed);

@@ -2,7 +2,7 @@
 //!
 //! Replicas accept, miss and copy the commits of competing activations, while slots change hands, hosts come and go, and
 //! deploys add indexes. An oracle that knows which commits are chosen checks every page and every unique value.
-//! [`cases`] has the interleavings that are too rare for that, and [`Gap`] the situations that the rules do not cover.
+//! [`cases`] has the interleavings that are too rare for that.
 //!
 //! `GRANARY_SEED` runs a single seed, and `GRANARY_SOAK` a hundred times as many as usual.
 
@@ -20,7 +20,7 @@ mod world;
 use self::history::{Version, unique_values};
 use self::lookups::Consumer;
 use self::plans::{GRAINS, plan};
-use self::world::{Event, Gap, World};
+use self::world::{Event, World};
 use super::rules::{BROKEN, Rule};
 
 /// The seeds within which a broken rule has to be found.
@@ -60,8 +60,8 @@ fn weights(focus: Focus) -> Vec<(Event, usize)> {
 }
 
 /// Returns how much was checked, or the violations.
-fn run(seed: u64, focus: Focus, gap: Option<Gap>) -> Result<usize, Vec<String>> {
-    let (mut world, mut consumer) = (World::new(seed, plan(seed), &weights(focus), gap), Consumer::default());
+fn run(seed: u64, focus: Focus) -> Result<usize, Vec<String>> {
+    let (mut world, mut consumer) = (World::new(seed, plan(seed), &weights(focus)), Consumer::default());
     world.run(100);
     // A consumer that is away for long finds hosts gone and deletions purged.
     let away = *world.rng.choose(&[10, 100, 1000]).unwrap();
@@ -113,7 +113,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 
 /// `least` is how much a run has to check on average, so that a model in which nothing happens does not pass.
 fn check(focus: Focus, count: u64, least: usize) {
-    let run = |seed| run(seed, focus, None).unwrap_or_else(|found| panic!("GRANARY_SEED={seed}: {found:#?}"));
+    let run = |seed| run(seed, focus).unwrap_or_else(|found| panic!("GRANARY_SEED={seed}: {found:#?}"));
     let counts = Vec::from_iter(seeds(count).map(run));
     let checked: usize = counts.iter().sum();
     assert!(
@@ -141,12 +141,7 @@ fn no_two_grains_ever_have_the_same_unique_value() {
 fn a_turn_loses_a_free_value_only_to_a_rival_that_gets_it() {
     let json = |values: &str| format!(r#"{{"x":0,"y":0,"u":{values}}}"#);
     for seed in seeds(200) {
-        let mut world = World::new(
-            seed,
-            plan(seed),
-            &[(Event::Replicate, 1), (Event::ContinueTurn, 2)],
-            None,
-        );
+        let mut world = World::new(seed, plan(seed), &[(Event::Replicate, 1), (Event::ContinueTurn, 2)]);
         let rows = [(); GRAINS].map(|()| json(world.rng.choose(&["[0]", "[0,1]", "[1,2]", "[0,2]"]).unwrap()));
         for (grain, json) in rows.iter().enumerate() {
             world.activate(grain);
@@ -168,19 +163,19 @@ fn a_turn_loses_a_free_value_only_to_a_rival_that_gets_it() {
     }
 }
 
-fn assert_found(focus: Focus, rule: Option<Rule>, gap: Option<Gap>, expected: &str) {
-    BROKEN.set(rule);
-    let finds = |seed: &u64| run(*seed, focus, gap).is_err_and(|all| all.iter().any(|it| it.starts_with(expected)));
+fn assert_found(focus: Focus, rule: Rule, expected: &str) {
+    BROKEN.set(Some(rule));
+    let finds = |seed: &u64| run(*seed, focus).is_err_and(|all| all.iter().any(|it| it.starts_with(expected)));
     let seed = (0..SEARCH).find(finds).expect("the model has not noticed");
     BROKEN.set(None);
-    assert_eq!(run(seed, focus, None).err(), None, "GRANARY_SEED={seed} fails anyway");
+    assert_eq!(run(seed, focus).err(), None, "GRANARY_SEED={seed} fails anyway");
 }
 
 macro_rules! mutations {
     ($($name:ident: $rule:ident, $focus:ident, $expected:literal;)*) => {$(
         #[test]
         fn $name() {
-            assert_found(Focus::$focus, Some(Rule::$rule), None, $expected);
+            assert_found(Focus::$focus, Rule::$rule, $expected);
         }
     )*};
 }
@@ -191,12 +186,9 @@ mutations! {
     keeping_no_candidates_is_found: Candidates, Lookups, "missed";
     continuing_from_the_last_row_is_found: Bound, Lookups, "missed";
     counting_a_replica_during_its_takeover_is_found: Serving, Lookups, "phantom";
+    counting_an_outranked_copy_as_a_vote_is_found: Provisional, Lookups, "lost";
+    counting_a_provisional_replica_is_found: ReportProvisional, Lookups, "phantom";
     passing_after_having_yielded_is_found: Rounds, Claims, "duplicate";
     ignoring_a_running_turn_is_found: RunningTurn, Claims, "duplicate";
     looking_before_the_announcement_is_durable_is_found: DurableAnnouncement, Claims, "duplicate";
-}
-
-#[test]
-fn a_commit_that_a_handover_has_copied_under_a_higher_promise_can_still_lose() {
-    assert_found(Focus::Lookups, None, Some(Gap::OutrankedCopy), "lost");
 }

@@ -155,6 +155,14 @@ impl<'a> Quorums<'a> {
         self.topology.config.as_ref().map_or(!self.hosts.is_empty(), covers)
     }
 
+    /// Whether a quorum serves the grain's slot without provisional commits. Otherwise a quorum may already have a commit
+    /// that the grain's activation lacks, which could win later without a change of any record for the feed to list.
+    pub fn serves_grain(&self, grain: &GrainName) -> bool {
+        let slot = Slot::of(grain.id());
+        let here = self.topology.config.as_ref().map(|config| config.slot(slot));
+        here.is_none_or(|here| self.serving(here, slot).count() >= here.replicas.quorum())
+    }
+
     fn covers(&self, config: &Config, slot: Slot) -> bool {
         let here = config.slot(slot);
         // One of two replicas has every commit, but the other one alone can hand the slot over without its knowing.

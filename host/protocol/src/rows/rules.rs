@@ -28,6 +28,12 @@ pub(super) enum Rule {
     /// After a handover, no commit is acknowledged before all that were in flight during it.
     #[cfg(test)]
     WholeWindow,
+    /// A handover marks a commit as provisional if a source has promised a higher ballot without it.
+    #[cfg(test)]
+    Provisional,
+    /// A replica with a provisional commit does not count for its slot.
+    #[cfg(test)]
+    ReportProvisional,
     /// A deletion leaves a vacancy while rows are in flight.
     #[cfg(test)]
     Vacancy,

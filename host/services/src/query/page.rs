@@ -8,10 +8,12 @@ use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_protocol::query::plan::{Head, Presence};
 use granary_protocol::query::{Input, Listed, Lister, PAGE};
+use granary_protocol::slot::Slot;
 use granary_storage::{StoredGrains, StoredHead};
 use serde::{Deserialize, Serialize};
 
 use super::QueryService;
+use crate::local_host::RPC_TIMEOUT;
 
 /// Grains in the order of their keys.
 #[derive(Debug, Serialize, Deserialize)]
@@ -103,6 +105,11 @@ impl QueryService {
         };
         let grains: Vec<_> = keys.into_iter().take(PAGE).map(in_memory).collect();
         let current = revisions.current().module;
+        // A handover's copies are no votes until it has ended, and provisional ones not even then.
+        let unserved = match self.host.cluster() {
+            Some(cluster) => cluster.unserved(RPC_TIMEOUT).await?.1,
+            None => BTreeSet::new(),
+        };
         let with_heads = move |storage: &dyn StoredGrains| {
             let names: Vec<_> = grains.iter().map(|(name, ..)| name.clone()).collect();
             let heads = storage.heads(&names).ok()?;
@@ -116,6 +123,7 @@ impl QueryService {
                     });
                     let head = head.max(departed);
                     let is_readable = stored
+                        .filter(|_| unserved.is_empty() || !unserved.contains(&Slot::of(name.id())))
                         .zip(head)
                         .is_some_and(|(stored, head)| stored.hash == head.hash && stored.module == current);
                     let presence = Presence {

@@ -1,5 +1,6 @@
 //! Reads one page of an index from the replicas, and settles their disagreements.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -130,7 +131,32 @@ impl RowService {
     pub(super) async fn confirm(
         self: &Arc<Self>,
         kind: &GrainType,
+        mut keys: Vec<GrainKey>,
+        deadline: Instant,
+    ) -> Result<(Vec<(GrainKey, Content)>, Vec<GrainKey>), CallFailure> {
+        let (mut contents, mut unconfirmed, mut backoff) = (Vec::new(), Vec::new(), BACKOFF);
+        loop {
+            let mut early = BTreeSet::new();
+            let (found, failed) = self.confirm_once(kind, keys, &mut early, deadline).await?;
+            let (again, found): (Vec<_>, Vec<_>) = found.into_iter().partition(|(key, _)| early.contains(key));
+            keys = again.into_iter().map(|(key, _)| key).collect();
+            contents.extend(found);
+            unconfirmed.extend(failed);
+            let pause = backoff.advance();
+            if keys.is_empty() || Instant::now() + pause >= deadline {
+                unconfirmed.extend(keys);
+                return Ok((contents, unconfirmed));
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// The grains in `early` were asked before a quorum served their slot. That hurries its handover, but is not final.
+    async fn confirm_once(
+        self: &Arc<Self>,
+        kind: &GrainType,
         keys: Vec<GrainKey>,
+        early: &mut BTreeSet<GrainKey>,
         deadline: Instant,
     ) -> Result<(Vec<(GrainKey, Content)>, Vec<GrainKey>), CallFailure> {
         let (mut contents, mut open, mut unconfirmed) = (Vec::with_capacity(keys.len()), Vec::new(), Vec::new());
@@ -148,7 +174,11 @@ impl RowService {
                     })) => contents.push((grain.key, content.clone())),
                     Some(None) => contents.push((grain.key, Content::None)),
                     // A grain cannot be activated without a quorum of hosts, but it can while they rebuild their indexes.
-                    _ if quorums.covers_grain(&grain) || !round.unready.is_empty() => open.push(grain),
+                    _ if !round.unready.is_empty() => open.push(grain),
+                    _ if quorums.covers_grain(&grain) => {
+                        early.extend((!quorums.serves_grain(&grain)).then(|| key.clone()));
+                        open.push(grain);
+                    }
                     _ => unconfirmed.push(grain.key),
                 }
             }

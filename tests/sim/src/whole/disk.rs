@@ -409,5 +409,7 @@ fn kind(record: &record::ReplicaRecord) -> &'static str {
         record::ReplicaRecord::Seal { .. } => "seal",
         record::ReplicaRecord::Ready { .. } => "ready",
         record::ReplicaRecord::Discard => "discard",
+        record::ReplicaRecord::Provisional { below: Some(_), .. } => "provisional",
+        record::ReplicaRecord::Provisional { below: None, .. } => "vouched",
     }
 }

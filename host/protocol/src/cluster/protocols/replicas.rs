@@ -10,7 +10,7 @@ use crate::cluster::garbage::Turn;
 use crate::configuration::event as chain;
 use crate::replication::anti_entropy;
 use crate::replication::mutation::Mutation;
-use crate::replication::replica::{self, Replica};
+use crate::replication::replica::{self, RepairEvent, Replica};
 use crate::slot::Slot;
 
 impl Protocols {
@@ -48,6 +48,8 @@ impl Protocols {
                 replica::Output::Load { grain } => out.push(Output::Load { grain }),
                 replica::Output::Serving(n) => self.chain(now, chain::Input::Serving { slot, n }, out),
                 replica::Output::Behind(_) => self.behind(now, from, out),
+                // Not through anti-entropy, which needs three replicas and would keep lookups waiting for its next round.
+                replica::Output::Repair(RepairEvent::Provisional(grains)) => out.push(Output::Missed(grains)),
                 replica::Output::Repair(event) => self.anti_entropy(now, anti_entropy::Input::Repair(slot, event), out),
             }
         }

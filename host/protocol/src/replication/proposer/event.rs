@@ -73,6 +73,9 @@ pub enum Input {
     Image(GrainState),
     /// Rule out that a commit of an earlier activation still takes effect. It may be lost, and repeated.
     Seal,
+    /// Show this host's replica that the activation's state is chosen, in case the grain is provisional there. Before the
+    /// activation is active: do not overlook that replica's commit.
+    Vouch,
     /// A read has arrived: it must see all that was acknowledged before.
     Read {
         /// The read's number.

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use granary_core::id::{Ballot, HostId, Seq};
 use granary_core::time::Time;
 
-use super::sending::full;
+use super::sending::{full, same};
 use super::window::Window;
 use super::{Output, Phase, Proposer};
-use crate::replication::messages::{Accepted, CommitHash, GrainState, NackReason, Payload, Proposal, ReplicaRequest};
+use crate::replication::messages::{Accepted, CommitHash, GrainState, NackReason, ReplicaRequest};
 use crate::replication::mutation::Mutation;
 
 /// How far above the highest known counter a proposer asks at most, as a power of two.
@@ -104,12 +104,18 @@ impl Proposer {
             return;
         }
         let highest = preparing.promises.values().max().copied().flatten();
+        // No state could replace a provisional first commit here, so the activation has to begin with that.
+        if self.awaits_own && highest.is_none() && set.holds(self.me) && !preparing.promises.contains_key(&self.me) {
+            return;
+        }
         let same = preparing
             .promises
             .values()
             .filter(|accepted| **accepted == highest)
             .count();
-        preparing.chosen = Some((highest, same >= set.quorum() || no_write_back));
+        // Provisional commits never equal each other, but a single replica is a quorum by itself.
+        let is_agreed = same >= set.quorum() && !highest.is_some_and(|it| it.is_provisional());
+        preparing.chosen = Some((highest, is_agreed || no_write_back));
         self.take_choice(now, out);
     }
 
@@ -128,14 +134,7 @@ impl Proposer {
 
     /// Gives way, and says so to replicas that take this host for the holder by now.
     pub(super) fn yield_to(&mut self, holder: HostId, left_ms: u32, out: &mut Vec<Output>) {
-        for to in &self.set.hosts {
-            let ask = ReplicaRequest::Release {
-                grain: self.grain,
-                ballot: self.ballot,
-                to: None,
-            };
-            self.send(*to, ask, out);
-        }
+        self.send_releases(None, out);
         self.phase = Phase::Cold;
         out.push(Output::Held { holder, left_ms });
     }
@@ -162,7 +161,7 @@ impl Proposer {
             let holders: Vec<HostId> = preparing
                 .promises
                 .iter()
-                .filter(|(_, accepted)| **accepted == head)
+                .filter(|(_, accepted)| accepted.zip(head).is_some_and(|(it, head)| it.same_state(&head)))
                 .map(|(host, _)| *host)
                 .collect();
             if let (Some(head), false) = (head, holders.is_empty()) {
@@ -194,14 +193,7 @@ impl Proposer {
 
     /// Has the chosen commit accepted under this activation's own ballot. Sent again until a quorum has.
     pub(super) fn write_back(&mut self, now: Time, out: &mut Vec<Output>) {
-        let base = self.window.base();
-        let proposal = Proposal {
-            seq: base.seq,
-            prev_hash: [0; 16],
-            hash: base.hash,
-            deletes: base.deleted,
-            payload: Payload::Same,
-        };
+        let proposal = same(self.window.base());
         for to in self.set.hosts.clone() {
             if self.window.progress(to).acked.is_none() {
                 self.send_accept(now, to, proposal.clone(), out);
@@ -282,6 +274,10 @@ impl Proposer {
             Preparing { outbid: true, .. } => {
                 self.prepare(now, out);
                 self.outbids += 1;
+            }
+            Preparing { .. } if self.awaits_own => {
+                self.awaits_own = false;
+                self.prepare_elsewhere(now, out);
             }
             Preparing { .. } => {
                 self.ask_promises(out);

@@ -87,13 +87,16 @@ impl Proposer {
     pub(super) fn ask_confirm(&mut self, now: Time, out: &mut Vec<Output>) {
         self.asked = self.next_stamp(now);
         for to in &self.set.hosts {
-            let ask = ReplicaRequest::Confirm {
-                slot: Slot::of(self.grain),
-                stamp: self.asked,
-                grains: vec![(self.grain, self.ballot)],
-                group: None,
-            };
-            self.send(*to, ask, out);
+            self.send(*to, self.confirm_request(self.asked), out);
+        }
+    }
+
+    pub(super) fn confirm_request(&self, stamp: u64) -> ReplicaRequest {
+        ReplicaRequest::Confirm {
+            slot: Slot::of(self.grain),
+            stamp,
+            grains: vec![(self.grain, self.ballot)],
+            group: None,
         }
     }
 

@@ -6,6 +6,7 @@
 use granary_core::id::{HostId, Seq};
 use granary_core::time::Time;
 
+use super::window::Point;
 use super::{Output, Phase, Proposer};
 use crate::replication::messages::{Accepted, CommitHash, GrainState, Payload, Proposal, ReplicaRequest};
 use crate::replication::mutation::Mutation;
@@ -123,6 +124,17 @@ impl Proposer {
         for proposal in missing {
             self.send_accept(now, to, proposal, out);
         }
+    }
+}
+
+/// Has a replica accept a state that it already holds.
+pub(super) fn same(state: Point) -> Proposal {
+    Proposal {
+        seq: state.seq,
+        prev_hash: [0; 16],
+        hash: state.hash,
+        deletes: state.deleted,
+        payload: Payload::Same,
     }
 }
 

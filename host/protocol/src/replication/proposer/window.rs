@@ -28,6 +28,8 @@ pub(super) struct Progress {
     pub(super) acked: Option<Seq>,
     /// Whether the replica needs the whole state.
     pub(super) wants_image: bool,
+    /// Whether a handover has given the replica a commit of another chain.
+    pub(super) has_diverged: bool,
     /// Up to which commit the replica was last sent missing ones, and when.
     resent: Option<(Seq, Time)>,
     /// The last large payload sent to the replica, and when it should have arrived.
@@ -89,7 +91,7 @@ impl Window {
             return None;
         }
         let progress = self.replicas.or_default(from);
-        progress.acked = progress.acked.max(Some(seq));
+        (progress.acked, progress.has_diverged) = (progress.acked.max(Some(seq)), false);
         if progress.acked >= Some(seq) {
             progress.wants_image = false;
         }
@@ -131,6 +133,13 @@ impl Window {
         let (seq, hash) = have.map_or((Seq(0), [0; 16]), |last| (last.seq, last.hash));
         let next = self.entry(seq.next())?;
         (next.proposal.prev_hash == hash).then_some(next.proposal.seq)
+    }
+
+    /// Notes the provisional commit that a replica has, unless it has acknowledged one of this chain since.
+    pub(super) fn note_provisional(&mut self, host: HostId, commit: Accepted) {
+        let is_foreign = commit.seq >= self.base.seq && self.hash_at(commit.seq) != Some(commit.hash);
+        let progress = self.replicas.or_default(host);
+        progress.has_diverged = is_foreign && progress.acked.is_none();
     }
 
     /// Notes whether a replica needs the whole state.

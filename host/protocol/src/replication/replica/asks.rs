@@ -69,7 +69,7 @@ impl Replica {
                 if matches!(ask, ReplicaRequest::Confirm { group: None, .. }) {
                     self.hurry();
                 }
-                let answer = self.confirm_all(now, from, n, admitted, ask);
+                let answer = self.confirm_all(now, from, n, admitted, ask, out);
                 let message = answer.map(|answer| Message::Answer { n, answer });
                 out.extend(message.map(|message| Output::Send { to: from, message }));
                 return;
@@ -155,7 +155,10 @@ impl Replica {
         else {
             return;
         };
-        let accepted = register.accepted;
+        let accepted = register.accepted.map(|last| match self.is_vote(grain, &last) {
+            true => last,
+            false => last.provisional_at(self.me),
+        });
         // The register may have gone on since the state was read.
         let state = state.filter(|state| accepted.is_some_and(|last| last.hash == state.hash));
         let answer = ReplicaResponse::Promise {
@@ -253,6 +256,7 @@ impl Replica {
             self.floor = self.floor.max(Some(floor));
             self.persist(ReplicaRecord::Forget { grain, floor }, out);
         }
+        self.unmark(grain, out);
     }
 
     /// Drops the promises that nobody needs: of grains that were asked for and never written.
@@ -269,10 +273,19 @@ impl Replica {
         unused.into_iter().for_each(|grain| self.drop_register(grain, out));
     }
 
-    pub(super) fn confirm(&mut self, now: Time, grain: GrainId, ballot: Ballot) -> Result<(), NackReason> {
+    pub(super) fn confirm(
+        &mut self,
+        now: Time,
+        grain: GrainId,
+        ballot: Ballot,
+        out: &mut Vec<Output>,
+    ) -> Result<(), NackReason> {
         self.check_room(grain)?;
         let mut register = self.read(grain).unwrap_or_default();
         register.confirms(self.floor, ballot)?;
+        if !self.marks.grains.is_empty() && register.accepted.is_some_and(|last| last.ballot == ballot) {
+            self.unmark(grain, out);
+        }
         register.hear(ballot, now.plus_nanos(self.limits.lease_nanos));
         self.write(grain, register);
         Ok(())

@@ -13,8 +13,8 @@ use std::ops::Bound;
 use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::time::Time;
 
-use super::Replica;
 use super::repair::digest;
+use super::{Output, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::epochs::Displaced;
 use crate::replication::messages::{NackReason, ReplicaRequest, ReplicaResponse};
@@ -46,6 +46,7 @@ impl Replica {
         n: ConfigNumber,
         admitted: Result<(), NackReason>,
         ask: ReplicaRequest,
+        out: &mut Vec<Output>,
     ) -> Option<ReplicaResponse> {
         match ask {
             ReplicaRequest::Confirm {
@@ -56,7 +57,7 @@ impl Replica {
             } => {
                 let (asked, mut good, mut refused) = (grains.len(), Vec::new(), Vec::new());
                 for (grain, ballot) in grains.into_iter().take(self.limits.page) {
-                    match admitted.and_then(|()| self.confirm(now, grain, ballot)) {
+                    match admitted.and_then(|()| self.confirm(now, grain, ballot, out)) {
                         Ok(()) => good.push((grain, ballot)),
                         Err(refusal) => refused.push((grain, ballot, refusal)),
                     }

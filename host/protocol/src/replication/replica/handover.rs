@@ -12,7 +12,8 @@
 //! hears of its commits.
 //!
 //! A copied commit keeps the ballot under which it was accepted. A commit that no quorum had accepted may so become the
-//! choice of one, as if the activation's Accept had arrived there, too.
+//! choice of one, as if the activation's Accept had arrived there, too. If that Accept would have been refused, the
+//! copy is only [provisional](super::provisional).
 //!
 //! Source: Lamport, Malkhi, Zhou, *Vertical Paxos and primary-backup replication* (2009): the old configuration is read
 //! and closed before the new one serves.
@@ -20,11 +21,13 @@
 //! **Not here:** which configuration is next (`configuration`), when requests are sent (`transfers.rs`),
 //! reading states (the driver).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 
 use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::time::Time;
 
+use super::provisional::Listing;
 use super::{Output, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::body::Body;
@@ -46,6 +49,12 @@ pub(super) struct Install {
     /// Grains of which a source knows more than this replica.
     found: BTreeMap<GrainId, Found>,
     floor: Option<Ballot>,
+    /// The other sources' listings, until enough are heard.
+    listings: BTreeMap<HostId, Listing>,
+    /// Whether this replica's own registers are among those of the sources.
+    has_registers: bool,
+    /// Provisional copies, each waiting for the ticket of its mark.
+    deferred: VecDeque<(u64, GrainId, Found, Option<Body>)>,
     /// The ticket of the record that ends the takeover.
     served: Option<u64>,
 }
@@ -58,6 +67,9 @@ struct Found {
     /// Replicas that have the commit.
     at: Vec<HostId>,
     holder: Option<Holder>,
+    /// The highest promise of a source that has not voted for the commit, and of any source. A floor counts as one.
+    dissent: Option<Ballot>,
+    fence: Option<Ballot>,
 }
 
 impl Install {
@@ -135,6 +147,9 @@ impl Replica {
             is_late,
             found: BTreeMap::new(),
             floor: None,
+            listings: BTreeMap::new(),
+            has_registers: is_source && !is_stale,
+            deferred: VecDeque::new(),
             served: None,
         });
         self.advance_install(out);
@@ -192,6 +207,9 @@ impl Replica {
     fn listed(&mut self, now: Time, from: HostId, floor: Option<Ballot>, heads: &[GrainHead], out: &mut Vec<Output>) {
         let Some(install) = &mut self.install else { return };
         install.floor = install.floor.max(floor);
+        let listing = install.listings.entry(from).or_default();
+        listing.floor = listing.floor.max(floor);
+        listing.heads.extend_from_slice(heads);
         for head in heads {
             let is_known = |own: Register| {
                 let knows_holder = own.holder.is_some() || head.holder.is_none();
@@ -216,7 +234,9 @@ impl Replica {
         if Some(accepted) < found.accepted || !install.requests.take_state(grain) {
             return;
         }
-        found.accepted = Some(accepted);
+        if found.accepted.replace(accepted) != Some(accepted) {
+            found.dissent = found.fence;
+        }
         let found = found.clone();
         self.take_over(grain, &found, Some(body), out);
         self.advance_install(out);
@@ -244,16 +264,17 @@ impl Replica {
                 out.push(Output::Behind(n));
             }
         }
-        let first = after.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
+        let first = after.map_or(Bound::Unbounded, Bound::Excluded);
         // Grains from before the sources are left over: deleted ones would come back.
         let is_stale = self.ready.is_none_or(|ready| ready < oldest);
         let mut rest = self.read_from(first).filter(|_| !is_stale);
         let heads: Vec<_> = rest
             .by_ref()
             .take(self.limits.page)
-            .map(|(grain, register)| head(grain, &register, now))
+            .flat_map(|(grain, register)| self.with_mark(head(grain, &register, now)))
             .collect();
-        let (slot, floor, more) = (self.slot, self.floor, rest.next().is_some());
+        // The sources have taken a stale floor over. In an empty listing it would make every grain below it provisional.
+        let (slot, floor, more) = (self.slot, self.floor.filter(|_| !is_stale), rest.next().is_some());
         drop(rest);
         let message = Message::Handover(Handover::Sealed {
             slot,
@@ -276,6 +297,8 @@ impl Replica {
             if !install.has_heard_enough() {
                 return;
             }
+            self.weigh_listings();
+            let Some(install) = &mut self.install else { return };
             let mut missing = BTreeMap::new();
             let mut known = Vec::new();
             for (grain, found) in &install.found {
@@ -296,7 +319,8 @@ impl Replica {
                 self.take_over(grain, &found, None, out);
             }
         }
-        let Some(install) = self.install.as_mut().filter(|install| install.requests.is_done()) else {
+        let is_done = |install: &&mut Install| install.requests.is_done() && install.deferred.is_empty();
+        let Some(install) = self.install.as_mut().filter(is_done) else {
             return;
         };
         let (n, floor) = (install.requests.n, install.floor);
@@ -307,8 +331,46 @@ impl Replica {
         }
     }
 
+    /// Notes for each grain which promises stand against its highest commit.
+    fn weigh_listings(&mut self) {
+        let Some(mut install) = self.install.take() else { return };
+        let mut listings = std::mem::take(&mut install.listings);
+        listings.retain(|host, _| install.requests.has_listed(*host));
+        let registers = || self.grains.iter_from(Bound::Unbounded);
+        if install.has_registers {
+            let heads = registers().flat_map(|(grain, register)| self.with_mark(head(grain, &register, Time(0))));
+            let (heads, floor) = (heads.collect(), self.floor);
+            listings.insert(self.me, Listing { heads, floor });
+        }
+        let dissent = |grain, commit| listings.values().filter_map(|it| it.dissent(grain, commit)).max();
+        // A vote of the old configuration is no better than a copy: the new one may have a smaller quorum.
+        for (grain, Register { accepted, .. }) in registers() {
+            if accepted.is_some_and(|own| dissent(grain, accepted) > Some(own.ballot)) {
+                install.found.entry(grain).or_default();
+            }
+        }
+        for (grain, found) in &mut install.found {
+            found.dissent = dissent(*grain, found.accepted.max(self.register(*grain).1));
+            found.fence = dissent(*grain, None);
+        }
+        self.install = Some(install);
+    }
+
     /// Takes over the promise and commit found of a grain.
     fn take_over(&mut self, grain: GrainId, found: &Found, body: Option<Body>, out: &mut Vec<Output>) {
+        let commit = found.accepted.max(self.register(grain).1);
+        let outranks = |dissent: &Ballot| self.may_mark && commit.is_some_and(|commit| *dissent > commit.ballot);
+        let Some(dissent) = found.dissent.filter(outranks) else {
+            return self.install_register(grain, found, body, out);
+        };
+        // Marks are in the journal and states in the log, so a crash could otherwise keep the copy without its mark.
+        let ticket = self.mark(grain, dissent, out);
+        if let Some(install) = &mut self.install {
+            install.deferred.push_back((ticket, grain, found.clone(), body));
+        }
+    }
+
+    fn install_register(&mut self, grain: GrainId, found: &Found, body: Option<Body>, out: &mut Vec<Output>) {
         let (promised, accepted) = (found.promised, found.accepted);
         let mut register = self.read(grain).unwrap_or_default();
         let before = (register.promised, register.accepted);
@@ -331,6 +393,12 @@ impl Replica {
 
     /// Installing -> ready to serve, when all of it is durable.
     pub(super) fn finish_install(&mut self, persisted: u64, out: &mut Vec<Output>) {
+        while let Some(install) = &mut self.install
+            && let Some((_, grain, found, body)) = install.deferred.pop_front_if(|(ticket, ..)| *ticket <= persisted)
+        {
+            self.install_register(grain, &found, body, out);
+            self.advance_install(out);
+        }
         let done = |install: &Install| install.served.is_some_and(|ticket| ticket <= persisted);
         if let Some(install) = self.install.take_if(|install| done(install)) {
             let n = install.requests.n;

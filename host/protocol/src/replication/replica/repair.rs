@@ -40,6 +40,8 @@ pub enum RepairEvent {
     /// The replica has promised a higher ballot than its peers' states of these grains have, so it cannot copy them. The
     /// grain's activation must send its state ([`Replica::request_state`]), or a new activation must if there is none.
     Blocked(Vec<GrainId>),
+    /// These grains are provisional here, and only a new activation can end that.
+    Provisional(Vec<GrainId>),
     /// The replica has everything that was committed when its peers were listed.
     Current,
 }

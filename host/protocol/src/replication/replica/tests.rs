@@ -2,6 +2,7 @@
 
 mod groups;
 mod handover;
+mod provisional;
 mod repair;
 
 use granary_core::id::{Ballot, Seq};
@@ -70,6 +71,7 @@ impl World {
             Output::Serving(n) => format!("serving {n}"),
             Output::Behind(n) => format!("behind {n}"),
             Output::Repair(RepairEvent::Blocked(grains)) => format!("blocked {}", grains.len()),
+            Output::Repair(RepairEvent::Provisional(grains)) => format!("activate {}", grains.len()),
             Output::Repair(event) => format!("{event:?}").to_lowercase(),
         })
     }

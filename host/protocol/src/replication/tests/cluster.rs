@@ -3,6 +3,7 @@
 //! This is no simulator: a few runs show that what has to happen does happen once time goes by.
 
 mod groups;
+mod provisional;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,7 @@ use granary_core::id::HostId;
 use granary_core::time::Time;
 
 use super::*;
+use crate::format_level::FormatLevel;
 use crate::replication::mutation::Rules;
 use crate::replication::proposer;
 use crate::replication::proposers::Proposers;
@@ -44,7 +46,8 @@ struct Cluster {
 impl Cluster {
     fn new(seed: u64) -> Cluster {
         let hosts = (1..=4).map(host).map(|at| {
-            let replicas = Replicas::new(at, replica::Limits::default(), Rules::default());
+            let mut replicas = Replicas::new(at, replica::Limits::default(), Rules::default());
+            replicas.set_format_level(FormatLevel::NEWEST);
             let proposers = Proposers::new(at, 1, proposer::Limits::default(), Rules::default());
             (
                 at,

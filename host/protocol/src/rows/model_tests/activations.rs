@@ -8,6 +8,7 @@ use std::sync::Arc;
 use granary_core::system::{Contest, Row, Stance, UniqueValue};
 
 use super::history::{Id, Makes, Version};
+use super::hosts::Register;
 use super::plans::{hosts_of, shard};
 use super::turns::Turn;
 use super::world::World;
@@ -77,16 +78,20 @@ impl World {
         let mut heads = Vec::new();
         for host in servers {
             self.hosts[host].registers[grain].promised = self.last_ballot;
-            heads.push(self.hosts[host].registers[grain].accepted);
+            let register = self.hosts[host].registers[grain];
+            let rank = |(ballot, id)| (register.vote().map_or((0, host), |_| (ballot, 0)), id);
+            heads.push(register.accepted.map(rank));
         }
         let head = heads.iter().copied().max().flatten();
-        self.history.takeovers[grain].push((self.last_ballot, head.map(|(_, id)| id)));
         let activation = Activation {
             grain,
             slot,
             chain: vec![head.map(|(_, id)| id)],
             acked: BTreeMap::new(),
-            committed: heads.iter().all(|it| *it == head).then_some(0),
+            committed: heads
+                .iter()
+                .all(|it| *it == head && it.is_none_or(|it| it.0.0 > 0))
+                .then_some(0),
             in_flight: 0,
             has_written_row: false,
             turn: None,
@@ -147,6 +152,25 @@ impl World {
         }
     }
 
+    /// One step towards the end of a replica's mark.
+    pub(super) fn vouch(&mut self, host: usize, grain: usize) {
+        let register = self.hosts[host].registers[grain];
+        let is_able = |ballot: &u64| *ballot >= register.promised && self.activations[ballot].last().is_some();
+        let Some(ballot) = self.ballots_of(grain).pop().filter(is_able) else {
+            return self.activate(grain);
+        };
+        let Activation { slot, chain, .. } = &self.activations[&ballot];
+        let registers = hosts_of(&slot.replicas).map(|host| self.hosts[host].registers[grain]);
+        let may_follow = |it: &Register| it.mark.is_none() || chain.contains(&it.accepted.map(|(_, id)| id));
+        if registers.filter(may_follow).count() < slot.replicas.quorum() {
+            self.activations.remove(&ballot);
+        } else if self.activations[&ballot].committed.is_some() && register.accepted.is_some_and(|it| it.0 == ballot) {
+            self.hosts[host].registers[grain].mark = None;
+        } else {
+            self.replicate(ballot);
+        }
+    }
+
     /// The position that a replica gets next, and whether as a copy of the whole state.
     fn next_for(&mut self, ballot: u64, host: usize, servers: &[usize]) -> Option<(usize, bool)> {
         let (is_trimmed, seals, peer) = (self.chance(6), self.chance(16), *self.rng.choose(servers)?);
@@ -161,7 +185,8 @@ impl World {
         let own_position = |host| position(host).filter(|_| accepted(host).is_some_and(|it| it.0 == ballot));
         let (last, committed) = (activation.chain.len() - 1, activation.committed.unwrap_or(0));
         // An activation whose quorum has agreed rarely writes anything back.
-        if last == 0 && activation.committed.is_some() && !seals {
+        let is_marked = self.hosts[host].registers[activation.grain].mark.is_some();
+        if last == 0 && activation.committed.is_some() && !seals && !is_marked {
             return None;
         }
         let copied = match position(host) {

@@ -39,7 +39,7 @@ impl World {
 /// The kinds of violations that a case has with any seed. At first all replicas have a row of zeros.
 fn violations(plan: &'static [Stage], case: fn(&mut World)) -> Vec<String> {
     let run = |seed| {
-        let mut world = World::new(seed, plan, &[], None);
+        let mut world = World::new(seed, plan, &[]);
         world.activate(0);
         world.set(0, 0);
         world.only(&[0, 1, 2], &[Replicate]);

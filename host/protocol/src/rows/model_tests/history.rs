@@ -57,8 +57,6 @@ pub(super) struct History {
     acknowledged: [usize; GRAINS],
     /// The highest commit that a quorum has accepted under one ballot.
     pub(super) decided: [Option<Accepted>; GRAINS],
-    /// The ballot of each activation, and the commit that it has found.
-    pub(super) takeovers: [Vec<(u64, Option<Id>)>; GRAINS],
     /// What each host has accepted last, by grain, configuration and ballot.
     votes: BTreeMap<(usize, u64, u64), BTreeMap<usize, Id>>,
     /// How many entries pages had to have.
@@ -162,13 +160,6 @@ impl History {
     pub(super) fn is_ahead(&self, id: Id) -> bool {
         let Version { grain, prev, .. } = &self.versions[id];
         self.chain(*prev).any(|it| self.chosen[*grain].last() == Some(&it))
-    }
-
-    /// Whether a commit is not chosen, and an activation with a higher ballot has begun without it.
-    pub(super) fn is_outranked(&self, (ballot, id): Accepted) -> bool {
-        let has_it = |found| self.chain(found).any(|it| it == id);
-        let mut takeovers = self.takeovers[self.versions[id].grain].iter();
-        !self.is_chosen(id) && takeovers.any(|&(later, found)| later > ballot && !has_it(found))
     }
 
     /// Notes that a serving replica of `slot` has accepted a commit.

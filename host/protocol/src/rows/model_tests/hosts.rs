@@ -9,7 +9,7 @@ use granary_core::commit::{Commit, NOTHING};
 use super::history::{Accepted, Makes};
 use super::plans::{GRAINS, NAMES, SHARDS, Stage, host_id, hosts_of, shard};
 use super::store::Store;
-use super::world::{Gap, World};
+use super::world::World;
 use crate::configuration::config::{ConfigNumber, SlotReplicas};
 use crate::rows::quorums::Standing;
 use crate::rows::record::Content;
@@ -20,6 +20,14 @@ use crate::slot::Slot;
 pub(super) struct Register {
     pub(super) promised: u64,
     pub(super) accepted: Option<Accepted>,
+    /// Set while the grain is provisional: a commit below this ballot is no vote.
+    pub(super) mark: Option<u64>,
+}
+
+impl Register {
+    pub(super) fn vote(&self) -> Option<Accepted> {
+        self.accepted.filter(|it| Some(it.0) >= self.mark)
+    }
 }
 
 #[derive(Default)]
@@ -33,7 +41,7 @@ struct Replica {
 #[derive(Default)]
 struct Install {
     heard: BTreeSet<usize>,
-    found: [Register; GRAINS],
+    listed: [Vec<Register>; GRAINS],
     /// Once enough sources are heard, the grains that are still to be copied.
     missing: Option<Vec<usize>>,
 }
@@ -80,7 +88,9 @@ impl Host {
         let sealed = seals.filter(|_| Rule::ReportSeal.holds()).max().unwrap_or_default();
         let is_installing = |grain: &usize| {
             let slot = &self.stage.shards[shard(*grain)];
-            slot.replicas.position(host_id(host)).is_some() && self.replicas[shard(*grain)].ready != Some(slot.since)
+            let is_provisional = self.registers[*grain].mark.is_some() && Rule::ReportProvisional.holds();
+            let is_ready = self.replicas[shard(*grain)].ready == Some(slot.since) && !is_provisional;
+            slot.replicas.position(host_id(host)).is_some() && !is_ready
         };
         let installing = (0..GRAINS).filter(is_installing).map(|it| Slot::of(NAMES[it].id()));
         Standing {
@@ -203,24 +213,48 @@ impl World {
                 // The slot's floor refuses the ballot itself, too.
                 self.hosts[host].registers[grain] = Register {
                     promised: ballot + 1,
-                    accepted: None,
+                    ..Register::default()
                 };
             }
         }
     }
 
-    /// One step of a takeover: lists a source, copies a grain, or begins to serve.
+    /// A provisional grain of a slot that the host serves.
+    fn provisional(&self, host: usize, shard: usize) -> Option<usize> {
+        let host = &self.hosts[host];
+        let serves = host.serves(shard, &host.stage.shards[shard]);
+        grains_of(shard).find(|grain| serves && host.registers[*grain].mark.is_some())
+    }
+
+    pub(super) fn is_provisional(&self, host: usize) -> bool {
+        (0..SHARDS).any(|shard| self.provisional(host, shard).is_some())
+    }
+
+    /// One step of a takeover: lists a source, copies a grain, begins to serve, or works on a mark.
     pub(super) fn install(&mut self, host: usize, shard: usize) {
         let slot = &self.hosts[host].stage.shards[shard];
         let Some(mut install) = self.hosts[host].replicas[shard].install.take() else {
+            if let Some(grain) = self.provisional(host, shard).filter(|_| self.is_calm || self.chance(8)) {
+                self.vouch(host, grain);
+            }
             return;
         };
         match install.missing.as_mut().map(Vec::pop) {
             None => self.list(host, shard, &mut install),
             Some(Some(grain)) => {
-                let (found, own) = (install.found[grain], &mut self.hosts[host].registers[grain]);
-                own.promised = own.promised.max(found.promised);
-                if let Some(accepted) = found.accepted.filter(|_| found.accepted > own.accepted) {
+                let (listed, own) = (&mut install.listed[grain], &mut self.hosts[host].registers[grain]);
+                listed.push(*own);
+                let found = listed.iter().filter_map(|it| it.accepted).max();
+                let dissent = listed
+                    .iter()
+                    .filter(|it| it.vote() != found)
+                    .map(|it| it.promised)
+                    .max();
+                if found.is_some_and(|it| dissent > Some(it.0)) && Rule::Provisional.holds() {
+                    own.mark = own.mark.max(dissent);
+                }
+                own.promised = listed.iter().map(|it| it.promised).max().unwrap();
+                if let Some(accepted) = found.filter(|_| found > own.accepted) {
                     self.store(host, accepted, true);
                 }
             }
@@ -228,10 +262,8 @@ impl World {
                 for grain in grains_of(shard) {
                     self.hosts[host].sweep(grain);
                     // It counts for each ballot under which it has accepted its commit.
-                    let (logged, accepted) = (
-                        self.hosts[host].logged[grain],
-                        self.hosts[host].registers[grain].accepted,
-                    );
+                    let (logged, accepted) = (self.hosts[host].logged[grain], self.hosts[host].registers[grain].vote());
+                    let logged = logged.filter(|it| Some(it.0) >= self.hosts[host].registers[grain].mark);
                     for accepted in accepted.and(logged).into_iter().chain(accepted) {
                         self.history.vote(slot, host, accepted);
                     }
@@ -261,9 +293,7 @@ impl World {
             replica.sealed = n;
             install.heard.insert(peer);
             for grain in grains_of(shard).filter(|_| replica.ready >= Some(oldest)) {
-                let found = &mut install.found[grain];
-                found.promised = found.promised.max(registers[grain].promised);
-                found.accepted = found.accepted.max(registers[grain].accepted);
+                install.listed[grain].push(registers[grain]);
             }
         }
         // A late replica needs one peer. Any other counts itself, if it is a source.
@@ -280,13 +310,5 @@ impl World {
             return;
         }
         install.missing = Some(grains_of(shard).collect());
-        for grain in grains_of(shard).filter(|_| self.gap != Some(Gap::OutrankedCopy)) {
-            if install.found[grain]
-                .accepted
-                .is_some_and(|it| self.history.is_outranked(it))
-            {
-                install.found[grain].accepted = self.history.decided[grain];
-            }
-        }
     }
 }

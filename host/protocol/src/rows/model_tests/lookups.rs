@@ -108,6 +108,7 @@ impl World {
                     .content
                     .clone(),
                 Verdict::Absent => Content::None,
+                Verdict::Open if round.is_covering() && !round.quorums().serves_grain(&NAMES[grain]) => return None,
                 Verdict::Open if Rule::Quorum.holds() || !round.is_covering() => self.read(grain)?,
                 Verdict::Open => {
                     let newest = round.answers.iter().filter_map(|(_, it)| it[grain].accepted).max();

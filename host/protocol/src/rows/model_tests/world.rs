@@ -9,14 +9,6 @@ use super::history::History;
 use super::hosts::Host;
 use super::plans::{GRAINS, HOSTS, LAYOUTS, SHARDS, Stage};
 
-/// A situation in which the rules are known to fail. The world avoids it, by using the oracle, unless a test asks for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Gap {
-    /// A handover copies a commit that is not chosen, although a later activation has taken over without it. A quorum
-    /// then has it under one ballot, and that activation can still overwrite it.
-    OutrankedCopy,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Event {
     Replicate,
@@ -42,7 +34,6 @@ pub(super) enum Event {
 
 pub(super) struct World {
     pub(super) rng: Rng,
-    pub(super) gap: Option<Gap>,
     pub(super) is_calm: bool,
     /// Each event as often as its weight says.
     events: Vec<Event>,
@@ -62,7 +53,7 @@ pub(super) struct World {
 
 impl World {
     /// Each run changes the weights, so that some have much of what is rare in others.
-    pub(super) fn new(seed: u64, plan: &'static [Stage], weights: &[(Event, usize)], gap: Option<Gap>) -> World {
+    pub(super) fn new(seed: u64, plan: &'static [Stage], weights: &[(Event, usize)]) -> World {
         let mut rng = Rng::new(seed);
         let mut factor = |event| *rng.choose(&[usize::from(event < Event::Delete), 1, 1, 2, 4]).unwrap();
         let events = weights
@@ -72,7 +63,6 @@ impl World {
             events: events.collect(),
             pace: *rng.choose(&[2, 3, 6]).unwrap(),
             rng,
-            gap,
             is_calm: false,
             plan,
             current: 0,
@@ -146,7 +136,7 @@ impl World {
             let has_heard = stage.holders.iter().all(|host| self.hosts[*host].stage.n == stage.n);
             if self.current > 0 && !stage.settles {
                 self.reconfigure();
-            } else if has_heard {
+            } else if has_heard && !stage.holders.iter().any(|host| self.is_provisional(*host)) {
                 let hosts = stage.holders.iter();
                 return hosts.for_each(|host| (0..GRAINS).for_each(|grain| self.hosts[*host].sweep(grain)));
             }

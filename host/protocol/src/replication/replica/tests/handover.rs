@@ -5,7 +5,7 @@ use crate::replication::messages::GrainHead;
 use crate::replication::requests::Request;
 
 impl World {
-    fn seal(&mut self, from: u8, n: u64, oldest: u64, expect: &[&str]) {
+    pub(super) fn seal(&mut self, from: u8, n: u64, oldest: u64, expect: &[&str]) {
         let (slot, n, oldest) = (Slot::of(GRAIN), ConfigNumber(n), ConfigNumber(oldest));
         self.hand(
             from,
@@ -90,6 +90,8 @@ fn a_new_replica_hears_enough_old_ones_pulls_the_highest_and_then_serves() {
     world.hand(3, pulled(accepted(1, 1, 1)), &[]);
     world.hand(4, pulled(accepted(2, 2, 2)), &[]);
     world.ask(1, 2, prepare(ballot(5), false), &["1 <- nack installing"]);
+    // Host 3 has promised more, so the copy follows its mark.
+    world.sync(&[]);
     world.sync(&["serving 2"]);
     assert_eq!(
         world.replica.register(GRAIN),
