@@ -38,6 +38,7 @@ fn every_host_finds_watches_and_guards_the_same_rows() {
     lists::follow_their_first_page(hosts);
     deploys::a_new_unique_index_lists_duplicates(hosts);
     deploys::a_dry_run_finds_values_that_would_collide(hosts);
+    deploys::a_dry_run_predicts_the_duplicates_of_an_import(hosts);
     deploys::a_deleted_type_leaves_no_row(hosts);
     deploys::change_indexes_under_load(hosts);
 }

@@ -68,6 +68,7 @@ fn a_new_unique_index_is_complete_once_its_duplicates_are_gone() {
 fn a_dry_run_finds_unique_values_that_would_collide() {
     let hosts = [Host::start()];
     deploys::a_dry_run_finds_values_that_would_collide(&hosts);
+    deploys::a_dry_run_predicts_the_duplicates_of_an_import(&hosts);
     // No grain has the value yet that both of these would get.
     let members = Members::deployed(&hosts, "twins");
     members.set("left", Some("ann "), "red", 1);

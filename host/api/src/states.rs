@@ -7,6 +7,9 @@ reports! {
         #[serde(default)]
         pub tasks_killed: u64,
         pub failures: Vec<ImportFailure>,
+        /// In a dry run of a type with unique indexes, one for each line that would be written.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub unique: Vec<LineValues>,
     }
 }
 
@@ -16,6 +19,21 @@ responses! {
         pub line: u64,
         #[serde(flatten)]
         pub grain: GrainFailure,
+    }
+
+    /// The unique values that a line would give its grain.
+    pub struct LineValues {
+        pub line: u64,
+        pub key: String,
+        pub values: Vec<LineValue>,
+    }
+
+    pub struct LineValue {
+        pub index: String,
+        /// The same for equal values of one index.
+        pub digest: String,
+        /// The key of the grain that has the value now.
+        pub holder: Option<String>,
     }
 
     /// The failure of one grain among many.

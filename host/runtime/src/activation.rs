@@ -47,7 +47,7 @@ pub use jobs::copy_read::{CopyRead, read_commit, read_copy, saved_copy};
 pub(crate) use jobs::effects::message_to;
 pub use jobs::image::{GrainImage, SavedState, StateFormat};
 pub use jobs::image::{read_image, save_image};
-pub use jobs::row::TriedValues;
+pub use jobs::row::{TriedValues, WantedValue, wanted_values};
 pub(crate) use jobs::stateless::run_stateless;
 pub(crate) use jobs::translate::{adapt_to_host, by_position};
 #[doc(hidden)]

@@ -66,7 +66,9 @@ fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
             "--yes",
             "--json",
         ];
+        let predicted = granary(host, &[&words[..], &["--dry-run"]].concat());
         let ended = granary(host, &words);
+        assert_eq!(predicted.expect(code).stdout, ended.stdout);
         let report: Value = serde_json::from_str(&ended.expect(code).stdout).unwrap();
         (
             ["replaced", "recreated", "deleted", "failed"].map(|it| report[it].clone()),
@@ -87,18 +89,9 @@ fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
     // These two are in different batches.
     name("k000", 998);
     name("k269", 0);
-    granary(
-        host,
-        &[
-            "import",
-            "member",
-            export.to_str().unwrap(),
-            "--overwrite",
-            "--jobs",
-            "1",
-        ],
-    )
-    .ok();
+    let import = ["import", "member", export.to_str().unwrap(), "--overwrite", "--jobs=1"];
+    granary(host, &[&import[..], &["--dry-run"]].concat()).ok();
+    granary(host, &import).ok();
     assert_eq!(rows(), before);
 
     // A swap cannot be undone one grain at a time.
@@ -108,6 +101,9 @@ fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
     let (counts, errors) = restore(1);
     assert_eq!(counts, [268, 0, 0, 2]);
     assert!(errors.contains("`member/k002` already has") && errors.contains("delete that grain first"));
+    members.delete("k002");
+    assert_eq!(restore(0).0, [269, 1, 0, 0]);
+    assert_eq!(rows(), before);
 }
 
 #[test]
@@ -129,12 +125,14 @@ fn a_restore_that_fails_names_the_grain_that_is_still_in_the_way() {
     set("a", "cyd", "");
     set("b", "ann", "");
     set("new", "dan", "first");
-    let ended = granary(host, &["restore", "--type", "member", "--at", &then, "--yes"]);
-    let errors = &ended.expect(1).stderr;
-    assert!(
-        errors.contains("`member/new` already has") && !errors.contains("member/b"),
-        "{errors}"
-    );
+    for mode in ["--dry-run", "--yes"] {
+        let ended = granary(host, &["restore", "--type", "member", "--at", &then, mode]);
+        let errors = &ended.expect(1).stderr;
+        assert!(
+            errors.contains("`member/new` already has") && !errors.contains("member/b"),
+            "{errors}"
+        );
+    }
 }
 
 #[test]

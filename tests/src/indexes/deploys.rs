@@ -197,6 +197,58 @@ pub fn a_dry_run_finds_values_that_would_collide(hosts: &[Host]) {
     );
     // It has claimed nothing.
     members.set("late", Some("bob"), "red", 1);
+
+    // No grain has these values yet, and in a cluster most pairs are tried on two hosts.
+    for pair in 0..20 {
+        members.set(&format!("left-{pair}"), Some(&format!(" n{pair}")), "red", 1);
+        members.set(&format!("right-{pair}"), Some(&format!("n{pair} ")), "red", 1);
+    }
+    // A host tries its own replicas, which may lag for a moment.
+    wait::until_equal("one of each pair fails", json!([44, 22]), || {
+        let report = members.try_second();
+        json!([report["checked"], report["failed"]])
+    });
+}
+
+/// The dry run of an import refuses the same lines as the import.
+pub fn a_dry_run_predicts_the_duplicates_of_an_import(hosts: &[Host]) {
+    let (source, members) = (Members::deployed(hosts, "source"), Members::deployed(hosts, "imported"));
+    source.set("template", Some("NAME"), "red", 1);
+    let state = source.state("template").to_string();
+    for key in ["stays", "keeps", "moves", "left", "right"] {
+        members.set(key, Some(key), "red", 1);
+    }
+    let mut lines = vec![
+        ("a", "stays"),
+        ("b", "keeps"),
+        ("c", "moves"),
+        ("d", "twice"),
+        ("left", "right"),
+    ];
+    // The rest is in another batch.
+    let fillers = Vec::from_iter((0..128).map(|number| format!("f{number}")));
+    lines.extend(fillers.iter().map(|key| (&**key, &**key)));
+    lines.extend([("keeps", "keeps"), ("moves", "away"), ("e", "twice"), ("right", "left")]);
+    let line =
+        |(key, name): &(&str, &str)| format!("{{\"key\":\"{key}\",\"state\":{}}}\n", state.replace("NAME", name));
+    let file = hosts[0].scratch().join("import.jsonl");
+    std::fs::write(&file, String::from_iter(lines.iter().map(line))).expect("the scratch directory is writable");
+    let import = ["import", "imported", file.to_str().expect("a UTF-8 path"), "--jobs=1"];
+    for (flags, expected) in [
+        (&["--dry-run"][..], &["a", "b", "c", "e"][..]),
+        (&["--overwrite", "--dry-run"], &["a", "b", "left", "e", "right"]),
+        (&["--overwrite"], &["a", "b", "left", "e", "right"]),
+    ] {
+        let ended = crate::cli::granary(&hosts[0], &[&import[..], flags].concat());
+        let errors = &ended.expect(1).stderr;
+        let refused = errors.lines().filter(|line| line.ends_with("(duplicate)"));
+        let keys = Vec::from_iter(refused.filter_map(|line| line.split('"').nth(1)));
+        assert_eq!(keys, expected, "{flags:?}: {errors}");
+        assert!(
+            errors.contains("`imported/stays`") && errors.contains("`imported/d`"),
+            "{errors}"
+        );
+    }
 }
 
 /// A type that is deleted and deployed again starts without rows or taken values.

@@ -3,6 +3,7 @@
 //! The input is read twice: once to check all of it, so that a bad file changes nothing, and once to send it in batches.
 
 mod input;
+mod unique;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -38,7 +39,7 @@ pub(crate) struct Import {
     /// Accept an export that is incomplete, or from which lines were removed
     #[arg(long)]
     partial: bool,
-    /// Check that every state can be loaded, but change nothing
+    /// Check that every state can be loaded and that its unique values are free, but change nothing
     #[arg(long)]
     dry_run: bool,
     /// Number of batches to send concurrently
@@ -65,7 +66,7 @@ impl Import {
             progress.note(format_args!("granary: line {line}, key {key}: {detail} ({code})"));
         };
         // A line that is imported may free the unique value of another one, so those get further passes.
-        let mut duplicates = BTreeMap::new();
+        let (mut duplicates, mut values) = (BTreeMap::new(), Vec::new());
         let ended = loop {
             let (before, wanted) = (imported, BTreeSet::from_iter(duplicates.keys().copied()));
             let mut refused = BTreeMap::new();
@@ -73,6 +74,7 @@ impl Import {
                 let report = report?;
                 (imported, skipped) = (imported + report.imported, skipped + report.skipped);
                 killed += report.tasks_killed;
+                values.extend(report.unique);
                 for failure in report.failures {
                     if failure.grain.code == "duplicate" {
                         refused.insert(failure.line, failure);
@@ -94,9 +96,24 @@ impl Import {
                 break ended;
             }
         };
-        failed += duplicates.len() as u64;
-        duplicates.into_values().for_each(fail);
+        let predicted = unique::refusals(&self.kind, &values);
+        imported -= predicted.len() as u64;
+        failed += (duplicates.len() + predicted.len()) as u64;
+        duplicates.into_values().chain(predicted).for_each(fail);
         drop(progress);
+        self.print([total, imported, skipped, failed, killed]);
+        ended?;
+        match failed {
+            0 => Ok(()),
+            _ => Err(Failure::Refused(format!(
+                "{failed} of {} failed: correct the input and run the import again",
+                counted(total, "line")
+            ))),
+        }
+    }
+
+    fn print(&self, [total, imported, skipped, failed, killed]: [u64; 5]) {
+        let dry_run = self.dry_run;
         let counts = json!({ "total": total, "imported": imported, "skipped": skipped, "failed": failed, "tasks_killed": killed });
         let (grains, states) = (counted(total, "grain"), counted(total, "state"));
         self.format.print(counts, || match (dry_run, skipped) {
@@ -110,14 +127,6 @@ impl Import {
         if killed > 0 {
             let verb = if dry_run { "would kill" } else { "has killed" };
             note!("granary: overwriting {verb} {}", counted(killed, "unfinished task"));
-        }
-        ended?;
-        match failed {
-            0 => Ok(()),
-            _ => Err(Failure::Refused(format!(
-                "{failed} of {} failed: correct the input and run the import again",
-                counted(total, "line")
-            ))),
         }
     }
 }
@@ -151,9 +160,11 @@ fn send(client: &Client, path: &str, mut batch: Vec<Line>) -> Result<ImportRepor
             failure => failure,
         })?;
         let mut report: ImportReport = answer.read()?;
-        for refused in &mut report.failures {
-            let line = batch.get((refused.line as usize).wrapping_sub(1));
-            refused.line = line.map_or(0, |line| line.number);
+        let numbers = report.failures.iter_mut().map(|it| &mut it.line);
+        for number in numbers.chain(report.unique.iter_mut().map(|it| &mut it.line)) {
+            *number = batch
+                .get((*number as usize).wrapping_sub(1))
+                .map_or(0, |line| line.number);
         }
         let retries = report.failures.iter().any(|refused| refused.grain.retryable) && backoff.wait();
         // A chain of unique values within a batch then needs no further pass over the input.
@@ -167,6 +178,7 @@ fn send(client: &Client, path: &str, mut batch: Vec<Line>) -> Result<ImportRepor
         whole.skipped += report.skipped;
         whole.tasks_killed += report.tasks_killed;
         whole.failures.extend(failures);
+        whole.unique.extend(report.unique);
     }
     Ok(whole)
 }

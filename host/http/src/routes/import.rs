@@ -7,10 +7,10 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::Extension;
 use axum::response::{IntoResponse, Response};
-use granary_api::states::{GrainFailure, ImportFailure, ImportReport};
+use granary_api::states::{GrainFailure, ImportFailure, ImportReport, LineValue, LineValues};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType};
-use granary_runtime::activation::SavedState;
+use granary_runtime::activation::{SavedState, WantedValue};
 use granary_services::history::HistoryService;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -39,7 +39,7 @@ pub(super) async fn import(
     let lines = tokio::task::spawn_blocking(move || parse(&body, version)).await;
     let mut lines = lines.map_err(|_| CallFailure::stopped())??.into_iter();
     let (mut running, mut imported, mut skipped, mut failures) = (JoinSet::new(), 0, 0, Vec::new());
-    let mut tasks_killed = 0;
+    let (mut tasks_killed, mut unique) = (0, Vec::new());
     loop {
         for (number, key, state) in lines.by_ref().take(CONCURRENCY - running.len()) {
             let (service, grain) = (service.clone(), GrainName::new(kind.clone(), key));
@@ -49,20 +49,25 @@ pub(super) async fn import(
                     false => 0,
                 };
                 let result = match service.load_image(&grain, state).await {
-                    Ok(image) if !is_dry => service.replace(&grain, image, overwrites).await.map(drop),
-                    loaded => loaded.map(drop),
+                    Ok(image) if is_dry => service.try_row(&grain, image, overwrites).await,
+                    Ok(image) => service.replace(&grain, image, overwrites).await.map(|_| None),
+                    Err(failure) => Err(failure),
                 };
-                (number, grain.key, result.map(|()| killed))
+                (number, grain.key, result.map(|values| (killed, values)))
             });
         }
         let Some(ended) = running.join_next().await else { break };
         match ended.map_err(|_| CallFailure::stopped())? {
-            (_, _, Ok(killed)) => (imported, tasks_killed) = (imported + 1, tasks_killed + killed),
+            (number, key, Ok((killed, values))) => {
+                (imported, tasks_killed) = (imported + 1, tasks_killed + killed);
+                unique.extend(values.map(|values| line_values(number, &key, values)));
+            }
             (_, _, Err(failure)) if failure.code == Code::PreconditionFailed => skipped += 1,
             (number, key, Err(failure)) => failures.push((number, key, failure)),
         }
     }
     failures.sort_by_key(|(number, ..)| *number);
+    unique.sort_by_key(|values| values.line);
     let about = json!({
         "overwrite": overwrites,
         "dry_run": is_dry,
@@ -80,8 +85,22 @@ pub(super) async fn import(
         skipped,
         tasks_killed,
         failures: failures.collect(),
+        unique,
     };
     Ok((Extension(About(about)), Json(report)).into_response())
+}
+
+fn line_values(number: usize, key: &GrainKey, values: Vec<WantedValue>) -> LineValues {
+    let values = values.into_iter().map(|wanted| LineValue {
+        index: wanted.index,
+        digest: blake3::hash(&wanted.value).to_hex()[..32].to_owned(),
+        holder: wanted.holder.map(|key| key.as_str().to_owned()),
+    });
+    LineValues {
+        line: number as u64,
+        key: key.as_str().to_owned(),
+        values: values.collect(),
+    }
 }
 
 /// The failure of one grain among many.

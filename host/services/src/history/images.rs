@@ -11,10 +11,10 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::codec::{DecodeError, Reader, put_bytes};
 use granary_core::id::{GrainName, GrainType, RequestId, Seq};
 use granary_core::image::Image;
-use granary_core::system::{SystemWork, TaskRequest, TaskView};
+use granary_core::system::{RowReply, SystemWork, TaskRequest, TaskView};
 use granary_protocol::format_level::FormatLevel;
 use granary_runtime::activation::{
-    GrainImage, SavedState, StateFormat, load_image, read_image, save_image, upgrade_image,
+    GrainImage, SavedState, StateFormat, WantedValue, load_image, read_image, save_image, upgrade_image, wanted_values,
 };
 use granary_runtime::modules::Deployment;
 
@@ -73,6 +73,33 @@ impl HistoryService {
         let mut encoded = Vec::new();
         self.upgrade_image(grain, image).await?.encode(&mut encoded);
         self.host.calls.replace(grain, encoded, overwrites).await
+    }
+
+    /// Tries the row of an image of the current revision, and returns its unique values. `None` if the type has none, or
+    /// if [`HistoryService::replace`] would leave the grain alone.
+    pub async fn try_row(
+        &self,
+        grain: &GrainName,
+        image: GrainImage,
+        overwrites: bool,
+    ) -> Result<Option<Vec<WantedValue>>, CallFailure> {
+        let (parts, contract) = (&self.host.parts, &image.deployment.contract);
+        if contract.row.is_none() {
+            return Ok(None);
+        }
+        let has_unique = contract.indexes().any(|(_, index)| index.is_unique);
+        let old = match self.host.calls.peek(grain, SystemWork::ReadRow(None)).await {
+            Ok(RowReply { exists: true, .. }) if !overwrites => return Ok(None),
+            Ok(RowReply { row, .. }) => row,
+            // Overwriting is how a damaged grain is repaired.
+            Err(failure) if overwrites => {
+                tracing::warn!(%grain, %failure, "cannot read a grain's row for a dry run");
+                None
+            }
+            Err(failure) => return Err(failure),
+        };
+        let values = wanted_values(parts, grain, image, old.as_deref()).await?;
+        Ok(has_unique.then_some(values))
     }
 
     /// A grain's unfinished tasks. A copy of its state leaves them out, and replacing its state kills them.

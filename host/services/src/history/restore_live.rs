@@ -4,7 +4,7 @@
 //! time, and not atomically: calls continue meanwhile.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use granary_archive::At;
@@ -14,6 +14,7 @@ use granary_core::message::Work;
 use granary_runtime::activation::GrainImage;
 use tokio::task::JoinSet;
 
+use super::restore_duplicates::Rehearsal;
 use super::{HistoryService, check_covered, failure};
 
 /// A page ends after this many archived or live grains, or after this time.
@@ -71,6 +72,17 @@ impl HistoryService {
         at: At,
         options: RestoreOptions,
     ) -> Result<RestoreReport, CallFailure> {
+        self.restore_after(&Mutex::default(), grain, at, options).await
+    }
+
+    /// The same, but a dry run continues a rehearsal.
+    pub(super) async fn restore_after(
+        &self,
+        rehearsal: &Mutex<Rehearsal>,
+        grain: GrainName,
+        at: At,
+        options: RestoreOptions,
+    ) -> Result<RestoreReport, CallFailure> {
         let then = self.past_image(&grain, at).await?.map(|(image, _)| image);
         // The shortest key with a prefix is listed first.
         let listed = self.inspect.list(&grain.kind, grain.key.as_str(), None, 1).await?;
@@ -80,7 +92,9 @@ impl HistoryService {
             return Err(CallFailure::before(Code::NotFound, detail));
         }
         let (mut report, kind) = (RestoreReport::default(), (then.is_some(), exists));
-        report.tasks_killed = self.restore_step(Step { grain, then, exists }, options).await?;
+        report.tasks_killed = self
+            .restore_step(Step { grain, then, exists }, options, rehearsal)
+            .await?;
         *report.count(kind, options) += 1;
         Ok(report)
     }
@@ -124,7 +138,7 @@ impl HistoryService {
         }
         while steps.finish_one().await {}
         steps.report.failures.sort_by(|a, b| a.0.cmp(&b.0));
-        self.retry_duplicates((kind, point.number), options, &mut steps.report)
+        self.retry_duplicates((kind, point.number), options, &steps.rehearsal, &mut steps.report)
             .await;
         Ok(RestoreReport {
             point_ms: Some(point.time_ms),
@@ -134,7 +148,12 @@ impl HistoryService {
     }
 
     /// Returns the number of tasks that it kills.
-    async fn restore_step(&self, step: Step, options: RestoreOptions) -> Result<u64, CallFailure> {
+    async fn restore_step(
+        &self,
+        step: Step,
+        options: RestoreOptions,
+        rehearsal: &Mutex<Rehearsal>,
+    ) -> Result<u64, CallFailure> {
         let killed = match step.exists && (step.then.is_some() || options.deletes_new) {
             true => self.doomed_tasks(&step.grain).await,
             false => 0,
@@ -142,13 +161,15 @@ impl HistoryService {
         let began = Instant::now();
         loop {
             let result = match step.then.clone() {
-                Some(image) if options.is_dry => self.upgrade_image(&step.grain, image).await.map(drop),
+                then if options.is_dry && (then.is_some() || options.deletes_new) => {
+                    self.try_restore(&step.grain, then, rehearsal).await
+                }
                 Some(image) => self.replace(&step.grain, image, true).await.map(drop),
                 None if !options.deletes_new && self.host.parts.storage.damage().has(&step.grain) => {
                     let detail = "the grain is damaged, and did not exist at that time: restore it to a later one";
                     Err(CallFailure::before(Code::NotFound, detail))
                 }
-                None if options.is_dry || !options.deletes_new => Ok(()),
+                None if !options.deletes_new => Ok(()),
                 None => self.host.calls.ask(&step.grain, Work::Delete, RETRY_TIME).await,
             };
             match result {
@@ -180,6 +201,7 @@ type Ended = (GrainKey, (bool, bool), usize, Result<u64, CallFailure>);
 struct Steps<'a> {
     service: &'a Arc<HistoryService>,
     options: RestoreOptions,
+    rehearsal: Arc<Mutex<Rehearsal>>,
     running: JoinSet<Ended>,
     bytes: usize,
     report: RestoreReport,
@@ -190,6 +212,7 @@ impl Steps<'_> {
         Steps {
             service,
             options,
+            rehearsal: Arc::default(),
             running: JoinSet::new(),
             bytes: 0,
             report: RestoreReport::default(),
@@ -203,10 +226,10 @@ impl Steps<'_> {
             .as_ref()
             .map_or(0, |image| image.memory.patches.as_bytes().len());
         let (key, kind) = (step.grain.key.clone(), (step.then.is_some(), step.exists));
-        let (service, options) = (self.service.clone(), self.options);
+        let (service, options, rehearsal) = (self.service.clone(), self.options, self.rehearsal.clone());
         self.bytes += bytes;
         self.running
-            .spawn(async move { (key, kind, bytes, service.restore_step(step, options).await) });
+            .spawn(async move { (key, kind, bytes, service.restore_step(step, options, &rehearsal).await) });
         while (self.running.len() == CONCURRENCY || self.bytes > CONCURRENT_BYTES) && self.finish_one().await {}
     }
 

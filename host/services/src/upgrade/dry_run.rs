@@ -11,7 +11,7 @@ use std::time::Duration;
 use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, HostId, Revision};
-use granary_runtime::activation::{TriedValues, try_upgrade};
+use granary_runtime::activation::try_upgrade;
 use granary_runtime::modules::{Deployment, Switch, TypeRevisions};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
@@ -102,6 +102,7 @@ impl UpgradeService {
                 (host, _) => report.skip(&format!("host {host} did not respond, or runs an older release")),
             }
         }
+        report.conclude(target);
         // A new type has no grains that could have been skipped.
         Ok(switch.from.as_ref().map_or_else(DryRun::default, |_| report))
     }
@@ -133,7 +134,7 @@ impl UpgradeService {
         options: DryRunOptions,
     ) -> Result<DryRun, CallFailure> {
         let deadline = Instant::now() + options.timeout;
-        let (mut report, mut values) = (DryRun::default(), TriedValues::default());
+        let mut report = DryRun::default();
         let kind = revisions.kind();
         // Volatile grains may exist only in memory.
         let in_memory: BTreeSet<_> = self.host.catalog.uncommitted_keys(kind).into_iter().collect();
@@ -161,7 +162,8 @@ impl UpgradeService {
                     report.skip("the timeout expired");
                     return Ok(report);
                 }
-                let trial = Box::pin(try_upgrade(&self.host.catalog, revisions, &grain, target, &mut values));
+                let values = report.values.0.get_or_insert_default();
+                let trial = Box::pin(try_upgrade(&self.host.catalog, revisions, &grain, target, values));
                 match timeout_at(deadline + GRACE, trial).await {
                     Ok(Ok(trial)) => report.record(grain.key.as_str(), trial),
                     Ok(Err(failure)) => report.skip(&failure.detail),

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use granary_api::modules::{self as body, DryRunReport, UpgradeFailure};
 use granary_cluster::Since;
-use granary_core::id::GrainType;
-use granary_runtime::activation::Trial;
+use granary_core::api::CallFailure;
+use granary_core::id::{GrainType, Revision};
+use granary_runtime::activation::{Trial, TriedValues};
+use granary_runtime::modules::Deployment;
 use serde::{Deserialize, Serialize};
 
 /// The most failures, and the most dropped fields, in a report.
@@ -44,6 +46,8 @@ pub(crate) struct DryRun {
     pub skipped: BTreeSet<String>,
     /// How many grains tasks would hold back, and the key of one.
     pub held: Since<7, (u64, String)>,
+    /// For the comparison with those of other hosts.
+    pub values: Since<7, TriedValues>,
 }
 
 /// A field whose data an upgrade would drop.
@@ -102,20 +106,37 @@ impl DryRun {
                     one.drops.extend(fields.map(|field| (bounded(field), dropped.clone())));
                 }
             }
-            Trial::Failed(revision, failure) => {
-                one.failed = 1;
-                one.failures.push(UpgradeFailure {
-                    key: key.to_owned(),
-                    revision: revision.0,
-                    code: failure.code.as_str().to_owned(),
-                    reason: bounded(&failure.detail),
-                });
-            }
+            Trial::Failed(revision, failure) => one.fail(key, revision, &failure),
         }
         self.add(one);
     }
 
+    /// Adds the collisions between grains, once all hosts' reports are in.
+    pub(super) fn conclude(&mut self, target: &Deployment) {
+        let values = self.values.0.take().unwrap_or_default();
+        if !values.is_complete() {
+            self.skip("there are too many new unique values to compare them all");
+        }
+        for (key, revision, failure) in values.refusals(target) {
+            self.fail(key.as_str(), revision, &failure);
+            self.failures.truncate(LISTED);
+        }
+    }
+
+    fn fail(&mut self, key: &str, revision: Revision, failure: &CallFailure) {
+        self.failed = self.failed.saturating_add(1);
+        self.failures.push(UpgradeFailure {
+            key: key.to_owned(),
+            revision: revision.0,
+            code: failure.code.as_str().to_owned(),
+            reason: bounded(&failure.detail),
+        });
+    }
+
     pub(super) fn add(&mut self, other: DryRun) {
+        if let Some(theirs) = other.values.0 {
+            self.values.0.get_or_insert_default().merge(theirs);
+        }
         self.checked = self.checked.saturating_add(other.checked);
         self.failed = self.failed.saturating_add(other.failed);
         self.failures.extend(other.failures);

@@ -18,7 +18,7 @@ use granary_schema::description::{Contract, RowContract};
 
 pub(super) use self::claims::Claimer;
 pub(super) use self::functions::{ROWS_TYPE, function};
-pub use self::trial::TriedValues;
+pub use self::trial::{TriedValues, WantedValue, wanted_values};
 use super::answer::{result_alone, turn_end, turn_failure};
 use super::log_only::LogOnly;
 use crate::activation::Parts;

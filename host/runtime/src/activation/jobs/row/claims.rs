@@ -141,11 +141,16 @@ impl Claimer<'_> {
     }
 }
 
-/// The refusal of a value that another grain has.
-pub(super) fn duplicate(contract: &Contract, value: &[u8], holder: Option<GrainName>) -> CallFailure {
+/// The name of a value's index, and its fields as part of a message.
+pub(super) fn index_of<'a>(contract: &'a Contract, value: &[u8]) -> (&'a str, String) {
     let id = IndexId::of(value).map(|(id, _)| id);
     let index = contract.indexes().find(|(_, index)| Some(index.id) == id);
-    let (name, fields) = index.map_or(("", String::new()), |(it, _)| (&it.name, it.fields.join("` and `")));
+    index.map_or(("", String::new()), |(it, _)| (&it.name, it.fields.join("` and `")))
+}
+
+/// The refusal of a value that another grain has.
+pub(super) fn duplicate(contract: &Contract, value: &[u8], holder: Option<GrainName>) -> CallFailure {
+    let (name, fields) = index_of(contract, value);
     let (holder, error) = match holder {
         Some(holder) => (
             format!("`{holder}`"),

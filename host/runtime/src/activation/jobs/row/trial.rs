@@ -1,33 +1,81 @@
-//! Predicts whether an upgrade would be refused for a unique value, without claiming it.
+//! Predicts whether an upgrade or a replacement would be refused for a unique value, without claiming it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainName};
+use granary_core::id::{GrainKey, GrainName, RequestId, Revision};
 use granary_core::system::{Row, UniqueValue};
 use granary_schema::description::Contract;
+use serde::{Deserialize, Serialize};
 
-use super::claims::duplicate;
-use super::{CLAIM_TIMEOUT, new_values, unique_indexes_without};
+use super::claims::{duplicate, index_of};
+use super::{CLAIM_TIMEOUT, evaluate, new_values, unique_indexes_without};
+use crate::activation::jobs::image::GrainImage;
+use crate::activation::memory::reservation;
+use crate::activation::resident_instance::ResidentInstance;
 use crate::activation::{Parts, Rival};
+use crate::modules::Deployment;
 
-/// Bytes of values and keys that one dry run remembers. Later values are still compared with those, and with the index.
+/// Bytes of values and keys that one host remembers in a dry run. Later values are still compared with those, and with
+/// the index.
 const REMEMBERED_BYTES: usize = 16 << 20;
 
-/// The unique values that no index has yet, of the grains that one dry run has tried on this host.
-#[derive(Debug, Default)]
+/// The unique values that no index has yet, of the grains that one dry run has tried.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TriedValues {
-    /// Each with whether its grain has to claim it.
-    holders: HashMap<UniqueValue, (GrainKey, bool)>,
+    holders: HashMap<UniqueValue, TriedHolder>,
     bytes: usize,
+    has_claims: bool,
+    /// Grains that had passed when they were tried, each with its revision, the value that it loses and the holder.
+    overruled: BTreeMap<GrainKey, (Revision, UniqueValue, GrainKey)>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct TriedHolder {
+    key: GrainKey,
+    revision: Revision,
+    /// Whether the value is new to the grain. Two grains that both keep one are upgraded, and listed as duplicates.
+    claims: bool,
+}
+
+/// A unique value that a grain would have after a replacement.
+#[derive(Debug)]
+pub struct WantedValue {
+    pub value: UniqueValue,
+    /// The name of its index.
+    pub index: String,
+    /// The grain that has it now, which may be the same one.
+    pub holder: Option<GrainKey>,
 }
 
 impl TriedValues {
+    /// Whether all values that could collide were compared.
+    pub fn is_complete(&self) -> bool {
+        self.bytes <= REMEMBERED_BYTES || !self.has_claims
+    }
+
+    /// Adds another host's values.
+    pub fn merge(&mut self, other: TriedValues) {
+        (self.bytes, self.has_claims) = (self.bytes.max(other.bytes), self.has_claims || other.has_claims);
+        self.overruled.extend(other.overruled);
+        for (value, theirs) in other.holders {
+            self.remember(value, theirs);
+        }
+    }
+
+    /// The grains that would be refused although their own trial has passed, with their revisions.
+    pub fn refusals(self, target: &Deployment) -> impl Iterator<Item = (GrainKey, Revision, CallFailure)> {
+        self.overruled.into_iter().map(|(key, (revision, value, holder))| {
+            let holder = GrainName::new(target.kind.clone(), holder);
+            (key, revision, duplicate(&target.contract, &value, Some(holder)))
+        })
+    }
+
     /// Fails with `duplicate` if the upgrade to `target` gives the grain a value that another one has, or would get.
     pub(in crate::activation::jobs) async fn add(
         &mut self,
         parts: &Parts,
-        (grain, target): (&GrainName, &Contract),
+        (grain, revision, target): (&GrainName, Revision, &Contract),
         (old, new): (Option<&Row>, Option<&Row>),
     ) -> Result<(), CallFailure> {
         let exempt = Vec::from_iter(unique_indexes_without(target, old).iter().map(|index| index.id));
@@ -37,30 +85,99 @@ impl TriedValues {
         let searchable = Vec::from_iter(current.contract.indexes().map(|(_, index)| index.id));
         let mut kept = new_values(target, None, new, &searchable);
         kept.retain(|value| claimed.binary_search(value).is_err());
-        let values = claimed.into_iter().map(|value| (value, true));
-        for (value, is_claimed) in values.chain(kept.into_iter().map(|value| (value, false))) {
-            // Two grains that both keep a value are upgraded, and listed as duplicates.
-            let known = self
-                .holders
-                .get(&value)
-                .filter(|(_, has_claimed)| is_claimed || *has_claimed);
-            let mut holder = known.map(|(key, _)| key.clone());
-            if holder.is_none() && is_claimed {
-                let rival = parts.row_finder()?.rival(grain.clone(), value.clone(), CLAIM_TIMEOUT);
-                // That a lookup fails says nothing about the upgrade.
-                let untried = |it: CallFailure| CallFailure::before(Code::Overloaded, it.detail);
-                if let Some(Rival::Holder(key)) = rival.await.map_err(untried)? {
-                    holder = Some(key);
-                }
-            }
+        let (values, mut passed) = (claimed.into_iter().map(|value| (value, true)), Vec::new());
+        for (value, claims) in values.chain(kept.into_iter().map(|value| (value, false))) {
+            let key = grain.key.clone();
+            let tried = TriedHolder { key, revision, claims };
+            let holder = match self.rival(&value, &tried) {
+                _ if !claims => None,
+                Some(known) => Some(known.key.clone()),
+                None => holder_of(parts, grain, &value).await?,
+            };
             if let Some(key) = holder {
                 return Err(duplicate(target, &value, Some(GrainName::new(grain.kind.clone(), key))));
             }
-            self.bytes += value.len() + grain.key.as_str().len() + size_of::<(UniqueValue, GrainKey)>();
+            passed.push((value, tried));
+        }
+        for (value, tried) in passed {
+            self.bytes += value.len() + grain.key.as_str().len() + size_of::<(UniqueValue, TriedHolder)>();
+            self.has_claims |= tried.claims;
             if self.bytes <= REMEMBERED_BYTES {
-                self.holders.insert(value, (grain.key.clone(), is_claimed));
+                self.remember(value, tried);
             }
         }
         Ok(())
+    }
+
+    /// In a collision, the grain that claims the value loses.
+    fn remember(&mut self, value: UniqueValue, new: TriedHolder) {
+        let (winner, loser) = match self.rival(&value, &new).cloned() {
+            _ if self.overruled.contains_key(&new.key) => return,
+            Some(known) if new.claims => (known, Some(new)),
+            known => (new, known),
+        };
+        let refusal = |it: TriedHolder| (it.key, (it.revision, value.clone(), winner.key.clone()));
+        self.overruled.extend(loser.map(refusal));
+        self.holders.insert(value, winner);
+    }
+
+    fn rival(&self, value: &UniqueValue, of: &TriedHolder) -> Option<&TriedHolder> {
+        let known = self
+            .holders
+            .get(value)
+            .filter(|it| !self.overruled.contains_key(&it.key))?;
+        (known.key != of.key && (known.claims || of.claims)).then_some(known)
+    }
+}
+
+impl WantedValue {
+    /// How a replacement with an image of `target` fails while the holder keeps the value.
+    pub fn refusal(self, target: &Deployment) -> CallFailure {
+        let holder = self.holder.map(|key| GrainName::new(target.kind.clone(), key));
+        duplicate(&target.contract, &self.value, holder)
+    }
+}
+
+/// Evaluates the row of an image of the current revision, and looks up the unique values that the `old` row lacks.
+pub async fn wanted_values(
+    parts: &Parts,
+    grain: &GrainName,
+    image: GrainImage,
+    old: Option<&Row>,
+) -> Result<Vec<WantedValue>, CallFailure> {
+    let row = {
+        let _room = reservation::of_bytes(&parts.budget, image.memory.memory_len).await?;
+        let mut copy = Box::new(ResidentInstance::start(
+            parts,
+            grain,
+            image.deployment.clone(),
+            image.parts(),
+        )?);
+        evaluate(parts, (grain, RequestId([0; 16])), &mut copy, None).await?
+    };
+    let contract = &image.deployment.contract;
+    let (claimed, mut wanted) = (new_values(contract, old, row.as_ref(), &[]), Vec::new());
+    for value in new_values(contract, None, row.as_ref(), &[]) {
+        let holder = match claimed.binary_search(&value) {
+            Ok(_) => holder_of(parts, grain, &value).await?,
+            Err(_) => Some(grain.key.clone()),
+        };
+        let index = index_of(contract, &value).0.to_owned();
+        wanted.push(WantedValue { value, index, holder });
+    }
+    Ok(wanted)
+}
+
+/// The grain besides this one that has a value.
+async fn holder_of(parts: &Parts, grain: &GrainName, value: &UniqueValue) -> Result<Option<GrainKey>, CallFailure> {
+    match parts
+        .row_finder()?
+        .rival(grain.clone(), value.clone(), CLAIM_TIMEOUT)
+        .await
+    {
+        Ok(Some(Rival::Holder(key))) => Ok(Some(key)),
+        Ok(Some(Rival::Busy(_)) | None) => Ok(None),
+        // That a lookup fails says nothing about the grain.
+        Err(failure) => Err(CallFailure::before(Code::Overloaded, failure.detail)),
     }
 }

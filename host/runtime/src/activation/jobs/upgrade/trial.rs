@@ -98,7 +98,9 @@ async fn try_state(
             .map_err(|(failure, _)| failure)?;
         let row = row::evaluate(parts, (grain, REQUEST), &mut converted.loaded.resident, None).await?;
         let rows = (old_row.as_deref(), row.as_ref());
-        values.add(parts, (grain, &target.contract), rows).await?;
+        values
+            .add(parts, (grain, from.revision, &target.contract), rows)
+            .await?;
         Ok::<_, CallFailure>(converted)
     };
     let failure = match converted.await {
