@@ -12,7 +12,7 @@ export interface HttpRequest {
   /** What is requested, for error messages. */
   subject: string;
   /** Whether the response only says to ask again. */
-  isPending?: (response: Response) => boolean;
+  isPending?: (response: Response, body: string) => boolean;
   /** Whether an error is the outcome even if its code is retryable. */
   isFinal?: (response: Response) => boolean;
   /** Gets the error of each attempt that is not the outcome, even if the client has given up meanwhile. */
@@ -96,7 +96,9 @@ async function attempt(
     const response = await fetch(url, { method, headers, body, signal: current.signal });
     const text = await response.text();
     if (response.ok)
-      return isPending?.(response) ? undefined : { value: response.status === 202 && !text ? null : JSON.parse(text) };
+      return isPending?.(response, text)
+        ? undefined
+        : { value: response.status === 202 && !text ? null : JSON.parse(text) };
     const problem = parseProblem(text);
     if (!problem) {
       const other = disconnected(`${url} answered with the status ${response.status}`);

@@ -27,6 +27,13 @@ export interface TaskStatus {
 /** What a reply has already said about a task's end. */
 export type TaskOutcome = { value: unknown } | { problem: Problem };
 
+/**
+ * Without TLS, a browser opens six connections to a host for all its tabs. If waits held them all, every other request
+ * would stall, including a cancellation and the token for a reconnection.
+ */
+const MAX_BROWSER_LONG_POLLS = 2;
+let longPolls = 0;
+
 export class Task<Result = unknown> {
   readonly id: string;
   readonly #connection: Connection;
@@ -46,7 +53,7 @@ export class Task<Result = unknown> {
 
   /** Waits until the task has ended, through restarts and failovers. Rejects with the task's error. */
   async result({ timeoutMs = Infinity, signal }: WaitOptions = {}): Promise<Result> {
-    const outcome = this.#outcome ?? (await this.#request('GET', '/result', timeoutMs, signal));
+    const outcome = this.#outcome ?? (await this.#wait(timeoutMs, signal));
     return this.#unwrap(outcome) as Result;
   }
 
@@ -57,6 +64,29 @@ export class Task<Result = unknown> {
   /** Asks the task to cancel. It may run its compensation before it ends, which `result` awaits. */
   async cancel({ timeoutMs = DEFAULT_TIMEOUT_MS, signal }: WaitOptions = {}): Promise<TaskStatus> {
     return this.#unwrap(await this.#request('POST', '/cancel', timeoutMs, signal)) as TaskStatus;
+  }
+
+  async #wait(timeoutMs: number, signal?: AbortSignal): Promise<TaskOutcome> {
+    const deadline = Date.now() + timeoutMs;
+    const isLimited = globalThis.location !== undefined && this.#connection.httpUrl(0).startsWith('http:');
+    const mustPoll = () => isLimited && longPolls >= MAX_BROWSER_LONG_POLLS;
+    if (mustPoll()) {
+      const request: HttpRequest = {
+        method: 'GET',
+        path: this.#path,
+        subject: `the task ${this.id}`,
+        isPending: (_, body) => mustPoll() && !['completed', 'failed'].includes(JSON.parse(body).state),
+      };
+      // A refusal is not the outcome: a service may have the right to the result and not to the status.
+      const outcome = await send(this.#connection, request, { timeoutMs, signal });
+      if ('gaveUp' in outcome) return { problem: { ...outcome.problem, committed: 'unknown' } };
+    }
+    longPolls++;
+    try {
+      return await this.#request('GET', '/result', deadline - Date.now(), signal);
+    } finally {
+      longPolls--;
+    }
   }
 
   #unwrap(outcome: TaskOutcome): unknown {
