@@ -71,7 +71,7 @@ if (suite === 'scenarios') {
   run('.', tool('biome'), 'ci', '--error-on-warnings', '--colors=off', 'tools/client', 'examples', 'tests/browser');
   run('examples', tool('tsc'));
   test(
-    ...['client', 'live', 'lookups', 'messages', 'tasks', 'visitors', 'package'].map(
+    ...['client', 'live', 'lookups', 'messages', 'react', 'tasks', 'visitors', 'package'].map(
       (name) => `tools/client/test/${name}.test.mjs`,
     ),
   );

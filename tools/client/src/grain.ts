@@ -7,6 +7,7 @@ import { type SendOptions, sendMessage } from './messages.js';
 import { CallQueue } from './queue.js';
 import type { Router } from './router.js';
 import {
+  type Gap,
   report,
   type Stream,
   type StreamHandlers,
@@ -151,6 +152,8 @@ export class Grain<T extends GrainType> {
     handlers: FollowHandlers<Part<T, M, 'result'>, T['topics'][N]>,
   ): Stream {
     let current: Stream;
+    /** A cursor from which the topic could not continue. If the next state has it too, starting over would never end. */
+    let refused: string | undefined;
     const subscribe = (state: Part<T, M, 'result'>): void => {
       const cursor = (state as { cursor?: unknown } | null)?.cursor;
       if (typeof cursor !== 'string') {
@@ -160,11 +163,24 @@ export class Grain<T extends GrainType> {
         );
         return;
       }
-      const onGap = (): void => {
+      if (cursor === refused) {
+        const detail = `\`${method}\` must return the current cursor of the topic \`${topic}\``;
+        report(handlers.onError, new GranaryError({ code: 'bad_cursor', detail }));
+        return;
+      }
+      let hasAdvanced = false;
+      const onEvent = (event: T['topics'][N], next: string | undefined): void => {
+        hasAdvanced ||= next !== undefined;
+        // Handlers in JavaScript may take the cursor too.
+        (handlers as SubscribeHandlers<T['topics'][N]>).onEvent(event, next);
+      };
+      const onGap = ({ kind }: Gap): void => {
+        // A topic without events has the cursor `start` both before and after a reset.
+        refused = hasAdvanced || (kind === 'reset' && cursor === 'start') ? undefined : cursor;
         current.close();
         read();
       };
-      current = this.subscribe(topic, { cursor, onEvent: handlers.onEvent, onError: handlers.onError, onGap });
+      current = this.subscribe(topic, { cursor, onEvent, onError: handlers.onError, onGap });
       handlers.onState(state);
     };
     // A call and not a live read, whose values are limited in size while the host is short of memory.

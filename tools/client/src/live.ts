@@ -17,8 +17,8 @@ export interface Source<Value> {
   readonly isOrdered: boolean;
   /** `from` is a value that has just been read. */
   open(handlers: Required<WatchHandlers<Value>>, from: Value | undefined): Stream;
-  /** A read that was sent again may have the changes of actions that began after it. */
-  read(): Promise<{ value: Value; wasRepeated: boolean }>;
+  /** A read that was sent again may have the changes of actions that began after it. A source without values has none. */
+  read?(): Promise<{ value: Value; wasRepeated: boolean }>;
 }
 
 export interface Action<Result> {
@@ -71,6 +71,7 @@ export class Live<Value> {
 
   /** Shows `apply` until the action's commit arrives, or the action fails. Returns the action's result. */
   async update<Result>(action: Action<Result>, apply: (value: Value) => Value): Promise<Result> {
+    if (!this.#source.read) return action.result;
     const update: Update<Value> = { action, apply };
     this.#updates.push(update);
     this.#publish();
@@ -98,7 +99,12 @@ export class Live<Value> {
       this.#publish();
     };
     this.#stream?.close();
-    this.#stream = this.#source.open({ onValue, onError, onFailed: onError }, from);
+    try {
+      this.#stream = this.#source.open({ onValue, onError, onFailed: onError }, from);
+    } catch (error) {
+      if (!(error instanceof GranaryError)) throw error;
+      onError(error);
+    }
   }
 
   #read(): void {
@@ -117,7 +123,7 @@ export class Live<Value> {
       }
       this.#read();
     };
-    this.#source.read().then(
+    this.#source.read?.().then(
       ({ value, wasRepeated }) => {
         const isLatest = this.#updates.length === covered.length;
         // A call that the grain has refused is sent again after the read behind it.

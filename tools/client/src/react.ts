@@ -2,19 +2,20 @@
 // `granary-client/react`: hooks for live reads, lists, topics and tasks.
 //
 // Handles and arguments are compared by what they name, so a component can create them while it renders.
+// A hook whose handle is `undefined` requests nothing, since a component cannot call it conditionally.
 
 import { useEffect, useLayoutEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react';
 
 import { Call, type CallOptions } from './calls.js';
 import type { Client } from './client.js';
 import type { Status } from './connection.js';
-import type { GranaryError } from './error.js';
+import { GranaryError } from './error.js';
 import type { Grain, GrainType, Methods, Part, Reads, Snapshots, Topics } from './grain.js';
 import { INTERNALS } from './internals.js';
 import { Live, type Snapshot } from './live.js';
 import { type Index, type Lookup, plain } from './lookups.js';
 import type { Caller, IndexType, KeyedRow, Page } from './rows.js';
-import { type AnyGrain, followSource, listSource, readSource } from './sources.js';
+import { type AnyGrain, followSource, idleSource, listSource, readSource } from './sources.js';
 import type { SubscribeHandlers } from './streams.js';
 import type { Task } from './tasks.js';
 
@@ -60,12 +61,16 @@ export type TaskState<Result> =
 
 /** The value of a read method, now and after each change. */
 export function useLive<T extends GrainType, M extends Reads<T>>(
-  grain: Grain<T>,
+  grain: Grain<T> | undefined,
   method: M,
   ...[args]: Optional<Part<T, M, 'args'>>
 ): LiveRead<T, Part<T, M, 'result'>> {
-  const [stable, json] = [useStableGrain(grain), JSON.stringify(args ?? {})];
-  const live = useMemo(() => new Live(readSource(stable, method, JSON.parse(json))), [stable, method, json]);
+  const stable = useStableGrain(grain);
+  const { json, invalid } = serialize(() => stable && (args ?? {}));
+  const live = useKept(
+    () => new Live(stable && json ? readSource(stable, method, JSON.parse(json)) : idleSource(invalid)),
+    [stable, method, json, invalid],
+  );
   return useLiveRead(stable, live) as LiveRead<T, Part<T, M, 'result'>>;
 }
 
@@ -74,25 +79,32 @@ export function useLive<T extends GrainType, M extends Reads<T>>(
  * returns it with one more event. After a gap the state is read again.
  */
 export function useFollow<T extends GrainType, M extends Snapshots<T>, N extends Topics<T>>(
-  grain: Grain<T>,
+  grain: Grain<T> | undefined,
   method: M,
   topic: N,
   reduce: (state: Part<T, M, 'result'>, event: T['topics'][N]) => Part<T, M, 'result'>,
 ): LiveRead<T, Part<T, M, 'result'>> {
   const stable = useStableGrain(grain);
   const latest = useLatest(reduce as (state: unknown, event: unknown) => unknown);
-  const live = useMemo(
-    () => new Live(followSource(stable, method, topic, (state, event) => latest.current(state, event))),
-    [stable, method, topic, latest],
-  );
+  const live = useKept(() => {
+    const next = (state: unknown, event: unknown) => latest.current(state, event);
+    return new Live(stable ? followSource(stable, method, topic, next) : idleSource());
+  }, [stable, method, topic, latest]);
   return useLiveRead(stable, live) as LiveRead<T, Part<T, M, 'result'>>;
 }
 
 /** The first page of a lookup, now and after each change. */
-export function useList<I extends IndexType>(index: Index<I>, ...[lookup]: Optional<Lookup<I>>): LiveList<I['row']> {
-  const { connection, name } = index[INTERNALS];
-  const [stable, json] = [useStable(index as unknown as Index, connection, name), JSON.stringify(plain(lookup))];
-  const live = useMemo(() => new Live(listSource(stable, JSON.parse(json))), [stable, json]);
+export function useList<I extends IndexType>(
+  index: Index<I> | undefined,
+  ...[lookup]: Optional<Lookup<I>>
+): LiveList<I['row']> {
+  const { connection, name } = index?.[INTERNALS] ?? {};
+  const stable = useStable(index as unknown as Index | undefined, connection, name);
+  const { json, invalid } = serialize(() => stable && plain(lookup));
+  const live = useKept(
+    () => new Live(stable && json ? listSource(stable, JSON.parse(json)) : idleSource<never>(invalid)),
+    [stable, json, invalid],
+  );
   const { value, error, isPending } = useSnapshot(live);
   const mutate = useMemo<LiveList<Record<string, unknown>>['mutate']>(
     () => (run, optimistic) => {
@@ -109,16 +121,18 @@ export function useList<I extends IndexType>(index: Index<I>, ...[lookup]: Optio
 
 /** Runs `onEvent` for each event while the component is mounted. `error` is why the subscription has ended for good. */
 export function useTopic<T extends GrainType, N extends Topics<T>>(
-  grain: Grain<T>,
+  grain: Grain<T> | undefined,
   topic: N,
   handlers: Omit<SubscribeHandlers<T['topics'][N]>, 'onError'>,
 ): { error: GranaryError | undefined } {
   const stable = useStableGrain(grain);
   // An effect can run again without a new component, as after a hot reload, and must then continue where it was.
-  const position = useMemo(() => ({ stable, topic, cursor: undefined as string | undefined }), [stable, topic]);
+  const position = useKept(() => ({ stable, topic, cursor: undefined as string | undefined }), [stable, topic]);
   const latest = useLatest({ position, handlers: handlers as SubscribeHandlers<unknown> });
   const [ended, setEnded] = useState<{ of: object; error: GranaryError }>();
   useEffect(() => {
+    if (!position.stable) return;
+    setEnded(undefined);
     // A render for another grain has new handlers before this effect is cleaned up.
     const current = (cursor?: string) => {
       position.cursor = cursor ?? position.cursor;
@@ -127,7 +141,9 @@ export function useTopic<T extends GrainType, N extends Topics<T>>(
     const stream = position.stable.subscribe(position.topic, {
       cursor: position.cursor ?? current()?.cursor,
       onEvent: (event, cursor) => current(cursor)?.onEvent(event, cursor),
-      onGap: current()?.onGap && ((gap) => current()?.onGap?.(gap)),
+      get onGap() {
+        return current()?.onGap;
+      },
       onReady: (cursor) => current(cursor)?.onReady?.(cursor),
       onError: (error) => setEnded({ of: position, error }),
     });
@@ -163,10 +179,14 @@ export function useStatus<Grains extends Record<keyof Grains, GrainType>>(client
   );
 }
 
-function useLiveRead(grain: AnyGrain, live: Live<unknown>): unknown {
+function useLiveRead(grain: AnyGrain | undefined, live: Live<unknown>): unknown {
   const call = useMemo(() => {
-    const { router, target } = grain[INTERNALS];
     return async (method: string, args: unknown, { optimistic, ...options }: OptimisticOptions<unknown> = {}) => {
+      if (!grain) {
+        const detail = `cannot call \`${method}\` while the hook's grain is undefined`;
+        throw new GranaryError({ code: 'bad_arguments', detail });
+      }
+      const { router, target } = grain[INTERNALS];
       const action = new Call(router, target, method, args, { ...options, retry: true });
       return optimistic ? live.update(action, optimistic) : action.result;
     };
@@ -179,15 +199,38 @@ function useSnapshot<Value>(live: Live<Value>): Snapshot<Value> {
   return useSyncExternalStore(live.subscribe, read, read);
 }
 
-function useStableGrain<T extends GrainType>(grain: Grain<T>): AnyGrain {
-  const { router, target } = grain[INTERNALS];
-  return useStable(grain as unknown as AnyGrain, router, `${target.type}/${target.key}`);
+function useStableGrain<T extends GrainType>(grain: Grain<T> | undefined): AnyGrain | undefined {
+  const { router, target } = grain?.[INTERNALS] ?? {};
+  return useStable(grain as unknown as AnyGrain | undefined, router, JSON.stringify(target));
+}
+
+/** Arguments often come from a form, as does an invalid `Date`. To throw while rendering would blank the page. */
+function serialize(args: () => unknown): { json?: string; invalid?: string } {
+  try {
+    return { json: JSON.stringify(args()) };
+  } catch (error) {
+    return { invalid: (error as Error).message };
+  }
 }
 
 /** The first of the handles that have this client and this name. */
 function useStable<Handle>(handle: Handle, client: object | undefined, name: string | undefined): Handle {
-  // biome-ignore lint/correctness/useExhaustiveDependencies: the two identify the handle, which is new in each render
-  return useMemo(() => handle, [client, name]);
+  return useKept(() => handle, [client, name]);
+}
+
+/** Like `useMemo`, but survives a hot reload as the component's state does. Otherwise events would be delivered again. */
+function useKept<Value>(create: () => Value, keys: unknown[]): Value {
+  const committed = useRef<{ value: Value; keys: unknown[] }>(undefined);
+  const reuse = () => {
+    const last = committed.current;
+    return last?.keys.every((key, at) => key === keys[at]) ? last : { value: create(), keys };
+  };
+  // biome-ignore lint/correctness/useExhaustiveDependencies: the keys identify the value
+  const kept = useMemo(reuse, keys);
+  useLayoutEffect(() => {
+    committed.current = kept;
+  });
+  return kept.value;
 }
 
 function useLatest<Value>(value: Value): { readonly current: Value } {

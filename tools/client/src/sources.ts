@@ -1,13 +1,26 @@
 // Where a `Live` value comes from: a read method, a state with its topic, or a lookup.
 
 import { Call } from './calls.js';
+import { GranaryError } from './error.js';
 import type { AnyGrains, Grain } from './grain.js';
 import { INTERNALS } from './internals.js';
 import type { Source } from './live.js';
 import type { Index, Lookup } from './lookups.js';
 import type { Page } from './rows.js';
+import type { Stream } from './streams.js';
 
 export type AnyGrain = Grain<AnyGrains[string]>;
+
+/** The source of a hook that has no handle yet, or whose arguments are `invalid` for this reason. */
+export function idleSource<Value>(invalid?: string): Source<Value> {
+  return {
+    isOrdered: false,
+    open({ onError }) {
+      if (invalid) onError(new GranaryError({ code: 'bad_arguments', detail: invalid }));
+      return { close() {} };
+    },
+  };
+}
 
 export function readSource(grain: AnyGrain, method: string, args: unknown): Source<unknown> {
   const { router, target } = grain[INTERNALS];
@@ -35,14 +48,40 @@ export function followSource(
         state = next;
         onValue(next);
       };
-      const onEvent = (event: unknown): void => onState(reduce(state, event));
-      const follow = () => grain.follow(method, topic, { onState, onEvent, onError });
-      const onGap = (): void => {
+      const onEvent = (event: unknown): void => {
+        try {
+          state = reduce(state, event);
+        } catch (cause) {
+          // Every later state would lack this event.
+          console.error(cause);
+          restart();
+          return;
+        }
+        onValue(state);
+      };
+      const onFailure = (error: GranaryError): void => {
+        // The method may succeed after a change, such as the one that creates the room. A live read tells when.
+        if (error.code === 'guest_error' || error.code === 'trap') {
+          stream = grain.watch(method, undefined, { onValue: resume, onFailed: onError, onError });
+        }
+        onError(error);
+      };
+      const follow = () => grain.follow(method, topic, { onState, onEvent, onError: onFailure });
+      const continueFrom = (read: unknown): Stream => {
+        const cursor = (read as { cursor?: unknown } | undefined)?.cursor;
+        if (typeof cursor !== 'string') return follow();
+        return grain.subscribe(topic, { cursor, onEvent, onError, onGap: restart });
+      };
+      const restart = (): void => {
         stream.close();
         stream = follow();
       };
-      const cursor = (from as { cursor?: unknown } | undefined)?.cursor;
-      let stream = typeof cursor === 'string' ? grain.subscribe(topic, { cursor, onEvent, onError, onGap }) : follow();
+      const resume = (read: unknown): void => {
+        stream.close();
+        stream = continueFrom(read);
+        onState(read);
+      };
+      let stream = continueFrom(from);
       return { close: () => stream.close() };
     },
   };

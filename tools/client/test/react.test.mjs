@@ -1,0 +1,191 @@
+// The hooks in React's strict mode, against a mock socket. `live.test.mjs` covers the races of optimistic updates.
+// biome-ignore-all lint/correctness/noComponentHookFactories: each test defines its hook once, outside any render
+
+import assert from 'node:assert/strict';
+import { afterEach, beforeEach, test } from 'node:test';
+import { setImmediate as tick } from 'node:timers/promises';
+import { Activity, act, createElement, StrictMode } from 'react';
+import { createRoot } from 'react-dom/client';
+
+import { Client } from '../dist/index.js';
+import { useFollow, useList, useLive, useTopic } from '../dist/react.js';
+
+// All that React needs of a page whose components render nothing.
+const document = { addEventListener() {} };
+Object.assign(globalThis, { IS_REACT_ACT_ENVIRONMENT: true, window: { document, HTMLIFrameElement: class {} } });
+
+let client, root, socket;
+
+class MockSocket extends EventTarget {
+  /** The requests that have not ended, oldest first. */
+  requests = [];
+
+  constructor() {
+    super();
+    socket = this;
+  }
+
+  send(text) {
+    const request = JSON.parse(text);
+    if (request.op === 'cancel') this.end(request.id);
+    else this.requests.push(request);
+  }
+
+  end(id) {
+    this.requests = this.requests.filter((request) => request.id !== id);
+  }
+
+  close() {}
+}
+
+function reply(op, fields, { id } = socket.requests.at(-1)) {
+  if (['ok', 'result', 'error'].includes(op)) socket.end(id);
+  const data = JSON.stringify({ id, op, ...fields });
+  return act(async () => socket.dispatchEvent(Object.assign(new Event('message'), { data })));
+}
+
+async function mount(useHook, argument) {
+  function Component({ argument }) {
+    hook.result = useHook(argument);
+  }
+  const hook = {
+    render(argument, mode = 'visible') {
+      const activity = createElement(Activity, { mode }, createElement(Component, { argument }));
+      return act(async () => root.render(createElement(StrictMode, {}, activity)));
+    },
+  };
+  await hook.render(argument);
+  return hook;
+}
+
+const room = (key) => key && client.grain('chat', key);
+const streams = () =>
+  socket.requests.filter(({ op }) => op !== 'call').map(({ op, key, cursor }) => `${key} ${cursor ?? op}`);
+const append = (state, event) => ({ ...state, text: state.text + event.trim() });
+const useChat = (key) => useFollow(room(key), 'history', 'messages', append);
+
+beforeEach(async () => {
+  client = new Client({ url: 'http://a.test', WebSocket: MockSocket });
+  root = createRoot({ nodeType: 1, tagName: 'DIV', ownerDocument: document, addEventListener() {} });
+  await tick();
+  socket.dispatchEvent(new Event('open'));
+  await reply('ok', { features: ['find'] });
+});
+
+afterEach(async () => {
+  await act(async () => root.unmount());
+  const left = streams();
+  client.close();
+  assert.deepEqual(left, []);
+});
+
+test('useTopic uses the latest handlers, resumes when shown again, and starts over in another grain', async () => {
+  const seen = [];
+  const useEvents = ([key, label]) =>
+    useTopic(room(key), 'messages', { cursor: 'start', onEvent: (event) => seen.push(label + event) });
+  const hook = await mount(useEvents, ['a', 'old']);
+  await reply('event', { cursor: 'c1', data: 1 });
+  await hook.render(['a', 'new']);
+  await reply('event', { data: 2 });
+  assert.deepEqual([seen, streams()], [['old1', 'new2'], ['a start']]);
+  await hook.render(['a'], 'hidden');
+  await hook.render(['a']);
+  assert.deepEqual(streams(), ['a c1']);
+  await hook.render(['b']);
+  assert.deepEqual(streams(), ['b start']);
+});
+
+test('a gap ends useTopic unless it has `onGap` by then, and a new subscription clears the error', async () => {
+  const gaps = [];
+  const hook = await mount((onGap) => useTopic(room('a'), 'messages', { onEvent() {}, onGap }));
+  await hook.render(({ kind }) => gaps.push(kind));
+  await reply('reset', { cursor: 'c1' });
+  await hook.render(undefined);
+  await reply('gap', { cursor: 'c5', missed: 4 });
+  assert.deepEqual([gaps, hook.result.error.code, streams()], [['reset'], 'gap', []]);
+  await hook.render(undefined, 'hidden');
+  await hook.render(undefined);
+  assert.deepEqual([hook.result.error, streams().length], [undefined, 1]);
+});
+
+test('useFollow shows an optimistic event once, and keeps its state during a gap', async () => {
+  const hook = await mount(useChat, 'a');
+  await reply('result', { value: { text: 'a', cursor: 'c1' } });
+  await reply('event', { cursor: 'c2', data: 'b' });
+  await act(async () => void hook.result.call('say', {}, { optimistic: (state) => append(state, 'c') }));
+  const [subscription, call, read] = socket.requests.slice(-3);
+  for (const message of [
+    ['event', { cursor: 'c3', data: 'c' }, subscription],
+    ['result', {}, call],
+    ['result', { value: { text: 'abc', cursor: 'c3' } }, read],
+    ['gap', { cursor: 'c4', missed: 1 }],
+  ]) {
+    await reply(...message);
+    assert.equal(hook.result.value.text, 'abc');
+  }
+  await reply('result', { value: { text: 'abcd', cursor: 'c4' } });
+  assert.deepEqual([hook.result.value.text, hook.result.isPending, streams()], ['abcd', false, ['a c4']]);
+});
+
+test('useFollow recovers once its read succeeds', async () => {
+  const hook = await mount(useChat, 'a');
+  await reply('error', { error: { code: 'guest_error' } });
+  assert.deepEqual([hook.result.error.code, streams()], ['guest_error', ['a watch']]);
+  await reply('value', { value: { text: 'a', cursor: 'c1' } });
+  await reply('event', { cursor: 'c2', data: 'b' });
+  assert.deepEqual([hook.result.value.text, hook.result.error, streams()], ['ab', undefined, ['a c1']]);
+});
+
+test('useFollow reads the state again if `reduce` throws', async (context) => {
+  const logged = context.mock.method(console, 'error', () => {});
+  const hook = await mount(useChat, 'a');
+  await reply('result', { value: { text: 'a', cursor: 'c1' } });
+  await reply('event', { cursor: 'c2', data: 7 });
+  await reply('result', { value: { text: 'a7', cursor: 'c2' } });
+  assert.deepEqual([hook.result.value.text, streams(), logged.mock.callCount()], ['a7', ['a c2'], 1]);
+});
+
+test("useFollow reports another topic's cursor instead of reading forever", async () => {
+  const hook = await mount(useChat, 'a');
+  for (const cursor of ['start', 'start', 'other']) {
+    await reply('result', { value: { cursor } });
+    assert.equal(hook.result.error, undefined);
+    await reply('reset', { cursor: 'start' });
+  }
+  await reply('result', { value: { cursor: 'other' } });
+  assert.deepEqual([hook.result.error?.code, streams()], ['bad_cursor', []]);
+});
+
+test('hooks request nothing until they have a handle', async () => {
+  const hook = await mount((key) => [
+    useLive(room(key), 'online'),
+    useList(key && client.index('chat', 'byOwner'), { equals: [key] }),
+    useTopic(room(key), 'messages', { cursor: key, onEvent() {} }),
+    useChat(key),
+  ]);
+  await assert.rejects(hook.result[0].call('say'), /grain is undefined/);
+  assert.equal(await hook.result[1].mutate(async () => 1, assert.fail), 1);
+  assert.deepEqual([socket.requests, hook.result.filter(({ error, isPending }) => error || isPending)], [[], []]);
+  await hook.render('a');
+  assert.deepEqual(
+    socket.requests.map(({ op, cursor }) => cursor ?? op),
+    ['watch', 'watch', 'a', 'call'],
+  );
+});
+
+test("arguments that cannot be sent are a hook's error, and do not unmount the page", async () => {
+  const useBoth = ([args, lookup]) => [
+    useLive(room('a'), 'search', args),
+    useList(client.index('chat', 'recent'), lookup),
+  ];
+  const hook = await mount(useBoth, []);
+  const long = 'x'.repeat(2 ** 20);
+  for (const [code, ...args] of [
+    ['bad_arguments', { id: 1n }, { gte: new Date('') }],
+    ['too_large', { long }, { prefix: long }],
+    [undefined],
+  ]) {
+    await hook.render(args);
+    for (const { error } of hook.result) assert.equal(error?.code, code);
+  }
+});
