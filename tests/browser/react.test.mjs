@@ -88,6 +88,8 @@ async function add(page, text) {
   await page.keyboard.press('Enter');
 }
 
+const asksBeforeClosing = (page) =>
+  page.evaluate(() => !dispatchEvent(new Event('beforeunload', { cancelable: true })));
 const saved = (page) => until(async () => (await page.locator('output').textContent()) !== 'Saving…');
 
 test('the types that come with the template are those of its grain, and its checks pass', async () => {
@@ -119,6 +121,7 @@ test('no item flickers or is shown twice through reconnections and a deploy', as
   await until(() => ann.link.held > 0);
   assert.ok((await items(ann)).includes(expected.at(-2)));
   assert.equal(await ann.locator('output').textContent(), 'Saving…');
+  assert.ok(await asksBeforeClosing(ann));
   await ann.link.break();
   ann.link.isHeld = false;
   await both();
@@ -136,6 +139,7 @@ test('no item flickers or is shown twice through reconnections and a deploy', as
   for (const page of [ann, bob]) {
     await eventually(async () => (await items(page)).sort(), expected.toSorted());
     await saved(page);
+    await eventually(() => asksBeforeClosing(page), false);
     const states = await page.evaluate(() => states);
     assert.ok(states.length > 10);
     for (const [at, state] of states.entries()) {
@@ -161,7 +165,12 @@ test('a refused item disappears, clearing can be undone, and a hot reload keeps 
   await eventually(() => page.locator('nav li').first().textContent(), 'home 3');
   await checkLooks(page, 'react');
 
-  await page.getByRole('button', { name: 'Clear finished' }).click();
+  const isDisabled = await page.getByRole('button', { name: 'Clear finished' }).evaluate(async (button) => {
+    button.click();
+    await Promise.resolve();
+    return button.disabled;
+  });
+  assert.ok(isDisabled, 'a double click starts one task');
   await page.getByRole('button', { name: 'Undo clearing' }).click();
   await page.getByRole('button', { name: 'Clear finished' }).waitFor();
   assert.equal((await items(page)).length, 4);
@@ -169,9 +178,15 @@ test('a refused item disappears, clearing can be undone, and a hot reload keeps 
   await eventually(() => items(page), ['Water the plants', MARKUP, 'Call the bank']);
 
   await page.getByLabel('New item').fill('half typed');
-  edit('web/Board.tsx', '>Add<', '>Put<');
+  await page.getByText('Cleared the finished items').waitFor();
+  await page.evaluate(() => void Object.assign(globalThis, { states: [], events: [] }));
+  // A subscription that started over would get the earlier events again.
+  edit('web/Board.tsx', /onEvent: setActivity(.*)>Add</s, "cursor: 'start', onEvent: (it) => events.push(it)$1>Put<");
   await page.getByRole('button', { name: 'Put' }).waitFor();
   assert.equal(await page.getByLabel('New item').inputValue(), 'half typed');
+  await page.keyboard.press('Enter');
+  await eventually(() => page.evaluate(() => events), ['Added “half typed”']);
+  assert.ok(await page.evaluate(() => states.every((state) => state.length >= 3)), 'the list has flickered');
   assert.deepEqual(page.wrong, []);
 });
 

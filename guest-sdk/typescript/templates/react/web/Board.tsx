@@ -1,6 +1,6 @@
 import type { Task } from 'granary-client';
 import { useLive, useTask, useTopic } from 'granary-client/react';
-import { type SubmitEvent, useState } from 'react';
+import { type SubmitEvent, useEffect, useState } from 'react';
 
 import { client, TYPE } from './client.ts';
 import type { Item } from './grains.ts';
@@ -15,7 +15,16 @@ export function Board({ name }: { name: string }) {
   useTopic(board, 'activity', { onEvent: setActivity, onGap: () => setActivity('') });
 
   const [clearing, setClearing] = useState<Task<number>>();
+  const [isStarting, setStarting] = useState(false);
   const cleared = useTask(clearing);
+
+  // Calls that wait for a connection are lost with the page, so the browser asks before it closes.
+  useEffect(() => {
+    if (!isPending) return;
+    const ask = (event: Event) => event.preventDefault();
+    addEventListener('beforeunload', ask);
+    return () => removeEventListener('beforeunload', ask);
+  }, [isPending]);
 
   function add(event: SubmitEvent) {
     event.preventDefault();
@@ -31,7 +40,16 @@ export function Board({ name }: { name: string }) {
 
   function toggle({ id, done }: Item) {
     const optimistic = (items: Item[]) => items.map((item) => (item.id === id ? { ...item, done: !done } : item));
+    setFailure(undefined);
     call('setDone', { id, done: !done }, { optimistic }).catch(setFailure);
+  }
+
+  async function clear() {
+    // A second click would start a second task, which “Undo clearing” would not cancel.
+    setStarting(true);
+    setFailure(undefined);
+    await board.start('clear').then(setClearing, setFailure);
+    setStarting(false);
   }
 
   const problem = failure ?? error ?? (cleared.error?.code === 'cancelled' ? undefined : cleared.error);
@@ -66,11 +84,7 @@ export function Board({ name }: { name: string }) {
             Undo clearing
           </button>
         ) : (
-          <button
-            type="button"
-            disabled={!items?.some((item) => item.done)}
-            onClick={() => board.start('clear').then(setClearing, setFailure)}
-          >
+          <button type="button" disabled={isStarting || !items?.some((item) => item.done)} onClick={clear}>
             Clear finished
           </button>
         )}
