@@ -31,6 +31,7 @@ export interface Limits {
 /** `gaveUp` tells the client's own timeout, signal or closing from a host's response. */
 export type HttpOutcome = { value: unknown } | { problem: Problem; gaveUp?: true };
 
+export const NOT_A_HOST: Problem = { code: 'bad_reply', detail: 'the response is not from a Granary host' };
 export const DEFAULT_TIMEOUT_MS = 60_000;
 /** How long a host may hold a request. Below the idle timeouts of common proxies. */
 export const POLL_TIMEOUT = '25s';
@@ -95,14 +96,18 @@ async function attempt(
     const url = connection.httpUrl(host) + path;
     const response = await fetch(url, { method, headers, body, signal: current.signal });
     const text = await response.text();
-    if (response.ok)
-      return isPending?.(response, text)
-        ? undefined
-        : { value: response.status === 202 && !text ? null : JSON.parse(text) };
+    const isFromHost = response.headers.has('granary-request-id');
+    if (response.ok) {
+      if (isPending?.(response, text)) return undefined;
+      if (response.status !== 202 || text) return { value: JSON.parse(text) };
+      return isFromHost ? { value: null } : { problem: NOT_A_HOST };
+    }
     const problem = parseProblem(text);
-    if (!problem) {
+    const isOutage = response.status >= 500 || [408, 429].includes(response.status);
+    // A gateway's JSON may have a `code` too, which does not make its 503 final.
+    if (!problem || (isOutage && !isFromHost && problem.retryable === undefined)) {
       const other = disconnected(`${url} answered with the status ${response.status}`);
-      return response.status >= 500 || [408, 429].includes(response.status) ? { retry: other } : { problem: other };
+      return isOutage ? { retry: other } : { problem: other };
     }
     return isFinal?.(response) || !connection.canRetry(problem) ? { problem } : { retry: problem };
   } catch (error) {

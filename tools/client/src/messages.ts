@@ -3,7 +3,7 @@
 import { type CallOptions, randomKey, type Target } from './calls.js';
 import type { Connection } from './connection.js';
 import { GranaryError, type Problem } from './error.js';
-import { DEFAULT_TIMEOUT_MS, type HttpRequest, send } from './http.js';
+import { DEFAULT_TIMEOUT_MS, type HttpRequest, NOT_A_HOST, send } from './http.js';
 
 export interface SendOptions extends Pick<CallOptions, 'timeoutMs' | 'signal' | 'idempotencyKey'> {
   /** How long until the method runs. */
@@ -37,8 +37,7 @@ export async function sendMessage(
   const outcome = await send(connection, request, { timeoutMs, signal });
   // A host's acknowledgement is empty.
   if ('value' in outcome && outcome.value === null) return;
-  const problem: Problem =
-    'problem' in outcome ? outcome.problem : { code: 'bad_reply', detail: 'the response is not from a Granary host' };
+  const problem = 'problem' in outcome ? outcome.problem : NOT_A_HOST;
   // A proxy's error says nothing about the message, and giving up nothing about an earlier one under the caller's key.
   const isOpen = 'gaveUp' in outcome ? idempotencyKey !== undefined : problem.committed === undefined;
   throw new GranaryError(isInDoubt || isOpen ? { ...problem, committed: 'unknown' } : problem, key);

@@ -26,7 +26,8 @@ test('only a host can say that a message was stored, or that it was not', async 
   for (const [committed, ...script] of [
     ['no', refusal],
     ['unknown', [408], refusal],
-    ['unknown', [504, '{"code": "GatewayTimeout"}']],
+    ['unknown', [504, '{"code": "GatewayTimeout"}'], refusal],
+    ['unknown', [202]],
     ['unknown', [403, 'Forbidden']],
     ['unknown', [200, '{}']],
   ]) {
