@@ -146,10 +146,9 @@ impl Checkers {
             Stored::Promise(grain, ballot) => {
                 self.expect_open(host, grain, ballot);
                 self.expect_above_floor(host, grain, ballot);
-                let promised = self.promised.entry((host, grain)).or_insert(ballot);
-                *promised = ballot.max(*promised);
-                self.remember(host, grain, ballot);
+                self.promise(host, grain, ballot);
             }
+            Stored::InheritedPromise(grain, ballot) => self.promise(host, grain, ballot),
             Stored::Accept {
                 grain,
                 ballot,
@@ -233,6 +232,12 @@ impl Checkers {
             let known = self.floors.entry((host, slot)).or_insert(floor);
             *known = floor.max(*known);
         }
+    }
+
+    fn promise(&mut self, host: HostId, grain: GrainId, ballot: Ballot) {
+        let promised = self.promised.entry((host, grain)).or_insert(ballot);
+        *promised = ballot.max(*promised);
+        self.remember(host, grain, ballot);
     }
 
     fn remember(&mut self, host: HostId, grain: GrainId, ballot: Ballot) {

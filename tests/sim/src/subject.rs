@@ -163,6 +163,8 @@ pub enum Fact {
 pub enum Stored {
     /// Nothing below this ballot is accepted.
     Promise(GrainId, Ballot),
+    /// The same, taken over from another replica while this one is sealed.
+    InheritedPromise(GrainId, Ballot),
     /// A commit is accepted.
     Accept {
         /// The grain.

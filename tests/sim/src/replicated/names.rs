@@ -91,7 +91,7 @@ pub(super) fn stored(slot: Slot, record: &ReplicaRecord) -> Option<Stored> {
             floor: *floor,
         }),
         ReplicaRecord::Forget { grain, floor } => Some(Stored::Forget(*grain, *floor)),
-        ReplicaRecord::Provisional { grain, below } => below.map(|ballot| Stored::Promise(*grain, ballot)),
+        ReplicaRecord::Provisional { grain, below } => below.map(|ballot| Stored::InheritedPromise(*grain, ballot)),
     }
 }
 
