@@ -3,6 +3,7 @@
 
 mod changes;
 mod images;
+mod rehearsal;
 mod restore_duplicates;
 mod restore_live;
 

@@ -14,7 +14,7 @@ use granary_core::message::Work;
 use granary_runtime::activation::GrainImage;
 use tokio::task::JoinSet;
 
-use super::restore_duplicates::Rehearsal;
+use super::rehearsal::Rehearsal;
 use super::{HistoryService, check_covered, failure};
 
 /// A page ends after this many archived or live grains, or after this time.
