@@ -19,18 +19,19 @@ use crate::host::binary;
 use crate::table::{self, Row};
 
 /// The names for `--only`. The first selects all the others.
-pub(crate) const NAMES: [&str; 5] = [
+pub(crate) const NAMES: [&str; 6] = [
     "indexes",
     "indexes-writes",
     "indexes-pages",
     "indexes-sum",
     "indexes-memory",
+    "indexes-replicas",
 ];
 
 /// Measures the parts that `only` names, if any, and prints their results.
 pub(crate) fn measure(effort: Effort, only: &[String]) -> Outcome<()> {
     let [all, parts @ ..] = NAMES.map(|name| only.iter().any(|only| only == name));
-    let [has_writes, has_pages, has_sum, has_memory] = parts.map(|part| part || all);
+    let [has_writes, has_pages, has_sum, has_memory, has_replicas] = parts.map(|part| part || all);
     if has_writes {
         eprintln!("measuring indexes-writes");
         print(&writes::measure(effort, 1)?);
@@ -41,7 +42,11 @@ pub(crate) fn measure(effort: Effort, only: &[String]) -> Outcome<()> {
     }
     if has_memory {
         eprintln!("measuring indexes-memory");
-        print(&memory::measure(effort)?);
+        print(&memory::measure(effort, 1, 2_000_000)?);
+    }
+    if has_replicas {
+        eprintln!("measuring indexes-replicas");
+        print(&memory::measure(effort, 3, 1_000_000)?);
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The memory of a host with rows and indexes, against one with the same grains without rows. Both are standalone,
-//! which loads faster than a cluster of three, whose hosts each have all rows too.
+//! The memory of a host with rows and indexes, against one with the same grains without rows. In a cluster of three,
+//! whose hosts each have all rows, it is their mean.
 //!
 //! Every stored grain takes some memory, and caches fill up with the first rows. Write buffers fill and empty by tens of
 //! MiB, which would swamp the difference between two samples. So the result is the slope of a line through many.
@@ -25,18 +25,20 @@ struct Usages {
     plain: f64,
 }
 
-pub(super) fn measure(effort: Effort) -> Outcome<[Row; 3]> {
-    let large = effort.grains(2_000_000)?;
+pub(super) fn measure(effort: Effort, hosts: usize, grains: usize) -> Outcome<[Row; 3]> {
+    let large = effort.grains(grains)?;
     let (mut indexed, mut plain) = (
-        Tickets::start(&binary()?, WITH_ROW, 1)?,
-        Tickets::start(&binary()?, PLAIN, 1)?,
+        Tickets::start(&binary()?, WITH_ROW, hosts)?,
+        Tickets::start(&binary()?, PLAIN, hosts)?,
     );
     let mut usages_at = |grains: usize| -> Outcome<Usages> {
         plain.grow_to(grains)?;
         indexed.grow_to(grains)?;
         super::settle(effort);
-        let bytes =
-            |tickets: &Tickets| -> Outcome<f64> { Ok(Usage::of(tickets.hosts[0].pid())?.all() as f64 * 1024.0) };
+        let bytes = |tickets: &Tickets| -> Outcome<f64> {
+            let each = tickets.hosts.iter().map(|host| Ok(Usage::of(host.pid())?.all() as f64));
+            Ok(each.sum::<Outcome<f64>>()? * 1024.0 / hosts as f64)
+        };
         Ok(Usages {
             grains: grains as f64,
             indexed: bytes(&indexed)?,
