@@ -1,7 +1,7 @@
 // Hosts for the browser's tests, as an operator starts them: one alone, or several in a cluster.
 
 import { execFileSync, spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { copyFileSync, linkSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,8 +9,20 @@ import { createInterface } from 'node:readline';
 
 const GRANARY = process.env.GRANARY;
 const MODULES = process.env.GRANARY_MODULES;
+/** The guests' machine code, if the test runner has made it. Otherwise every host compiles every module. */
+const COMPILED = process.env.GRANARY_GUESTS_COMPILED;
 /** How long a host may take to start or to do what it's asked, in milliseconds. */
 const PATIENCE = 60_000;
+
+/** Hosts replace code files and never change them, so a link will do for those. @param {string} directory */
+function copyMachineCode(directory) {
+  mkdirSync(directory);
+  const canLink = statSync(directory).dev === statSync(COMPILED).dev;
+  for (const name of readdirSync(COMPILED)) {
+    const copy = canLink && name.endsWith('.code') ? linkSync : copyFileSync;
+    copy(join(COMPILED, name), join(directory, name));
+  }
+}
 
 /** A running host and its folder. */
 export class Host {
@@ -18,6 +30,7 @@ export class Host {
   static async start(...flags) {
     const host = new Host();
     host.folder = mkdtempSync(join(tmpdir(), 'granary-browser-'));
+    if (COMPILED) copyMachineCode(join(host.folder, 'compiled'));
     const listener = flags.includes('--alone') ? [] : ['--cluster-listen', `127.0.0.1:${await freePort()}`];
     const own = ['--listen', '127.0.0.1:0', ...listener, '--data', host.folder];
     host.flags = [...own, ...flags];

@@ -41,7 +41,9 @@ export function buildWithOutput(
     fs.mkdirSync(path.dirname(path.join(cwd, name)), { recursive: true });
     fs.writeFileSync(path.join(cwd, name), content);
   }
-  const args = [path.join(SDK, 'build.mjs'), ...Object.keys(files).slice(0, 1)];
+  // For a small script, optimizing the engine takes over a third of the CPU time and ends too late to help.
+  const flags = locales.length === 0 ? ['--liftoff-only'] : [];
+  const args = [...flags, path.join(SDK, 'build.mjs'), ...Object.keys(files).slice(0, 1)];
   const env = {
     GRANARY_SALT: '0123456789abcdef',
     ...process.env,
