@@ -153,6 +153,10 @@ export class Connection {
     return this.#generation;
   }
 
+  get hostCount(): number {
+    return this.#urls.length;
+  }
+
   /** The base URL of a host. Each next index gives the next host. */
   httpUrl(index: number): string {
     return (this.#urls[index % this.#urls.length] as string).replace(/^ws/, 'http').replace(/\/v1\/socket$/, '');

@@ -13,6 +13,8 @@ export interface HttpRequest {
   subject: string;
   /** Whether the response only says to ask again. */
   isPending?: (response: Response, body: string) => boolean;
+  /** For short polling: every pending response is followed by a pause, which grows up to this. */
+  maxPauseMs?: () => number;
   /** Whether an error is the outcome even if its code is retryable. */
   isFinal?: (response: Response) => boolean;
   /** Gets the error of each attempt that is not the outcome, even if the client has given up meanwhile. */
@@ -39,12 +41,17 @@ export const POLL_TIMEOUT = '25s';
 export const SHORTEST_POLL_MS = 1000;
 /** A host that has vanished without closing the connection would otherwise be awaited forever. */
 const SILENCE_TIMEOUT_MS = 35_000;
+/** Hosts send a fixed `Retry-After: 1` with these, although a failover or a move is often over much sooner. */
+const FAILOVER_CODES = ['moved', 'no_quorum', 'incomplete'];
 
 export async function send(connection: Connection, request: HttpRequest, limits: Limits): Promise<HttpOutcome> {
   const { timeoutMs, signal, retry = true, delayMs } = limits;
   const ending = new AbortController();
   let last: Problem | undefined;
   let incomplete: Problem | undefined;
+  // When each host's `Retry-After` ends. It may be about one grain, so other requests do not share it.
+  const retryAt = new Map<string, number>();
+  const remainingMs = (host: number) => Math.max((retryAt.get(connection.httpUrl(host)) ?? 0) - Date.now(), 0);
   const fail = (problem: Problem) => ending.abort(problem);
   const onAbort = () => fail(ABORTED);
   const onTimeout = () => {
@@ -68,9 +75,13 @@ export async function send(connection: Connection, request: HttpRequest, limits:
       if (reply && !retry && !ending.signal.aborted) return { problem: reply.retry };
       last = reply?.retry;
       if (last?.code === 'incomplete') incomplete = last;
-      if (last) host++;
-      if (Date.now() - began >= SHORTEST_POLL_MS && !last) failures = 0;
-      else await pause(backoffMs(failures++), ending.signal);
+      if (reply) {
+        if (reply.afterMs) retryAt.set(connection.httpUrl(host), Date.now() + reply.afterMs);
+        const next = Array.from({ length: connection.hostCount }, (_, offset) => host + 1 + offset);
+        host = next.reduce((best, other) => (remainingMs(other) < remainingMs(best) ? other : best));
+        await pause(remainingMs(host) + backoffMs(failures++), ending.signal);
+      } else if (Date.now() - began >= SHORTEST_POLL_MS && !request.maxPauseMs) failures = 0;
+      else await pause(backoffMs(failures++, request.maxPauseMs?.()), ending.signal);
     }
     return { problem: ending.signal.reason, gaveUp: true };
   } finally {
@@ -86,7 +97,7 @@ async function attempt(
   host: number,
   { method, path, body, subject, isPending, isFinal, ...request }: HttpRequest,
   ending: AbortSignal,
-): Promise<HttpOutcome | { retry: Problem } | undefined> {
+): Promise<HttpOutcome | { retry: Problem; afterMs?: number } | undefined> {
   const current = new AbortController();
   const abort = () => current.abort();
   const silence = after(SILENCE_TIMEOUT_MS, abort);
@@ -103,19 +114,31 @@ async function attempt(
       return isFromHost ? { value: null } : { problem: NOT_A_HOST };
     }
     const problem = parseProblem(text);
+    const afterMs = retryAfterMs(response, problem);
     const isOutage = response.status >= 500 || [408, 429].includes(response.status);
     // A gateway's JSON may have a `code` too, which does not make its 503 final.
     if (!problem || (isOutage && !isFromHost && problem.retryable === undefined)) {
       const other = disconnected(`${url} answered with the status ${response.status}`);
-      return isOutage ? { retry: other } : { problem: other };
+      return isOutage ? { retry: other, afterMs } : { problem: other };
     }
-    return isFinal?.(response) || !connection.canRetry(problem) ? { problem } : { retry: problem };
+    return isFinal?.(response) || !connection.canRetry(problem) ? { problem } : { retry: problem, afterMs };
   } catch (error) {
     return { retry: disconnected(`the request for ${subject} failed: ${error}`) };
   } finally {
     clearTimeout(silence);
     ending.removeEventListener('abort', abort);
   }
+}
+
+/** The wait that a 429 or 503 asks for with `Retry-After`, which has seconds or a date. Otherwise 0. */
+export function retryAfterMs({ status, headers }: Response, problem: Problem | undefined): number {
+  const value = headers.get('retry-after');
+  if (!value || ![429, 503].includes(status)) return 0;
+  if (value === '1' && problem && FAILOVER_CODES.includes(problem.code)) return 0;
+  if (/^\d+$/.test(value)) return Number(value) * 1000;
+  // The date is by the server's clock, which may differ from this one.
+  const now = Date.parse(headers.get('date') ?? '') || Date.now();
+  return Math.max(Date.parse(value) - now, 0) || 0;
 }
 
 function pause(ms: number, signal: AbortSignal): Promise<void> {

@@ -27,12 +27,12 @@ export interface TaskStatus {
 /** What a reply has already said about a task's end. */
 export type TaskOutcome = { value: unknown } | { problem: Problem };
 
-/**
- * Without TLS, a browser opens six connections to a host for all its tabs. If waits held them all, every other request
- * would stall, including a cancellation and the token for a reconnection.
- */
-const MAX_BROWSER_LONG_POLLS = 2;
-let longPolls = 0;
+/** The pause between polls grows with the number of waiting tasks, to spare the user's rate limit. */
+const POLL_PAUSE_PER_TASK_MS = 500;
+const MAX_POLL_PAUSE_MS = 5000;
+/** For a page that may not read the status: holds a connection for a small share of the time. */
+const BRIEF_POLL = { headers: { 'granary-timeout': '250ms' }, maxPauseMs: () => MAX_POLL_PAUSE_MS };
+let polledTasks = 0;
 
 export class Task<Result = unknown> {
   readonly id: string;
@@ -68,25 +68,22 @@ export class Task<Result = unknown> {
 
   async #wait(timeoutMs: number, signal?: AbortSignal): Promise<TaskOutcome> {
     const deadline = Date.now() + timeoutMs;
+    // Without TLS, a browser opens six connections to a host for all its tabs. If long polls held them all, every other
+    // request would stall. Tabs cannot share a quota, because Web Locks need a secure context, so none holds any.
     const isLimited = globalThis.location !== undefined && this.#connection.httpUrl(0).startsWith('http:');
-    const mustPoll = () => isLimited && longPolls >= MAX_BROWSER_LONG_POLLS;
-    if (mustPoll()) {
-      const request: HttpRequest = {
-        method: 'GET',
-        path: this.#path,
-        subject: `the task ${this.id}`,
-        isPending: (_, body) => mustPoll() && !['completed', 'failed'].includes(JSON.parse(body).state),
-      };
-      // A refusal is not the outcome: a service may have the right to the result and not to the status.
-      const outcome = await send(this.#connection, request, { timeoutMs, signal });
-      if ('gaveUp' in outcome) return { problem: { ...outcome.problem, committed: 'unknown' } };
-    }
-    longPolls++;
-    try {
-      return await this.#request('GET', '/result', deadline - Date.now(), signal);
-    } finally {
-      longPolls--;
-    }
+    if (!isLimited) return this.#request('GET', '/result', timeoutMs, signal);
+    const request: HttpRequest = {
+      method: 'GET',
+      path: this.#path,
+      subject: `the task ${this.id}`,
+      isPending: (_, body) => !['completed', 'failed'].includes(JSON.parse(body).state),
+      maxPauseMs: () => Math.min(polledTasks * POLL_PAUSE_PER_TASK_MS, MAX_POLL_PAUSE_MS),
+    };
+    polledTasks++;
+    const outcome = await send(this.#connection, request, { timeoutMs, signal }).finally(() => polledTasks--);
+    if ('gaveUp' in outcome) return { problem: { ...outcome.problem, committed: 'unknown' } };
+    // A refusal is not the outcome: a service may have the right to the result and not to the status.
+    return this.#request('GET', '/result', deadline - Date.now(), signal, 'problem' in outcome ? BRIEF_POLL : {});
   }
 
   #unwrap(outcome: TaskOutcome): unknown {
@@ -99,6 +96,7 @@ export class Task<Result = unknown> {
     suffix: string,
     timeoutMs: number,
     signal?: AbortSignal,
+    overrides?: Partial<HttpRequest>,
   ): Promise<TaskOutcome> {
     const isResult = suffix === '/result';
     const request: HttpRequest = {
@@ -109,6 +107,7 @@ export class Task<Result = unknown> {
       isPending: ({ status }) => isResult && status === 202,
       // The header marks the task's own error, which is final whatever its code.
       isFinal: ({ headers }) => isResult && headers.has('granary-task'),
+      ...overrides,
     };
     const outcome = await send(this.#connection, request, { timeoutMs, signal });
     return 'gaveUp' in outcome ? { problem: { ...outcome.problem, committed: 'unknown' } } : outcome;

@@ -538,3 +538,44 @@ test("a visitor's token of 400 days does not overflow the timer of its renewal",
   await pass(1000);
   assert.deepEqual([longest, token.mock.callCount()], [2 ** 31 - 1, 1]);
 });
+
+test('Retry-After delays only the retries to its host, and neither a failover nor the deadline', async (context) => {
+  context.mock.method(Math, 'random', () => 1);
+  const date = 'Fri, 01 Jan 2027 00:00:00 GMT';
+  for (const [hosts, status, code, wait, expected] of [
+    ['a', 429, 'quota', '1', 'a0 a1100'],
+    ['a', 503, undefined, date.replace('00 GMT', '01 GMT'), 'a0 a1100'],
+    ['a', 503, 'overloaded', '99999999999', 'a0'],
+    ['ab', 503, 'overloaded', '30', 'a0 b100 b300 b700'],
+    ['a', 503, 'moved', '1', 'a0 a100 a300 a700'],
+    ['a', 503, 'overloaded', 'soon', 'a0 a100 a300 a700'],
+  ]) {
+    const [began, seen] = [Date.now(), []];
+    const fetched = context.mock.method(globalThis, 'fetch', async (url) => {
+      const [host] = new URL(url).host;
+      seen.push(host + (Date.now() - began));
+      const headers = host === 'a' ? { date, 'retry-after': wait } : {};
+      return { status, headers: new Headers(headers), text: async () => JSON.stringify({ code, retryable: true }) };
+    });
+    const { client, room } = connect({ url: [...hosts].map((host) => `http://${host}.test`) });
+    const ended = assert.rejects(room.send('say', {}, { timeoutMs: 1400 }), { code: 'deadline' });
+    await settle();
+    for (let step = 0; step < 14; step++) await pass(100);
+    await ended;
+    client.close();
+    fetched.mock.restore();
+    assert.equal(seen.join(' '), expected);
+  }
+});
+
+test("an aborted call keeps the connection and the route to its grain's host", async () => {
+  const { main, b, say, answer } = await connectDirectly();
+  const [first, controller] = [say(1), new AbortController()];
+  answer(main, 1, 'b');
+  const aborted = assert.rejects(say(2, { signal: controller.signal }), { code: 'aborted' });
+  controller.abort();
+  const next = say(3);
+  assert.deepEqual([sentTo(b), b.closed, main.closed], [[2, 3], false, false]);
+  answer(b, 3);
+  await Promise.all([first, aborted, next]);
+});

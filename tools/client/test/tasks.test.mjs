@@ -117,21 +117,23 @@ test('a host without the feature gets `async` only from `start`', async (context
   assert.deepEqual([host.calls.map((call) => call.async), host.requests], [[undefined, true, true], []]);
 });
 
-test("a page's waiting tasks leave connections for its other requests", async (context) => {
+test('a page without TLS holds no connection for a waiting task', async (context) => {
   globalThis.location = new URL('http://page.test');
   context.after(() => delete globalThis.location);
-  const responses = [undefined, undefined, [200, { state: 'waiting' }], [200, { state: 'completed' }], [200, 7]];
+  const responses = [
+    [200, { state: 'waiting' }],
+    [200, { state: 'completed' }],
+    [200, 7],
+  ];
+  responses.push([403, { code: 'forbidden' }], [202, {}], [200, 8]);
   const host = await mockHost(context, { responses });
+  const seen = [];
+  host.server.on('request', ({ url, headers }) =>
+    seen.push(url.endsWith('/result') ? headers['granary-timeout'] : 'status'),
+  );
   const { order } = connect(context, host);
-  for (const id of ['1', '2']) {
-    order
-      .task(id)
-      .result()
-      .catch(() => {});
-    await once(host.server, 'request');
-  }
-  assert.equal(await order.task('3').result(), 7);
-  const paths = host.requests.map((request) => request.match(/%2F1\/(\S+)/)[1]);
-  assert.deepEqual(paths, ['1/result', '2/result', '3', '3', '3/result']);
+  assert.equal(await order.task('1').result(), 7);
+  assert.equal(await order.task('2').result(), 8);
+  assert.deepEqual(seen, ['status', 'status', '25s', 'status', '250ms', '250ms']);
   await assert.rejects(order.task('4').result({ timeoutMs: 1 }), { code: 'deadline', task: '4' });
 });

@@ -61,3 +61,15 @@ test('a request that fails or hangs rejects, and keeps the visitor', async () =>
   await assert.rejects(hanging, { code: 'disconnected' });
   assert.deepEqual([await token(), requests[1][1]], ['t2', 'Bearer t1']);
 });
+
+test('no token is requested until Retry-After has passed', async () => {
+  mock.timers.enable({ apis: ['Date'] });
+  serve();
+  const [token, refusal] = [visitorToken('https://a.test'), { status: 429, headers: { 'retry-after': '2' } }];
+  fetch.mock.mockImplementationOnce(async () => Response.json({ code: 'quota' }, refusal));
+  for (const ms of [1999, 1]) {
+    await assert.rejects(token(), { code: 'quota' });
+    mock.timers.tick(ms);
+  }
+  assert.equal(await token(), 't1');
+});
