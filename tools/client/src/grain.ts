@@ -17,6 +17,7 @@ import {
   type WatchHandlers,
 } from './streams.js';
 import { Task } from './tasks.js';
+import { after, forbiddenBackoffMs } from './timers.js';
 
 interface Method {
   kind: 'read' | 'write';
@@ -70,6 +71,8 @@ export interface FollowHandlers<State, Event> extends StreamHandlers {
   onState: (state: State) => void;
   /** Gets exactly the events that the last state does not reflect. */
   onEvent: (event: Event) => void;
+  /** The subscription has begun or resumed. */
+  onReady?: () => void;
 }
 
 export class Grain<T extends GrainType> {
@@ -180,11 +183,12 @@ export class Grain<T extends GrainType> {
         current.close();
         read();
       };
-      current = this.subscribe(topic, { cursor, onEvent, onError: handlers.onError, onGap });
+      const { onError, onForbidden, onReady } = handlers;
+      current = this.subscribe(topic, { cursor, onEvent, onError, onForbidden, onReady, onGap });
       handlers.onState(state);
     };
     // A call and not a live read, whose values are limited in size while the host is short of memory.
-    const read = (): void => {
+    const read = (refusals = 0): void => {
       let wanted = true;
       // It may be retried forever, so the grain's other calls must not wait behind it.
       const queue = new CallQueue(() => this.#router.main);
@@ -198,8 +202,28 @@ export class Grain<T extends GrainType> {
       };
       call.result.then(
         (state) => wanted && subscribe(state as Part<T, M, 'result'>),
-        (error: GranaryError) => wanted && error.code !== 'closed' && report(handlers.onError, error),
+        (error: GranaryError) => {
+          if (!wanted || error.code === 'closed') return;
+          if (error.code === 'forbidden' && handlers.onForbidden && this.#router.main.status !== 'closed') {
+            readLater(refusals);
+            if (refusals === 0) handlers.onForbidden(error);
+          } else report(handlers.onError, error);
+        },
       );
+    };
+    const readLater = (refusals: number): void => {
+      const close = (): void => {
+        clearTimeout(timer);
+        unlisten();
+      };
+      const resume = (): void => {
+        close();
+        read(refusals + 1);
+      };
+      const timer = after(forbiddenBackoffMs(refusals), resume);
+      // The timer must not outlive the client, and the read reports why that was closed.
+      const unlisten = this.#router.main.onStatus(() => this.#router.main.status === 'closed' && resume());
+      current = { close };
     };
     read();
     return { close: () => current.close() };

@@ -30,7 +30,7 @@ export interface Action<Result> {
 export interface Snapshot<Value> {
   /** With the optimistic updates. `undefined` until the first value has arrived. */
   readonly value: Value | undefined;
-  /** Why the read has failed or its stream has ended. The next value clears it. */
+  /** Why the read has failed or is forbidden, or its stream has ended. The next value clears it. */
   readonly error: GranaryError | undefined;
   /** Whether `value` has an update whose commit has not arrived. */
   readonly isPending: boolean;
@@ -100,7 +100,7 @@ export class Live<Value> {
     };
     this.#stream?.close();
     try {
-      this.#stream = this.#source.open({ onValue, onError, onFailed: onError }, from);
+      this.#stream = this.#source.open({ onValue, onError, onFailed: onError, onForbidden: onError }, from);
     } catch (error) {
       if (!(error instanceof GranaryError)) throw error;
       onError(error);

@@ -12,12 +12,14 @@ import type { Status } from './connection.js';
 import { GranaryError } from './error.js';
 import type { Grain, GrainType, Methods, Part, Reads, Snapshots, Topics } from './grain.js';
 import { INTERNALS } from './internals.js';
-import { Live, type Snapshot } from './live.js';
+import { Live, type Snapshot, type Source } from './live.js';
 import { type Index, type Lookup, plain } from './lookups.js';
 import type { Caller, IndexType, KeyedRow, Page } from './rows.js';
 import { type AnyGrain, followSource, idleSource, listSource, readSource } from './sources.js';
 import type { SubscribeHandlers } from './streams.js';
 import type { Task } from './tasks.js';
+import { after, forbiddenBackoffMs, type Timer } from './timers.js';
+import { useUnstable } from './unstable.js';
 
 export interface OptimisticOptions<Value> extends Omit<CallOptions, 'retry'> {
   /** Returns the value as the call will leave it, and must not change its argument. It may run many times. */
@@ -67,8 +69,9 @@ export function useLive<T extends GrainType, M extends Reads<T>>(
 ): LiveRead<T, Part<T, M, 'result'>> {
   const stable = useStableGrain(grain);
   const { json, invalid } = serialize(() => stable && (args ?? {}));
-  const live = useKept(
-    () => new Live(stable && json ? readSource(stable, method, JSON.parse(json)) : idleSource(invalid)),
+  const live = useSource(
+    `useLive of \`${method}\``,
+    () => (stable && json ? readSource(stable, method, JSON.parse(json)) : idleSource(invalid)),
     [stable, method, json, invalid],
   );
   return useLiveRead(stable, live) as LiveRead<T, Part<T, M, 'result'>>;
@@ -86,9 +89,9 @@ export function useFollow<T extends GrainType, M extends Snapshots<T>, N extends
 ): LiveRead<T, Part<T, M, 'result'>> {
   const stable = useStableGrain(grain);
   const latest = useLatest(reduce as (state: unknown, event: unknown) => unknown);
-  const live = useKept(() => {
+  const live = useSource(`useFollow of \`${method}\``, () => {
     const next = (state: unknown, event: unknown) => latest.current(state, event);
-    return new Live(stable ? followSource(stable, method, topic, next) : idleSource());
+    return stable ? followSource(stable, method, topic, next) : idleSource();
   }, [stable, method, topic, latest]);
   return useLiveRead(stable, live) as LiveRead<T, Part<T, M, 'result'>>;
 }
@@ -101,8 +104,9 @@ export function useList<I extends IndexType>(
   const { connection, name } = index?.[INTERNALS] ?? {};
   const stable = useStable(index as unknown as Index | undefined, connection, name);
   const { json, invalid } = serialize(() => stable && plain(lookup));
-  const live = useKept(
-    () => new Live(stable && json ? listSource(stable, JSON.parse(json)) : idleSource<never>(invalid)),
+  const live = useSource(
+    `useList of ${name}`,
+    () => (stable && json ? listSource(stable, JSON.parse(json)) : idleSource<never>(invalid)),
     [stable, json, invalid],
   );
   const { value, error, isPending } = useSnapshot(live);
@@ -119,19 +123,21 @@ export function useList<I extends IndexType>(
   return { rows: value?.rows, page: value, error, isPending, mutate } as LiveList<I['row']>;
 }
 
-/** Runs `onEvent` for each event while the component is mounted. `error` is why the subscription has ended for good. */
+/** Runs `onEvent` for each event while the component is mounted. `error` is why the subscription is forbidden or has ended. */
 export function useTopic<T extends GrainType, N extends Topics<T>>(
   grain: Grain<T> | undefined,
   topic: N,
-  handlers: Omit<SubscribeHandlers<T['topics'][N]>, 'onError'>,
+  handlers: Omit<SubscribeHandlers<T['topics'][N]>, 'onError' | 'onForbidden'>,
 ): { error: GranaryError | undefined } {
   const stable = useStableGrain(grain);
   // An effect can run again without a new component, as after a hot reload, and must then continue where it was.
   const position = useKept(() => ({ stable, topic, cursor: undefined as string | undefined }), [stable, topic]);
   const latest = useLatest({ position, handlers: handlers as SubscribeHandlers<unknown> });
   const [ended, setEnded] = useState<{ of: object; error: GranaryError }>();
+  const unstable = useUnstable(position, `useTopic of \`${topic}\``);
+  const invalid = useMemo(() => unstable && new GranaryError({ code: 'bad_arguments', detail: unstable }), [unstable]);
   useEffect(() => {
-    if (!position.stable) return;
+    if (!position.stable || invalid) return;
     setEnded(undefined);
     // A render for another grain has new handlers before this effect is cleaned up.
     const current = (cursor?: string) => {
@@ -144,12 +150,16 @@ export function useTopic<T extends GrainType, N extends Topics<T>>(
       get onGap() {
         return current()?.onGap;
       },
-      onReady: (cursor) => current(cursor)?.onReady?.(cursor),
+      onReady: (cursor) => {
+        setEnded(undefined);
+        current(cursor)?.onReady?.(cursor);
+      },
+      onForbidden: (error) => setEnded({ of: position, error }),
       onError: (error) => setEnded({ of: position, error }),
     });
     return () => stream.close();
-  }, [position, latest]);
-  return { error: ended?.of === position ? ended.error : undefined };
+  }, [position, latest, invalid]);
+  return { error: invalid || (ended?.of === position ? ended.error : undefined) };
 }
 
 /** The outcome of a task, from `grain.start` or `grain.task(id)`. Unmounting leaves the task running. */
@@ -157,13 +167,35 @@ export function useTask<Result>(task: Task<Result> | undefined): TaskState<Resul
   const stable = useStable(task, task?.[INTERNALS].connection, task?.[INTERNALS].path);
   const [ended, setEnded] = useState<{ of: object; outcome: TaskState<Result> }>();
   useEffect(() => {
+    if (!stable) return;
     const waiting = new AbortController();
-    const end = (outcome: TaskState<Result>) => stable && !waiting.signal.aborted && setEnded({ of: stable, outcome });
-    stable?.result({ signal: waiting.signal }).then(
-      (value) => end({ state: 'completed', value }),
-      (error: GranaryError) => end({ state: 'failed', error }),
-    );
-    return () => waiting.abort();
+    const { signal } = waiting;
+    let timer: Timer | undefined;
+    const show = (outcome: TaskState<Result>) => !signal.aborted && setEnded({ of: stable, outcome });
+    const wait = async (refusals: number) => {
+      let isWaiting = true;
+      // The result may take days, so the status tells that the refusal is over.
+      if (refusals > 0)
+        stable.status({ signal }).then(
+          () => isWaiting && show({ state: 'running' }),
+          () => {},
+        );
+      try {
+        show({ state: 'completed', value: await stable.result({ signal }) });
+      } catch (cause) {
+        const error = cause as GranaryError;
+        show({ state: 'failed', error });
+        // The task's own error has `yes`, and that of a closed client `unknown`.
+        const isRefusal = error.code === 'forbidden' && error.committed === 'no';
+        if (isRefusal && !signal.aborted) timer = after(forbiddenBackoffMs(refusals), () => void wait(refusals + 1));
+      }
+      isWaiting = false;
+    };
+    void wait(0);
+    return () => {
+      waiting.abort();
+      clearTimeout(timer);
+    };
   }, [stable]);
   if (!stable) return { state: 'none' };
   return ended?.of === stable ? ended.outcome : { state: 'running' };
@@ -177,6 +209,13 @@ export function useStatus<Grains extends Record<keyof Grains, GrainType>>(client
     () => client.status,
     () => 'connecting',
   );
+}
+
+/** The live value of the source that `keys` identify. */
+function useSource<Value>(subject: string, create: () => Source<Value>, keys: unknown[]): Live<Value> {
+  const identity = useKept(() => ({}), keys);
+  const unstable = useUnstable(identity, subject);
+  return useKept(() => new Live(unstable ? idleSource<Value>(unstable) : create()), [unstable ?? identity]);
 }
 
 function useLiveRead(grain: AnyGrain | undefined, live: Live<unknown>): unknown {

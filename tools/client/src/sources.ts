@@ -44,6 +44,16 @@ export function followSource(
     ...readSource(grain, method, undefined),
     open({ onValue, onError }, from) {
       let state = from;
+      let wasForbidden = false;
+      const onForbidden = (error: GranaryError): void => {
+        wasForbidden = true;
+        onError(error);
+      };
+      // A value clears the error, and a quiet topic would bring none.
+      const onReady = (): void => {
+        if (wasForbidden) onValue(state);
+        wasForbidden = false;
+      };
       const onState = (next: unknown): void => {
         state = next;
         onValue(next);
@@ -62,15 +72,15 @@ export function followSource(
       const onFailure = (error: GranaryError): void => {
         // The method may succeed after a change, such as the one that creates the room. A live read tells when.
         if (error.code === 'guest_error' || error.code === 'trap') {
-          stream = grain.watch(method, undefined, { onValue: resume, onFailed: onError, onError });
+          stream = grain.watch(method, undefined, { onValue: resume, onFailed: onError, onError, onForbidden });
         }
         onError(error);
       };
-      const follow = () => grain.follow(method, topic, { onState, onEvent, onError: onFailure });
+      const follow = () => grain.follow(method, topic, { onState, onEvent, onError: onFailure, onForbidden, onReady });
       const continueFrom = (read: unknown): Stream => {
         const cursor = (read as { cursor?: unknown } | undefined)?.cursor;
         if (typeof cursor !== 'string') return follow();
-        return grain.subscribe(topic, { cursor, onEvent, onError, onGap: restart });
+        return grain.subscribe(topic, { cursor, onEvent, onError, onForbidden, onReady, onGap: restart });
       };
       const restart = (): void => {
         stream.close();

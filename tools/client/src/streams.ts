@@ -3,7 +3,7 @@
 import { encode, type Target } from './calls.js';
 import type { Connection, Message, Operation } from './connection.js';
 import { CLOSED, GranaryError, type Problem } from './error.js';
-import { after, backoffMs, type Timer } from './timers.js';
+import { after, backoffMs, forbiddenBackoffMs, type Timer } from './timers.js';
 
 export interface Stream {
   /** Ends the stream. No handler runs afterwards. */
@@ -13,6 +13,11 @@ export interface Stream {
 export interface StreamHandlers {
   /** The stream has ended for good, such as with `forbidden`. Without this handler the error is logged. */
   onError?: (error: GranaryError) => void;
+  /**
+   * With this handler, `forbidden` does not end the stream: it is requested again with backoff, since a deploy may add
+   * the rule. Runs once for consecutive refusals.
+   */
+  onForbidden?: (error: GranaryError) => void;
 }
 
 export interface WatchHandlers<Value> extends StreamHandlers {
@@ -48,6 +53,7 @@ abstract class Reopening implements Operation, Stream {
   #id: number | undefined;
   #backoff: Timer | undefined;
   #failures = 0;
+  #refusals = 0;
   #closed = false;
 
   constructor(connection: Connection, handlers: StreamHandlers) {
@@ -66,6 +72,7 @@ abstract class Reopening implements Operation, Stream {
   receive(message: Message): void {
     if (message.op !== 'error') {
       this.#failures = 0;
+      this.#refusals = 0;
       this.isEstablished = true;
       this.deliver(message);
       return;
@@ -73,7 +80,10 @@ abstract class Reopening implements Operation, Stream {
     this.#id = undefined;
     if (this.#connection.canRetry(message.error))
       this.#backoff = after(backoffMs(this.#failures++), () => this.start());
-    else this.fail(message.error);
+    else if (message.error.code === 'forbidden' && this.#handlers.onForbidden) {
+      this.#backoff = after(forbiddenBackoffMs(this.#refusals++), () => this.start());
+      if (this.#refusals === 1) this.#handlers.onForbidden(new GranaryError(message.error));
+    } else this.fail(message.error);
   }
 
   interrupt(): void {

@@ -2,13 +2,13 @@
 // biome-ignore-all lint/correctness/noComponentHookFactories: each test defines its hook once, outside any render
 
 import assert from 'node:assert/strict';
-import { afterEach, beforeEach, test } from 'node:test';
+import { afterEach, beforeEach, mock, test } from 'node:test';
 import { setImmediate as tick } from 'node:timers/promises';
-import { Activity, act, createElement, StrictMode } from 'react';
+import { Activity, act, createElement, StrictMode, useEffect, useState } from 'react';
 import { createRoot } from 'react-dom/client';
 
 import { Client } from '../dist/index.js';
-import { useFollow, useList, useLive, useTopic } from '../dist/react.js';
+import { useFollow, useList, useLive, useTask, useTopic } from '../dist/react.js';
 
 // All that React needs of a page whose components render nothing.
 const document = { addEventListener() {} };
@@ -64,7 +64,10 @@ const streams = () =>
 const append = (state, event) => ({ ...state, text: state.text + event.trim() });
 const useChat = (key) => useFollow(room(key), 'history', 'messages', append);
 
+const pass = (ms) => act(async () => mock.timers.tick(ms));
+
 beforeEach(async () => {
+  mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'Date'] });
   client = new Client({ url: 'http://a.test', WebSocket: MockSocket });
   root = createRoot({ nodeType: 1, tagName: 'DIV', ownerDocument: document, addEventListener() {} });
   await tick();
@@ -76,6 +79,7 @@ afterEach(async () => {
   await act(async () => root.unmount());
   const left = streams();
   client.close();
+  mock.timers.reset();
   assert.deepEqual(left, []);
 });
 
@@ -187,5 +191,92 @@ test("arguments that cannot be sent are a hook's error, and do not unmount the p
   ]) {
     await hook.render(args);
     for (const { error } of hook.result) assert.equal(error?.code, code);
+  }
+});
+
+for (const [name, useHook] of Object.entries({
+  useLive: (since) => useLive(room('a'), 'recent', { since }),
+  useList: (gte) => useList(client.index('chat', 'recent'), { gte }),
+  useFollow: (date) => useChat(date.toISOString()),
+  useTopic: (date) => useTopic(room(date.toISOString()), 'messages', { onEvent() {} }),
+})) {
+  test(`${name} fails for as long as its arguments differ on every render`, async (context) => {
+    const logged = context.mock.method(console, 'error', () => {});
+    let now = 0;
+    const hook = await mount((fixed) => useHook(fixed ?? new Date(now++)));
+    for (let round = 0; round < 20 && !hook.result.error; round++) {
+      await (socket.requests.at(-1).op === 'watch' ? reply('value', { value: {} }) : hook.render());
+    }
+    await pass(1000);
+    assert.match(hook.result.error?.message, new RegExp(`${name} of .* differ on every render`));
+    assert.deepEqual([streams(), logged.mock.callCount()], [[], 1]);
+    await hook.render(new Date(0));
+    await pass(1000);
+    assert.equal(hook.result.error, undefined);
+  });
+}
+
+test('fast input is no error, even with state that an effect derives from it', async () => {
+  const useSlider = (position) => {
+    const [derived, setDerived] = useState();
+    useEffect(() => setDerived(position), [position]);
+    return useLive(room('a'), 'near', { position, derived });
+  };
+  const hook = await mount(useSlider, 0);
+  for (let position = 1; position < 50; position++) {
+    await hook.render(position);
+    assert.deepEqual([hook.result.error, socket.requests.at(-1).args.position], [undefined, position]);
+  }
+});
+
+const FORBIDDEN = { error: { code: 'forbidden' } };
+const READY = ['ready', { cursor: 'c1' }];
+
+for (const [name, useHook, ...admissions] of [
+  ['useLive', () => useLive(room('a'), 'online'), ['value', { value: 1 }]],
+  ['useList', () => useList(client.index('chat', 'recent')), ['value', { value: {} }]],
+  ['useTopic', () => useTopic(room('a'), 'messages', { onEvent() {} }), READY],
+  ['useFollow', () => useChat('a'), ['result', { value: { cursor: 'c1' } }], READY],
+]) {
+  test(`${name} shows \`forbidden\` and retries until it is admitted or unmounted`, async () => {
+    const hook = await mount(useHook);
+    for (const admission of admissions) {
+      for (let refusals = 0; refusals < 8; refusals++) {
+        await reply('error', FORBIDDEN);
+        socket.requests = [];
+        await pass(refusals < 5 ? 399 : 7499);
+        assert.equal(socket.requests.length, 0);
+        await pass(15_000);
+        assert.deepEqual([hook.result.error.code, socket.requests.length], ['forbidden', 1]);
+      }
+      await reply(...admission);
+      assert.equal(hook.result.error, undefined);
+    }
+    await reply('error', FORBIDDEN);
+    await hook.render(undefined, 'hidden');
+    await pass(15_000);
+    assert.deepEqual(socket.requests, []);
+  });
+}
+
+test("useTask recovers from `forbidden`, unless that is the task's own error", async (context) => {
+  const task = room('a').task('1');
+  let reject;
+  const result = context.mock.method(
+    task,
+    'result',
+    () =>
+      new Promise((_, fail) => {
+        reject = fail;
+      }),
+  );
+  context.mock.method(task, 'status', async () => ({ state: 'waiting' }));
+  const hook = await mount(useTask, task);
+  result.mock.resetCalls();
+  for (const [committed, state] of Object.entries({ no: 'running', yes: 'failed' })) {
+    await act(async () => reject({ code: 'forbidden', committed }));
+    assert.equal(hook.result.error.code, 'forbidden');
+    await pass(15_000);
+    assert.deepEqual([hook.result.state, result.mock.callCount()], [state, 1]);
   }
 });
