@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use granary_sdk::__private::CallTo;
@@ -12,6 +11,7 @@ use serde::Serialize;
 
 use crate::error::Problem;
 use crate::exchange::DEFAULT_WINDOW;
+use crate::failover::Failover;
 use crate::token::Token;
 use crate::transport::Transport;
 use crate::{Error, Lookup, Request, Subscription, Task, kind};
@@ -23,8 +23,7 @@ pub struct Client(pub(crate) Arc<Shared>);
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) transport: Transport,
-    /// The index of the host that requests begin with.
-    pub(crate) current: AtomicUsize,
+    pub(crate) failover: Failover,
     pub(crate) timeout: Duration,
     pub(crate) attempt_timeout: Duration,
 }
@@ -203,7 +202,7 @@ impl Builder {
             .and_then(|token| Transport::new(&self.urls, token, &self.roots));
         Ok(Client(Arc::new(Shared {
             transport: transport.map_err(Problem::untyped)?,
-            current: AtomicUsize::new(0),
+            failover: Failover::new(self.urls.len()),
             timeout: self.timeout,
             attempt_timeout: self.attempt_timeout,
         })))

@@ -48,6 +48,9 @@ pub(crate) struct Problem {
     pub(crate) idempotency_key: Option<Box<str>>,
     #[serde(skip)]
     pub(crate) task: Option<String>,
+    /// The seconds of `Retry-After`, or 0.
+    #[serde(skip)]
+    pub(crate) retry_after: u32,
 }
 
 fn unknown() -> Committed {
@@ -145,6 +148,7 @@ impl Problem {
             error: None,
             idempotency_key: None,
             task: None,
+            retry_after: 0,
         }
     }
 

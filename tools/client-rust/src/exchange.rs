@@ -1,6 +1,5 @@
 //! A request, repeated on one host after another until it has an outcome or its time is up.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use granary_sdk::Committed;
@@ -11,7 +10,6 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Client;
-use crate::client::Shared;
 use crate::error::Problem;
 use crate::transport::Reply;
 
@@ -21,7 +19,7 @@ pub(crate) const DEFAULT_WINDOW: Duration = Duration::from_secs(600);
 const GRACE: Duration = Duration::from_secs(2);
 const MAX_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Stands for no timeout, without overflowing an `Instant`.
-const FOREVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
+pub(crate) const FOREVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 /// A source that keeps returning refused tokens is misconfigured, and waiting will not help.
 const MAX_REFUSED_TOKENS: u32 = 3;
 /// Dots are encoded too, because proxies remove the segments `.` and `..`.
@@ -107,27 +105,18 @@ impl Exchange {
     async fn repeat(&self, client: &Client, is_in_doubt: &mut bool) -> Result<Reply, Problem> {
         let (shared, began) = (&client.0, Instant::now());
         let mut deadline = began + self.timeout.min(FOREVER);
-        let (hosts, first) = (&shared.transport.urls, shared.current.load(Ordering::Relaxed));
+        let mut rotation = shared.failover.rotation();
         let (mut refused_tokens, mut incomplete) = (0, None);
         for failures in 0.. {
-            let (host, now) = ((first + failures) % hosts.len(), Instant::now());
-            let time = self.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT).min(deadline - now);
-            let request = self.request(&hosts[host], time)?;
-            let silence = deadline.min(now + self.silence());
-            // This also leaves a host whose attempt is dropped, as by a caller's timeout that is shorter than ours.
-            let leave = Leave(shared, host);
-            let outcome = shared
-                .transport
-                .attempt(&hosts[host], request, self.is_stream, silence)
-                .await;
-            match &outcome {
-                Err(problem) if problem.retryable => drop(leave),
-                _ => std::mem::forget(leave),
-            }
+            let (host, now) = (rotation.host(), Instant::now());
+            let outcome = self.attempt(client, host, deadline).await;
             let problem = match outcome {
                 Ok(reply) => return Ok(Reply { host, ..reply }),
                 Err(problem) => problem,
             };
+            if problem.retryable {
+                shared.failover.leave(host);
+            }
             if problem.committed == Committed::Unknown {
                 *is_in_doubt = true;
                 // A retry after the host has forgotten this attempt's reply would run the call a second time.
@@ -145,16 +134,8 @@ impl Exchange {
                 return Err(problem);
             }
             self.log(&problem, failures);
-            // Each host gets one attempt before the first pause.
-            let laps = (failures + 1) / hosts.len();
-            let is_immediate = (failures + 1) % hosts.len() != 0 || refused_tokens == 1;
-            let resume = Instant::now()
-                + if is_immediate {
-                    Duration::ZERO
-                } else {
-                    backoff(laps - 1)
-                };
-            let detail = format!("gave up after {:.1?}; last error: {}", deadline - began, problem.detail);
+            let resume = rotation.advance(&problem, refused_tokens != 1);
+            let detail = format!("gave up after {:.1?}; last error: {}", began.elapsed(), problem.detail);
             incomplete = Some(problem)
                 .filter(|problem| &*problem.code == "incomplete")
                 .or(incomplete);
@@ -165,6 +146,24 @@ impl Exchange {
             sleep_until(resume).await;
         }
         unreachable!("the range has no end")
+    }
+
+    async fn attempt(&self, client: &Client, host: usize, deadline: Instant) -> Result<Reply, Problem> {
+        let (transport, failover, now) = (&client.0.transport, &client.0.failover, Instant::now());
+        let url = &transport.urls[host];
+        let request = self.request(url, self.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT).min(deadline - now))?;
+        let deadline = deadline.min(now + self.silence());
+        let token = transport.token.header(deadline).await?;
+        let response = std::pin::pin!(transport.attempt(url, request, token, self.is_stream, deadline));
+        let outcome = failover.wait(host, self.silence(), response).await;
+        // Only a stream's first message shows that its host works.
+        if outcome
+            .as_ref()
+            .map_or_else(|problem| !problem.retryable, |_| !self.is_stream)
+        {
+            failover.record_response(host);
+        }
+        outcome
     }
 
     fn log(&self, Problem { code, detail, .. }: &Problem, failures: usize) {
@@ -199,17 +198,6 @@ impl Exchange {
         }
         let request = request.body(Full::new(self.body.clone()));
         request.map_err(|error| Problem::bad_arguments(format!("invalid idempotency key or URL: {error}")))
-    }
-}
-
-/// Moves a client on from this host when it is dropped, unless another request has already done so.
-pub(crate) struct Leave<'a>(pub(crate) &'a Shared, pub(crate) usize);
-
-impl Drop for Leave<'_> {
-    fn drop(&mut self) {
-        let Leave(shared, host) = *self;
-        let next = (host + 1) % shared.transport.urls.len();
-        let _ = (shared.current).compare_exchange(host, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 }
 

@@ -58,6 +58,7 @@
 mod client;
 mod error;
 mod exchange;
+mod failover;
 mod lookup;
 mod request;
 mod stream;

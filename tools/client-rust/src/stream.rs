@@ -17,7 +17,7 @@ use sse_stream::{Sse, SseByteStream};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::Problem;
-use crate::exchange::{Exchange, Leave, backoff};
+use crate::exchange::{Exchange, backoff};
 use crate::request::decode;
 use crate::transport::causes;
 use crate::{Client, Error, Untyped};
@@ -204,17 +204,24 @@ impl Feed {
             };
             let (host, opened) = (connection.host, connection.opened);
             let late = |_| Err(Problem::transient("deadline", "the stream has not begun in time"));
-            // A caller whose timeout is shorter than ours drops the stream before its first message.
-            let client = (limit != Duration::MAX).then(|| self.client.clone());
-            let leave = client.as_ref().map(|client| Leave(&client.0, host));
-            let outcome = timeout(limit, self.receive()).await.unwrap_or_else(late);
-            std::mem::forget(leave);
-            let problem = match outcome {
-                Ok(message) => return message,
+            let (Client(shared), silence) = (self.client.clone(), self.exchange.silence());
+            let message = timeout(limit, self.receive());
+            let outcome = match limit {
+                // A stream that has begun may be quiet for any time.
+                Duration::MAX => message.await,
+                _ => shared.failover.wait(host, silence, message).await,
+            };
+            let problem = match outcome.unwrap_or_else(late) {
+                Ok(message) => {
+                    shared.failover.record_response(host);
+                    return message;
+                }
                 Err(problem) => problem,
             };
             self.connection = None;
-            drop(problem.retryable.then(|| Leave(&self.client.0, host)));
+            if problem.retryable {
+                shared.failover.leave(host);
+            }
             // The next request is refused too, and that replaces the token.
             let renews = &*problem.code == "unauthenticated" && self.client.0.transport.token.is_renewable();
             if !(problem.retryable || renews) || left().is_zero() {

@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use tokio::time::timeout;
@@ -17,14 +17,22 @@ const EVENTS: &str = "HTTP/1.1 200 OK\r\ngranary-request-id: 1\r\ncontent-type: 
 
 /// Answers every request with `response`, and leaves the connection open.
 fn serve(response: String) -> String {
+    scripted(vec![response])
+}
+
+/// Answers with each response in turn, and then repeats the last.
+fn scripted(responses: Vec<String>) -> String {
+    let script = Arc::new((responses, AtomicUsize::new(0)));
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         for socket in listener.incoming().flatten() {
-            let response = response.clone();
+            let script = Arc::clone(&script);
             std::thread::spawn(move || {
+                let (responses, served) = &*script;
+                let next = || &responses[served.fetch_add(1, Ordering::Relaxed).min(responses.len() - 1)];
                 let mut requests = BufReader::new(&socket);
-                while skip_request(&mut requests).is_some() && (&socket).write_all(response.as_bytes()).is_ok() {}
+                while skip_request(&mut requests).is_some() && (&socket).write_all(next().as_bytes()).is_ok() {}
             });
         }
     });
@@ -43,11 +51,22 @@ fn skip_request(requests: &mut impl BufRead) -> Option<()> {
     }
 }
 
-fn replying(status: u16, headers: &str, body: &str) -> String {
-    serve(format!(
+fn response(status: u16, headers: &str, body: &str) -> String {
+    format!(
         "HTTP/1.1 {status} \r\n{headers}content-length: {}\r\n\r\n{body}",
         body.len()
-    ))
+    )
+}
+
+fn replying(status: u16, headers: &str, body: &str) -> String {
+    serve(response(status, headers, body))
+}
+
+/// Refuses the first request, and answers later ones with 1.
+fn refusing_once(status: u16, code: &str, retry_after: &str) -> String {
+    let problem = format!(r#"{{"code": "{code}", "retryable": true, "committed": "no"}}"#);
+    let refusal = response(status, &format!("retry-after: {retry_after}\r\n"), &problem);
+    scripted(vec![refusal, response(200, "granary-request-id: 1\r\n", "1")])
 }
 
 fn host(status: u16, body: &str) -> String {
@@ -86,13 +105,12 @@ fn a_host_that_accepts_a_stream_and_sends_only_comments_is_left() {
 }
 
 #[test]
-fn a_caller_that_gives_up_on_a_silent_stream_gets_the_next_host() {
+fn a_caller_that_keeps_giving_up_on_a_silent_stream_gets_the_next_host() {
     let builder = Client::builder([streaming(": alive\n\n"), streaming("data: 1\n\n")]);
-    let client = builder.attempt_timeout(Duration::from_secs(60)).build().unwrap();
+    let client = builder.attempt_timeout(Duration::from_millis(1)).build().unwrap();
     run(async {
-        // A slow machine may miss the healthy host too, so the timeout grows.
-        for ms in [200, 400, 800, 1600, 3200, 6400] {
-            if let Ok(values) = timeout(Duration::from_millis(ms), watch(&client)).await {
+        for _ in 0..60 {
+            if let Ok(values) = timeout(Duration::from_millis(500), watch(&client)).await {
                 return assert_eq!(values.unwrap().next().await.unwrap().unwrap(), 1);
             }
         }
@@ -156,4 +174,60 @@ fn a_client_outlives_the_runtime_of_its_connections() {
         let once = client.call::<u8>("a", "b", "m", &()).without_retries();
         assert_eq!(run(once.into_future()).unwrap(), 1);
     }
+}
+
+#[test]
+fn an_idle_runtime_does_not_stall_the_requests_of_another() {
+    let client = Client::new(host(200, "1")).unwrap();
+    let runtimes = [(); 2].map(|()| tokio::runtime::Builder::new_current_thread().enable_all().build());
+    for runtime in &runtimes {
+        runtime.as_ref().unwrap().block_on(async {
+            let once = client.call::<u8>("a", "b", "m", &()).without_retries();
+            assert_eq!(once.await.unwrap(), 1);
+            // Lets the connection return to its pool.
+            tokio::task::yield_now().await;
+        });
+    }
+}
+
+#[test]
+fn retry_after_is_honored_within_the_deadline() {
+    let after = |status, wait| run(call(&Client::new(refusing_once(status, "overloaded", wait)).unwrap()));
+    let began = Instant::now();
+    assert_eq!(after(429, "1").unwrap(), 1);
+    assert!(began.elapsed() >= Duration::from_secs(1));
+    for wait in ["3600", "18446744073709551615", "Fri, 01 Jan 2100 00:00:00 GMT"] {
+        assert_eq!(after(503, wait).unwrap_err().code(), "deadline");
+    }
+    for wait in ["soon", "-1", "Sun, 06 Nov 1994 08:49:37 GMT"] {
+        assert_eq!(after(503, wait).unwrap(), 1);
+    }
+}
+
+#[test]
+fn retry_after_does_not_delay_failover() {
+    let busy = scripted(vec![response(503, "retry-after: 3600\r\n", ""), response(400, "", "")]);
+    let client = Client::builder([busy, refusing_once(503, "moved", "3600")]).build();
+    assert_eq!(run(call(&client.unwrap())).unwrap(), 1);
+}
+
+#[test]
+fn a_cancelled_call_does_not_leave_its_host() {
+    let client = Client::builder([host(200, "1"), host(200, "2")]).build().unwrap();
+    run(async {
+        assert!(call(&client).now_or_never().is_none());
+        assert_eq!(call(&client).await.unwrap(), 1);
+    });
+}
+
+#[test]
+fn streams_that_are_cancelled_together_do_not_leave_their_host() {
+    let builder = Client::builder([streaming(": alive\n\n"), host(200, "2")]);
+    let client = builder.build().unwrap();
+    run(async {
+        // The sum of their waits exceeds the attempt timeout.
+        let streams = futures_util::future::join_all((0..50).map(|_| watch(&client)));
+        assert!(timeout(Duration::from_millis(300), streams).await.is_err());
+        assert!(timeout(Duration::from_millis(200), call(&client)).await.is_err());
+    });
 }

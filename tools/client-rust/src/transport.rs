@@ -2,14 +2,15 @@
 //!
 //! **Not here:** whether and where it is repeated ([`exchange`](crate::exchange)).
 
+use std::collections::VecDeque;
 use std::error::Error;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use granary_sdk::Committed;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::AUTHORIZATION;
+use hyper::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER};
 use hyper::{StatusCode, Uri};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::{HttpConnector, capture_connection};
@@ -18,9 +19,11 @@ use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use tokio::runtime;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::Problem;
+use crate::failover::parse_retry_after;
 use crate::token::Token;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,13 +31,19 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 /// Far above a host's limit on replies. It stops a server that is not a host.
 const MAX_BODY_BYTES: usize = 256 << 20;
+/// Bounds the pools that ended runtimes leave behind, which hold no sockets. A live one that loses its pool reconnects.
+const MAX_POOLS: usize = 512;
+
+type Pool = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 #[derive(Debug)]
 pub(crate) struct Transport {
     /// The hosts' URLs, without a trailing slash.
     pub(crate) urls: Vec<String>,
     pub(crate) token: Token,
-    pool: hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    connector: HttpsConnector<HttpConnector>,
+    /// One for each runtime, newest first.
+    pools: Mutex<VecDeque<(runtime::Id, Arc<Pool>)>>,
 }
 
 /// A successful response.
@@ -72,11 +81,29 @@ impl Transport {
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
+        Ok(Self {
+            urls,
+            token,
+            connector: connector.enable_http1().wrap_connector(tcp),
+            pools: Mutex::default(),
+        })
+    }
+
+    /// The current runtime's pool. A connection is driven by the runtime that opened it, and another one may be idle.
+    fn pool(&self) -> Arc<Pool> {
+        let current = runtime::Handle::current().id();
+        let mut pools = self.pools.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, pool)) = pools.iter().find(|(id, _)| *id == current) {
+            return Arc::clone(pool);
+        }
         let pool = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
-            .build(connector.enable_http1().wrap_connector(tcp));
-        Ok(Self { urls, token, pool })
+            .build(self.connector.clone());
+        let pool = Arc::new(pool);
+        pools.push_front((current, Arc::clone(&pool)));
+        pools.truncate(MAX_POOLS);
+        pool
     }
 
     /// Sends a request to the host `url`. A problem's `committed` is about this attempt alone.
@@ -84,10 +111,10 @@ impl Transport {
         &self,
         url: &str,
         mut request: hyper::Request<Full<Bytes>>,
+        token: Option<HeaderValue>,
         is_stream: bool,
         deadline: Instant,
     ) -> Result<Reply, Problem> {
-        let token = self.token.header(deadline).await?;
         // The process may have been paused, and a retry that is sent after its window could run a second time.
         if Instant::now() >= deadline {
             return Err(Problem::transient("deadline", "no time was left for an attempt"));
@@ -101,7 +128,7 @@ impl Transport {
             Problem::transient("disconnected", format!("no response from {url}: {cause}")).committed(committed)
         };
         let exchange = async {
-            let response = self.pool.request(request).await;
+            let response = self.pool().request(request).await;
             let response = response.map_err(|error| failed(causes(&error), !error.is_connect()))?;
             read(url, response, is_stream).await
         };
@@ -162,6 +189,9 @@ async fn read(url: &str, response: hyper::Response<Incoming>, is_stream: bool) -
     let problem = problem.filter(|problem| problem.retryable || !is_outage);
     let mut problem = problem.unwrap_or(by_status);
     problem.task = reply.task;
+    if let (429 | 503, Some(value)) = (head.status.as_u16(), head.headers.get(RETRY_AFTER)) {
+        problem.retry_after = value.to_str().ok().and_then(parse_retry_after).unwrap_or(0);
+    }
     // A host says `unknown` of any keyed request that it refuses, since that may be a repeat. This attempt has not run.
     if &*problem.code == "unauthenticated" {
         problem.committed = Committed::No;
