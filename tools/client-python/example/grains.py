@@ -2,8 +2,6 @@
 # ruff: noqa
 # fmt: off
 
-from __future__ import annotations
-
 import builtins
 from typing import Any, Literal, Never, NotRequired, TypeAlias, TypedDict
 
@@ -17,7 +15,7 @@ class RefusalMissingValue(TypedDict):
 class RefusalMissing(TypedDict):
     """The balance is too low."""
 
-    Missing: RefusalMissingValue
+    Missing: 'RefusalMissingValue'
 
 
 class RefusalFailedValueGuestValue(TypedDict):
@@ -32,7 +30,7 @@ class RefusalFailedValueGuestValue(TypedDict):
 class RefusalFailedValueGuest(TypedDict):
     """The callee returned an application error."""
 
-    Guest: RefusalFailedValueGuestValue
+    Guest: 'RefusalFailedValueGuestValue'
     """An application error of the called grain."""
 
 
@@ -46,13 +44,13 @@ class RefusalFailedValueFailedValue(TypedDict):
 class RefusalFailedValueFailed(TypedDict):
     """The call failed for any other reason."""
 
-    Failed: RefusalFailedValueFailedValue
+    Failed: 'RefusalFailedValueFailedValue'
 
 
 class RefusalFailed(TypedDict):
     """The wait has failed."""
 
-    Failed: RefusalFailedValueGuest | RefusalFailedValueFailed
+    Failed: 'RefusalFailedValueGuest | RefusalFailedValueFailed'
     """A call to another grain failed."""
 
 
@@ -122,7 +120,7 @@ class Wallet(typed.Grain[typed.C]):
         return typed.Args('open', {'owner': owner, 'number': number})
 
     @typed.read
-    def row(self) -> typed.Args[WalletRowResult | None]:
+    def row(self) -> typed.Args['WalletRowResult | None']:
         """The wallet's row, once it is open."""
         return typed.Args('row', {})
 
@@ -139,14 +137,14 @@ class Wallet(typed.Grain[typed.C]):
         """Answers `pay`."""
         return typed.Args('approve', {'yes': yes})
 
-    deposits_topic: typed.topic[Deposit] = typed.topic('deposits')
+    deposits_topic: typed.topic['Deposit'] = typed.topic('deposits')
 
 
 class WalletIndexes(typed.Indexes[typed.C]):
     _type = 'wallet'
 
-    by_owner: typed.index[WalletRowResult] = typed.index('by_owner')
+    by_owner: typed.index['WalletRowResult'] = typed.index('by_owner')
     """By owner, balance."""
 
-    by_number: typed.index[WalletRowResult] = typed.index('by_number')
+    by_number: typed.index['WalletRowResult'] = typed.index('by_number')
     """Unique by number."""

@@ -45,7 +45,7 @@ class Generated(unittest.TestCase):
             for name, member in zip(names, expected, strict=True):
                 call = getattr(grain, member)._call(**dict(zip(expected, names, strict=True)))
                 self.assertEqual((call.method, call.args, call.window), (name, {name: name for name in names}, 7200))
-        self.assertIn("typed.Args[builtins.list[str]]", module.source)
+        self.assertIn("typed.Args['builtins.list[str]']", module.source)
         self.assertEqual(module.None_._type, "none")
 
     def test_recursive_nullable_and_shared_types(self):
@@ -59,8 +59,15 @@ class Generated(unittest.TestCase):
         self.assertEqual(typing.get_type_hints(module.Link), {"next": module.Link | None})
         self.assertEqual(typing.get_type_hints(module.Item, include_extras=True), {"sku": str, "count": typing.NotRequired[int]})
         for annotation in ["dict[str, Link]", "Item | None", "Item2"]:
-            self.assertIn(f"typed.Args[{annotation}]", module.source)
+            self.assertIn(f"typed.Args[{annotation!r}]", module.source)
 
     def test_internal_methods_are_left_out(self):
         module = load({"type": "a", "methods": [method("expire", visibility="internal"), method("page", http=True)]})
         self.assertFalse(hasattr(module.A, "expire") or hasattr(module.A, "page"))
+
+    def test_optional_keys_are_known_at_run_time(self):
+        for key in ["next", "not-an-identifier"]:
+            link = record({"int": TEXT, "id": INTEGER, key: {"$ref": "#"}}, title="Link", required=["int", "id"])
+            link = load({"type": "a", "methods": [method("m", result=link)]}).Link
+            self.assertEqual((link.__required_keys__, link.__optional_keys__), ({"int", "id"}, {key}))
+            self.assertEqual(typing.get_type_hints(link), {"int": str, "id": int, key: link})

@@ -43,6 +43,11 @@ def snake_case(name: str, taken: set[str]) -> str:
     return identifier("_".join(words(name)).lower(), taken)
 
 
+def quoted(annotation: str) -> str:
+    """Defers an annotation's evaluation. `from __future__ import annotations` would hide `NotRequired` from a `TypedDict`."""
+    return annotation if set(annotation.split(" | ")) <= {"Any", "None", *PRIMITIVES.values()} else repr(annotation)
+
+
 def docstring(text: object, indent: str) -> list[str]:
     if not isinstance(text, str) or not text.strip():
         return []
@@ -131,9 +136,10 @@ class Annotations:
         fields = {}
         for key, part in schema["properties"].items():
             annotation = " | ".join(self._convert(part, root, name + (camel_case(key) if len(schema["properties"]) > 1 else "Value")))
-            fields[key] = annotation if key in schema.get("required", []) else f"NotRequired[{annotation}]"
+            fields[key] = quoted(annotation) if key in schema.get("required", []) else f"NotRequired[{quoted(annotation)}]"
         if not all(key.isascii() and key.isidentifier() and not keyword.iskeyword(key) and not key.startswith("__") for key in fields):
-            return [f"{name} = TypedDict({name!r}, {fields!r})", *docstring(doc, "")]
+            items = ", ".join(f"{key!r}: {annotation}" for key, annotation in fields.items())
+            return [f"{name} = TypedDict({name!r}, {{{items}}})", *docstring(doc, "")]
         body = docstring(doc, "    ")
         body += [""] if body and fields else []
         for key, annotation in fields.items():
