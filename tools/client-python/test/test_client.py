@@ -8,6 +8,7 @@ import threading
 import time
 import unittest
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from unittest import mock
 
 from granary_client import AsyncClient, Client, GranaryError
 from granary_client._calls import Call
@@ -63,6 +64,24 @@ class Scripted(unittest.TestCase):
         outages = [(status, {}, '{"code": "Unavailable"}') for status in (429, 503)]
         client = self.serve(*outages, (500, HOST, '{"code": "trap"}'))
         self.fails("trap", "unknown", client.call, "a", "b", "m")
+
+    def test_retry_after_is_honored_within_the_deadline(self):
+        def call(status, wait):
+            return self.serve((status, {"retry-after": wait}), (200, HOST, "1")).call("a", "b", "m")
+
+        with mock.patch("time.sleep") as sleep:
+            self.assertEqual(call(429, "7"), 1)
+            self.assertAlmostEqual(sleep.call_args.args[0], 7)
+            for wait in ["3600", "9" * 400, "Fri, 01 Jan 2100 00:00:00 GMT"]:
+                self.fails("deadline", "unknown", call, 503, wait)
+            for wait in ["nan", "-1", "Sun, 06 Nov 1994 08:49:37 GMT"]:
+                self.assertEqual(call(503, wait), 1)
+
+    def test_retry_after_does_not_delay_failover(self):
+        wait = {"retry-after": "3600"}
+        self.serve((503, wait), (503, HOST | wait, '{"code": "moved", "retryable": true}'), (200, HOST, "1"))
+        self.enterContext(Client([f"{self.url}busy", f"{self.url}other"])).call("a", "b", "m")
+        self.assertEqual([path.split("/")[2] for path, *_ in self.requests], ["busy", "other", "other"])
 
     def test_a_reply_that_is_cut_short_says_that_the_call_has_committed(self):
         client = self.serve((200, HOST, '{"a":'))

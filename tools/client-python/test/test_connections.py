@@ -25,6 +25,11 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self):
+        if self.path.endswith("/refuse"):
+            self.rfile.read(1 << 20)
+            self.wfile.write(b'HTTP/1.1 413 \r\ncontent-length: 21\r\n\r\n{"code": "too_large"}')
+            self.close_connection = True
+            return
         self.rfile.read(int(self.headers.get("content-length", 0)))
         port, method = self.client_address[1], self.path.rpartition("/")[2]
         self.server.arrived.release()
@@ -36,6 +41,11 @@ class Handler(BaseHTTPRequestHandler):
             if method == "trickle":
                 self.wfile.write(f"{HEAD}\r\n".encode())
                 while self.wfile.write(b" "):
+                    time.sleep(0.01)
+            if method == "headers":
+                self.wfile.write(f"{HEAD}padding: ".encode())
+                for _ in range(HUNG * 100):
+                    self.wfile.write(b"x")
                     time.sleep(0.01)
             if method == "stream":
                 self.wfile.write((EVENTS if "silent" in self.path else f"{EVENTS}data: {port}\n\n").encode())
@@ -115,13 +125,12 @@ class Connections(unittest.TestCase):
             errors = [wait.exception(HUNG) for wait in waits]
         self.assertEqual([(error.code, error.committed) for error in errors], [("closed", "no"), ("closed", "unknown")])
 
-    def test_a_caller_that_gives_up_on_a_silent_stream_gets_the_next_host(self):
+    def test_a_caller_that_keeps_giving_up_on_a_silent_stream_gets_the_next_host(self):
         async def watch():
-            async with AsyncClient([f"{self.url}/silent", self.url], attempt_timeout=60) as client:
-                # A slow machine may miss the healthy host too, so the timeout grows.
-                for doublings in range(6):
+            async with AsyncClient([f"{self.url}/silent", self.url], attempt_timeout=0.001) as client:
+                for _ in range(2 * HUNG):
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(0.2 * 2**doublings), client.watch("a", "b", "stream"):
+                        async with asyncio.timeout(0.5), client.watch("a", "b", "stream"):
                             return
                 self.fail("the client has stayed with the silent host")
 
@@ -130,6 +139,39 @@ class Connections(unittest.TestCase):
     def test_the_timeout_ends_a_reply_that_trickles_in(self):
         self.assertRaisesRegex(GranaryError, "^deadline", self.client.call, "a", "b", "trickle", timeout=0.2)
         self.assertRaisesRegex(GranaryError, "^deadline", asyncio.run, AsyncClient(self.url).call("a", "b", "trickle", timeout=0.2))
+
+    def test_the_timeout_ends_headers_that_trickle_in(self):
+        began = time.monotonic()
+        self.assertRaisesRegex(GranaryError, "^deadline", self.client.call, "a", "b", "headers", timeout=0.2)
+        self.assertRaisesRegex(GranaryError, "^deadline", asyncio.run, AsyncClient(self.url).call("a", "b", "headers", timeout=0.2))
+        self.assertLess(time.monotonic() - began, HUNG)
+
+    def test_a_refusal_that_cuts_off_an_upload_is_reported(self):
+        call = ("a", "b", "refuse", ["x" * (40 << 20)])
+        self.assertRaisesRegex(GranaryError, "^too_large", self.client.call, *call, retry=False)
+        self.assertRaisesRegex(GranaryError, "^too_large", asyncio.run, AsyncClient(self.url).call(*call, retry=False))
+
+    def test_a_cancelled_call_frees_its_connection_and_does_not_leave_its_host(self):
+        async def cancel(size):
+            async with AsyncClient([self.url] * 2, attempt_timeout=60) as client:
+                call = asyncio.create_task(client.call("a", "b", "hang", ["x" * size]))
+                await asyncio.to_thread(self.server.arrived.acquire, timeout=HUNG)
+                call.cancel()
+                await asyncio.wait([call])
+                self.assertTrue(await asyncio.to_thread(self.server.closed.acquire, timeout=HUNG))
+                self.assertEqual(client._hosts.current, 0)
+
+        for size in [1, 9 << 20]:
+            asyncio.run(cancel(size))
+
+    def test_cancelled_waits_count_once_and_only_since_the_last_response(self):
+        with mock.patch("time.monotonic", return_value=0) as clock, Client([self.url] * 2) as client:
+            for now, expected in [(8, 0), (8, 0), (16, 0), (24, 1)]:
+                if now == 16:
+                    client.call("a", "b", "port")
+                clock.return_value = now
+                client._hosts.record_cancellation(0, began=now - 8, limit=12)
+                self.assertEqual(client._hosts.current, expected)
 
     def test_a_proxy_is_chosen_for_each_host(self):
         environment = {"HTTP_PROXY": "proxy.test:1", "ALL_PROXY": "socks://proxy.test", "NO_PROXY": "fe80::/10,[::1],.lan.test,b.test:2"}

@@ -22,6 +22,7 @@ class GranaryError(Exception):
     """Repeat the request with this key to resolve `committed == "unknown"`. None once there is a `task`: attach to that."""
     task: str | None = None
     """The ID of the task that has failed, or that the client has stopped waiting for."""
+    _retry_after = 0.0
 
     def __init__(self, code: str, message: str, committed: Committed = "no", retryable: bool = False) -> None:
         super().__init__(code, message)

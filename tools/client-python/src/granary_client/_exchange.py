@@ -13,6 +13,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime
 from decimal import Decimal
+from email.utils import mktime_tz, parsedate_tz
 from itertools import count
 from typing import Any, TypeAlias, TypeVar
 from urllib.parse import quote, urlencode
@@ -33,6 +34,10 @@ GRACE = 2.0
 MAX_ATTEMPT_TIMEOUT = 60.0
 MAX_REFUSED_TOKENS = 3
 """A source that keeps returning refused tokens is misconfigured, and waiting will not help."""
+MAX_RETRY_AFTER = 1e9
+"""Does not overflow `time.sleep`."""
+FAILOVER_CODES = ("moved", "no_quorum", "incomplete")
+"""A host sends `Retry-After: 1` with these while a grain changes hosts, however soon that ends. They are not about load."""
 
 
 @dataclass
@@ -85,11 +90,50 @@ class Hosts:
             raise ValueError("`url` is empty: give the URL of at least one host")
         self.renews, self.timeout, self.attempt_timeout = renews, timeout, attempt_timeout
         self.current = 0
+        self._silence, self._counted_until = 0.0, time.monotonic()
 
     def leave(self, host: int) -> None:
         """Moves on from a host that has failed, unless another request has already done so."""
         if self.current == host:
             self.current = (host + 1) % len(self.urls)
+            self._silence, self._counted_until = 0.0, time.monotonic()
+
+    def record_response(self, host: int) -> None:
+        if self.current == host:
+            self._silence, self._counted_until = 0.0, time.monotonic()
+
+    def record_cancellation(self, host: int, began: float, limit: float) -> None:
+        """Leaves a host once cancelled waits add up to `limit` without any response.
+
+        A cancellation is no failure, but callers whose timeouts are shorter than ours must not stay on a frozen host forever.
+        """
+        if self.current == host:
+            now = time.monotonic()
+            # Concurrent requests do not count the same time twice.
+            self._silence, self._counted_until = self._silence + now - max(began, self._counted_until), now
+            if self._silence >= limit:
+                self.leave(host)
+
+
+class _Rotation:
+    """The order of one request's attempts. `Retry-After` delays no other request, because it may be about a single grain."""
+
+    def __init__(self, hosts: Hosts) -> None:
+        self.host, self._turn, self._not_before = hosts.current, 0, [-math.inf] * len(hosts.urls)
+
+    def advance(self, error: GranaryError, backs_off: bool) -> float:
+        """Moves to the next host that has not asked for a longer wait, and returns the pause before its attempt."""
+        now, size = time.monotonic(), len(self._not_before)
+        if error.code not in FAILOVER_CODES:
+            self._not_before[self.host] = now + error._retry_after
+        resume = max(now, min(self._not_before))
+        while True:
+            self.host, self._turn = (self.host + 1) % size, self._turn + 1
+            # Each host gets one attempt before the first pause.
+            if backs_off and self._turn % size == 0:
+                resume = max(resume, now + backoff(self._turn // size - 1))
+            if self._not_before[self.host] <= resume:
+                return resume - now
 
 
 @dataclass
@@ -141,21 +185,17 @@ class Exchange:
     def _repeat(self, hosts: Hosts) -> Steps[httpx.Response]:
         began = time.monotonic()
         deadline = began + (hosts.timeout if self.timeout is None else self.timeout)
-        first, size = hosts.current, len(hosts.urls)
+        rotation = _Rotation(hosts)
         refused, refusals, incomplete = None, 0, None
         for failures in count():
             if self.is_abandoned and self.is_abandoned():
                 raise closed()
-            self.host, now, token = (first + failures) % size, time.monotonic(), None
+            self.host, now, token = rotation.host, time.monotonic(), None
             try:
                 token = yield from self._token(refused, deadline - now)
                 return (yield from self._attempt(hosts, hosts.urls[self.host], token, deadline - time.monotonic()))
             except GranaryError as failure:
                 error = failure
-            except GeneratorExit:
-                # The caller has given up, perhaps by a timeout that is shorter than ours.
-                hosts.leave(self.host)
-                raise
             if error.retryable:
                 hosts.leave(self.host)
             if error.committed == "unknown":
@@ -172,8 +212,7 @@ class Exchange:
                 raise error
             # One failure is routine, such as an expired token or a host that restarts.
             log.log(logging.WARNING if failures else logging.DEBUG, "retrying %r after %s", "/".join(self.path), error)
-            # Each host gets one attempt before the first pause.
-            pause = 0 if (failures + 1) % size or refusals == 1 else backoff(failures // size)
+            pause = rotation.advance(error, backs_off=refusals != 1)
             incomplete = error if error.code == "incomplete" else incomplete
             if time.monotonic() + pause >= deadline:
                 # `incomplete` says what is missing. Later attempts may only have failed to reach the hosts that it names.
@@ -196,14 +235,21 @@ class Exchange:
         # The token source may have been slow, and a retry that is sent after its window could run a second time.
         if left <= 0:
             raise GranaryError("deadline", "no time was left for an attempt", retryable=True)
+        began = time.monotonic()
         try:
-            response: httpx.Response = yield Send(url, self._request(hosts, url, token, left), self.is_stream, time.monotonic() + left)
+            response: httpx.Response = yield Send(url, self._request(hosts, url, token, left), self.is_stream, began + left)
+        except GeneratorExit:
+            hosts.record_cancellation(self.host, began, self.host_timeout(hosts) + GRACE)
+            raise
         except httpx.RequestError as failure:
             was_sent = not isinstance(failure, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError)
             raise disconnected(f"no response from {url}: {failure!r}", "unknown" if was_sent else "no") from failure
+        # Only a stream's first message shows that its host works.
+        if not (self.is_stream and response.is_success):
+            hosts.record_response(self.host)
         if not response.is_success:
             error = _error_of(url, response)
-            error.task = response.headers.get("granary-task")
+            error.task, error._retry_after = response.headers.get("granary-task"), _retry_after(response)
             # A host says `unknown` of any keyed request that it refuses, since that may be a repeat. This attempt has not run.
             error.committed = "no" if error.code == "unauthenticated" else error.committed
             raise error
@@ -243,6 +289,16 @@ def _error_of(url: str, response: httpx.Response) -> GranaryError:
     # A gateway's JSON may have a `code` too, which does not make its 503 final.
     is_outage = by_status.retryable and "granary-request-id" not in response.headers
     return problem if problem and (problem.retryable or not is_outage) else by_status
+
+
+def _retry_after(response: httpx.Response) -> float:
+    """The seconds that a 429 or 503 asks for, as a number or as a date. An invalid header asks for none."""
+    value = response.headers.get("retry-after", "") if response.status_code in (429, 503) else ""
+    try:
+        until = parsedate_tz(value)
+        return max(0, min(mktime_tz(until) - time.time() if until else int(value), MAX_RETRY_AFTER))
+    except (ValueError, OverflowError):
+        return 0
 
 
 def _proxy_error(url: str, status: int) -> GranaryError:

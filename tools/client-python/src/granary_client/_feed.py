@@ -84,9 +84,10 @@ class Feed(Generic[T]):
                 # The caller has given up before the stream began, perhaps by a timeout that is shorter than ours.
                 if limit is not None:
                     self._response = None
-                    hosts.leave(self._host)
+                    hosts.record_cancellation(self._host, self._opened, self._exchange.host_timeout(hosts) + GRACE)
                 raise
             if isinstance(outcome, ServerSentEvent):
+                hosts.record_response(self._host)
                 return outcome
             yield from self.disconnect()
             if outcome is None or self.has_ended:

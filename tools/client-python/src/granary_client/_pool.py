@@ -6,12 +6,14 @@ one to all waiting requests at once, so a thousand concurrent calls would spend 
 
 import asyncio
 import ipaddress
+import math
 import socket
 import ssl
 import threading
 import time
 import urllib.request
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
@@ -28,6 +30,9 @@ MAX_IDLE = 100
 """For each host. Busy connections have no limit, because streams and waits for tasks would block calls."""
 LIMITS = httpx.Limits(keepalive_expiry=50)
 """Below the idle timeouts of a host and of common proxies, so that a request rarely meets a closing connection."""
+LARGE_BODY = 8 << 20
+"""A host's default limit. It reads 32 MiB of a body that it refuses, so a smaller upload is never cut off."""
+WRITE_SIZE = 64 << 10
 
 
 class Network:
@@ -43,13 +48,34 @@ class Network:
 class _Connection(Generic[T]):
     transport: T
     peer: socket.socket | None = None
+    deadline: float = math.inf
+    is_interrupted: bool = False
 
     def trace(self, event: str, details: dict[str, Any]) -> None:
         if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
             self.peer = details["return_value"].get_extra_info("socket")
+            self._enforce_deadline(details["return_value"])
+
+    def _enforce_deadline(self, stream: Any) -> None:
+        """httpx's timeouts start again with each read and write, so alone they never end a transfer that trickles."""
+        read, write = stream.read, stream.write
+
+        def write_parts(buffer: bytes, timeout: float | None = None) -> None:
+            for at in range(0, len(buffer), WRITE_SIZE):
+                write(buffer[at : at + WRITE_SIZE], self._limit(timeout))
+
+        stream.read, stream.write = lambda max_bytes, timeout=None: read(max_bytes, self._limit(timeout)), write_parts
+
+    def _limit(self, timeout: float | None) -> float:
+        if self.is_interrupted:
+            raise httpx.ReadError("the connection was closed")
+        if (left := self.deadline - time.monotonic()) <= 0:
+            raise _timed_out()
+        return left if timeout is None else min(timeout, left)
 
     def interrupt(self) -> None:
         """Ends a read that blocks another thread, which closing the socket does not."""
+        self.is_interrupted = True
         if self.peer is not None:
             with suppress(OSError):
                 # Not the method of a TLS socket, which would take its state away from under the reader.
@@ -93,16 +119,17 @@ class Pool(_Pool[httpx.HTTPTransport]):
         self.renewal = threading.Lock()
 
     def send(self, step: Send) -> httpx.Response:
-        connection, body = self._take(step.url), []
-        step.request.extensions["trace"] = connection.trace
+        return self.send_on(self._take(step.url), step)
+
+    def send_on(self, connection: _Connection[httpx.HTTPTransport], step: Send) -> httpx.Response:
+        step.request.extensions["trace"], connection.deadline = connection.trace, step.deadline
         try:
             response = connection.transport.handle_request(step.request)
             if step.is_stream and response.is_success:
                 self._check_open()
+                connection.deadline = math.inf
                 return _copy(step, response, [], connection=connection, events=self._events(connection, response))
-            for chunk in response.iter_raw():
-                body.append(chunk)
-                _check_deadline(step)
+            body = list(response.iter_raw())
         except BaseException:
             self._discard(connection)
             raise
@@ -148,17 +175,48 @@ class AsyncPool(_Pool[httpx.AsyncHTTPTransport]):
     def __init__(self, network: Network) -> None:
         super().__init__(network, httpx.AsyncHTTPTransport)
         self.renewal = asyncio.Lock()
+        self._uploads: set[Pool] = set()
 
     async def send(self, step: Send) -> httpx.Response:
-        connection, body = self._take(step.url), []
+        if len(step.request.content) > LARGE_BODY:
+            return await self._upload(step)
+        deadline = asyncio.get_running_loop().time() + step.deadline - time.monotonic()
+
+        async def trace(event: str, _: object) -> None:
+            # Connecting has its own timeout, whose error shows that nothing was sent.
+            if event.endswith(".send_request_headers.started") and timeout.when() is None:
+                timeout.reschedule(deadline)
+
+        try:
+            async with asyncio.timeout(None) as timeout:
+                step.request.extensions["trace"] = trace
+                return await self._send(step)
+        except TimeoutError as error:
+            raise _timed_out() from error
+        finally:
+            # The timeout refers to the task, whose result may be the stream. That cycle would keep a dropped stream open.
+            del step.request.extensions["trace"]
+
+    async def _upload(self, step: Send) -> httpx.Response:
+        """Uses a blocking socket, because asyncio discards the response of a host that cuts off an upload to refuse it."""
+        pool, thread = Pool(self._network), ThreadPoolExecutor(1)
+        self._uploads.add(pool)
+        try:
+            # The connection is taken here, so that a cancellation interrupts it even before the thread has started.
+            return await asyncio.wrap_future(thread.submit(pool.send_on, pool._take(step.url), step))
+        finally:
+            self._uploads.discard(pool)
+            pool.close()
+            thread.shutdown(wait=False)
+
+    async def _send(self, step: Send) -> httpx.Response:
+        connection = self._take(step.url)
         try:
             response = await connection.transport.handle_async_request(step.request)
             if step.is_stream and response.is_success:
                 self._check_open()
                 return _copy(step, response, [], connection=connection, events=self._events(connection, response))
-            async for chunk in response.aiter_raw():
-                body.append(chunk)
-                _check_deadline(step)
+            body = [chunk async for chunk in response.aiter_raw()]
         except BaseException:
             await self._discard(connection)
             raise
@@ -178,6 +236,8 @@ class AsyncPool(_Pool[httpx.AsyncHTTPTransport]):
             await self._discard(connection)
 
     async def close(self) -> None:
+        for pool in self._uploads:
+            pool.close()
         for connection in self._open.copy():
             await self._discard(connection)
 
@@ -199,10 +259,8 @@ def _copy(step: Send, response: httpx.Response, body: list[bytes], **extensions:
     return httpx.Response(response.status_code, headers=response.headers, content=content, request=step.request, extensions=extensions)
 
 
-def _check_deadline(step: Send) -> None:
-    """httpx's timeout starts again with each part of a body."""
-    if time.monotonic() >= step.deadline:
-        raise httpx.ReadTimeout("the response has not ended within the timeout")
+def _timed_out() -> httpx.ReadTimeout:
+    return httpx.ReadTimeout("the response has not ended within the timeout")
 
 
 def _proxy(url: httpx.URL) -> str | None:
