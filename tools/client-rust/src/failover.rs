@@ -141,14 +141,9 @@ impl Rotation {
 
 /// The seconds that a `Retry-After` header asks for, as a number or as a date like `Sun, 06 Nov 1994 08:49:37 GMT`.
 pub(crate) fn parse_retry_after(value: &str) -> Option<u32> {
-    const MONTHS: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
-    let seconds = match value.split(' ').collect::<Vec<_>>()[..] {
-        [_, day, month, year, time, "GMT"] => {
-            let month = MONTHS.split(' ').position(|name| name == month)? + 1;
-            let date = humantime::parse_rfc3339(&format!("{year}-{month:02}-{day}T{time}Z")).ok()?;
-            date.duration_since(SystemTime::now()).ok()?.as_secs() + 1
-        }
-        _ => value.parse().ok()?,
+    let seconds = match httpdate::parse_http_date(value) {
+        Ok(date) => date.duration_since(SystemTime::now()).ok()?.as_secs() + 1,
+        Err(_) => value.parse().ok()?,
     };
     Some(u32::try_from(seconds).unwrap_or(u32::MAX))
 }
