@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_core::backoff::Backoff;
 use granary_core::id::HostId;
 use granary_protocol::configuration::config::ClusterId;
 use granary_protocol::format_level::{self, FormatLevel};
@@ -21,7 +22,7 @@ use super::error::MemberError;
 use super::handle::{FOLDER, Handle};
 use super::transport::quic::{Quic, keep_bytes};
 use super::wire::{decode, encode};
-use crate::{Handler, Router, RpcResult, rpc};
+use crate::{Handler, Router, Rpc, RpcResult, rpc};
 
 /// The file in the cluster's directory: the cluster's id and its level, on one line.
 const FILE: &str = "format-level";
@@ -29,8 +30,8 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between rounds while the level is below what this host supports.
 const POLL: Duration = Duration::from_millis(500);
-/// How often a new member looks for a host to ask.
-const MEETING_POLL: Duration = Duration::from_millis(10);
+/// The pauses of a new member that has yet to hear the level.
+const LEARNING: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
 
 /// Both the request and the response.
 #[derive(Serialize, Deserialize)]
@@ -109,27 +110,34 @@ impl Format {
         }
     }
 
-    /// Asks the first hosts that a new member meets. Those of a release without levels do not answer.
+    /// Asks the live hosts until the level is known. Handovers wait for that, because the level decides what they write.
     async fn learn(&self) {
-        if !self.is_unknown() {
-            return;
-        }
-        while self.handle.others().is_empty() && self.handle.config().is_none() {
-            tokio::time::sleep(MEETING_POLL).await;
-        }
-        let mut hosts = self.hosts();
-        hosts.remove(&self.quic.me());
-        let mut requests = self
-            .handle
-            .request_all(hosts.into_iter().take(3), self.status(), RPC_TIMEOUT);
-        while let Some(Ok((host, response))) = requests.join_next().await {
-            match response {
-                Ok(status) => self.adopt(status.level).await,
-                Err(error) => tracing::debug!(%host, %error, "cannot ask a host for the format level"),
+        let (mut heard, mut backoff) = (BTreeMap::new(), LEARNING);
+        while self.is_unknown() {
+            let live = self.handle.others();
+            if is_first_level(self.quic.me(), &self.handle.members(), &live, &heard) {
+                let _no_raise_meanwhile = self.writing.lock().await;
+                return self.handle.set_format_level_known(true);
+            }
+            let (before, unheard) = (heard.len(), live.iter().filter(|host| !heard.contains_key(*host)));
+            let mut requests = self.handle.request_all(unheard.copied(), self.status(), RPC_TIMEOUT);
+            while let Some(Ok((host, response))) = requests.join_next().await {
+                let predates_levels = self
+                    .handle
+                    .wire_version(host)
+                    .is_some_and(|it| it < FormatStatus::SINCE);
+                match response {
+                    // If it cannot be stored, the host is asked again.
+                    Ok(status) if status.level > FormatLevel::FIRST => self.adopt(status.level).await,
+                    Ok(status) => heard.extend([(host, status.supported)]),
+                    Err(_) if predates_levels => heard.extend([(host, FormatLevel::FIRST)]),
+                    Err(error) => tracing::debug!(%host, %error, "cannot ask a host for the format level"),
+                }
+            }
+            if heard.len() == before {
+                tokio::time::sleep(backoff.advance()).await;
             }
         }
-        let _no_raise_meanwhile = self.writing.lock().await;
-        self.handle.set_format_level_known(true);
     }
 
     /// The first level is also that of a host which has stored none.
@@ -208,6 +216,19 @@ impl Handler<FormatStatus> for Format {
     }
 }
 
+/// Whether a host without a stored level may conclude that the cluster is at the first. `heard` has the hosts that know no
+/// higher level either, with the level that each supports. One such host proves little, because it may be new as well.
+fn is_first_level(
+    me: HostId,
+    members: &BTreeSet<HostId>,
+    live: &BTreeSet<HostId>,
+    heard: &BTreeMap<HostId, FormatLevel>,
+) -> bool {
+    let has_old_release = heard.values().any(|supported| *supported == FormatLevel::FIRST);
+    let has_heard_member = members.iter().eq([&me]) || members.iter().any(|host| heard.contains_key(host));
+    has_old_release || has_heard_member && live.iter().all(|host| heard.contains_key(host))
+}
+
 /// Returns the stored cluster id and level. Fails if this release does not support the level.
 pub(super) fn read(folder: &Path) -> Result<Option<(String, FormatLevel)>, StorageError> {
     let path = folder.join(FILE);
@@ -254,6 +275,25 @@ mod tests {
         assert!(matches!(read(folder.path()), Err(StorageError::NewerRelease(_))));
         std::fs::write(folder.path().join(FILE), b"\xff").unwrap();
         assert_eq!(read(folder.path()).unwrap(), None);
+    }
+
+    #[test]
+    fn silence_is_not_taken_for_the_first_level() {
+        let concludes = |members: &[u8], live: &[u8], heard: &[(u8, FormatLevel)]| {
+            let id = |number: &u8| HostId([*number; 16]);
+            let hosts = |numbers: &[u8]| numbers.iter().map(id).collect();
+            let heard = heard.iter().map(|(host, level)| (id(host), *level)).collect();
+            is_first_level(id(&1), &hosts(members), &hosts(live), &heard)
+        };
+        let (old, new) = (FormatLevel::FIRST, FormatLevel::NEWEST);
+        assert!(!concludes(&[], &[], &[]), "before it has met anyone");
+        assert!(!concludes(&[1, 2, 3], &[2, 3], &[]), "all requests have timed out");
+        assert!(!concludes(&[1, 2, 3], &[], &[]), "it is cut off");
+        assert!(!concludes(&[1, 2, 3], &[2, 3], &[(3, new)]), "3 may have joined too");
+        assert!(!concludes(&[2], &[3], &[(3, new)]), "3 is no member");
+        assert!(concludes(&[1, 2, 3], &[2, 3], &[(3, old)]));
+        assert!(concludes(&[1, 2, 3], &[2], &[(2, new)]), "3 is down");
+        assert!(concludes(&[1], &[], &[]), "it is the only member");
     }
 
     #[test]
