@@ -13,7 +13,6 @@ use granary_storage::{StoredGrains, StoredHead};
 use serde::{Deserialize, Serialize};
 
 use super::QueryService;
-use crate::local_host::RPC_TIMEOUT;
 
 /// Grains in the order of their keys.
 #[derive(Debug, Serialize, Deserialize)]
@@ -106,9 +105,11 @@ impl QueryService {
         let grains: Vec<_> = keys.into_iter().take(PAGE).map(in_memory).collect();
         let current = revisions.current().module;
         // A handover's copies are no votes until it has ended, and provisional ones not even then.
-        let unserved = match self.host.cluster() {
-            Some(cluster) => cluster.unserved(RPC_TIMEOUT).await?.1,
-            None => BTreeSet::new(),
+        let unserved = self.rows.installing().await;
+        // If that is unknown, the keys still count, and their grains are called.
+        let unserved = unserved.inspect_err(|failure| tracing::debug!(%failure, "cannot tell which slots are served"));
+        let is_served = move |name: &GrainName| {
+            (unserved.as_ref()).is_ok_and(|(_, slots)| slots.is_empty() || !slots.contains(&Slot::of(name.id())))
         };
         let with_heads = move |storage: &dyn StoredGrains| {
             let names: Vec<_> = grains.iter().map(|(name, ..)| name.clone()).collect();
@@ -123,7 +124,7 @@ impl QueryService {
                     });
                     let head = head.max(departed);
                     let is_readable = stored
-                        .filter(|_| unserved.is_empty() || !unserved.contains(&Slot::of(name.id())))
+                        .filter(|_| is_served(&name))
                         .zip(head)
                         .is_some_and(|(stored, head)| stored.hash == head.hash && stored.module == current);
                     let presence = Presence {

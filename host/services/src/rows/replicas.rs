@@ -225,7 +225,8 @@ impl RowService {
         Ok((Standing { config, installing }, answer))
     }
 
-    async fn installing(&self) -> Result<(ConfigNumber, BTreeSet<Slot>), CallFailure> {
+    /// The slots that this host does not serve yet. It asks the cluster task only during a handover.
+    pub(crate) async fn installing(&self) -> Result<(ConfigNumber, BTreeSet<Slot>), CallFailure> {
         let topology = self.topology()?;
         let Some(cluster) = topology.config().and(self.host.cluster()) else {
             return Ok(Default::default());
