@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 
 import { open, sound } from '../dashboard/browser.mjs';
-import { eventually, expectOnline, MARKUP, messages, modulePath, Site, say } from './site.mjs';
+import { clientScript, eventually, expectOnline, MARKUP, messages, modulePath, Site, say } from './site.mjs';
 
 const site = new Site();
 
@@ -60,4 +60,27 @@ test("the dashboard shows a room's state as text", async () => {
   await page.getByRole('link', { name: 'chat/shown' }).click();
   await page.getByText(MARKUP).first().waitFor();
   assert.deepEqual(page.wrong, []);
+});
+
+test("tabs that wait for tasks leave some of the browser's six connections free", async () => {
+  for (const name of ['worker', 'job']) await site.deploy(site.hosts[0], modulePath(name));
+  const context = await site.browser.newContext();
+  const tabs = await Promise.all([1, 2, 3].map(() => context.newPage()));
+  const waitForTasks = async (options) => {
+    const client = new granary.Client(options);
+    const start = (key) => client.grain('job', key).start('run', { key, ms: 3_600_000 });
+    globalThis.tasks = await Promise.all([1, 2, 3].map(() => start(crypto.randomUUID())));
+    globalThis.ended = Promise.allSettled(tasks.map((task) => task.result()));
+  };
+  for (const tab of tabs) {
+    await tab.goto(site.url);
+    await tab.addScriptTag({ content: clientScript() });
+    await tab.evaluate(waitForTasks, { url: site.hosts[0].url, token: site.adminToken });
+  }
+  const cancelTasks = async () => {
+    // Shorter than a long poll, which would free its connection.
+    for (const task of tasks) await task.cancel({ timeoutMs: 15_000 });
+    return (await ended).map(({ reason }) => reason.code);
+  };
+  for (const tab of tabs) assert.deepEqual(await tab.evaluate(cancelTasks), Array(3).fill('cancelled'));
 });

@@ -150,6 +150,12 @@ export class Site {
 /** @type {(name: string) => string} */
 export const modulePath = (name) => join(process.env.GRANARY_MODULES, `${name}.wasm`);
 
+/** The client as a script that defines the global `granary`. @returns {string} */
+export function clientScript() {
+  const entryPoints = [join(root, 'tools/client/dist/index.js')];
+  return esbuild.buildSync({ entryPoints, bundle: true, globalName: 'granary', write: false }).outputFiles[0].text;
+}
+
 export async function say(page, text) {
   await page.getByRole('textbox', { name: 'Message' }).fill(text);
   await page.keyboard.press('Enter');
