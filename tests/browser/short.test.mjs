@@ -63,12 +63,12 @@ test("the dashboard shows a room's state as text", async () => {
 });
 
 test("tabs that wait for tasks leave some of the browser's six connections free", async () => {
-  for (const name of ['worker', 'job']) await site.deploy(site.hosts[0], modulePath(name));
+  await site.deploy(site.hosts[0], modulePath('worker'));
   const context = await site.browser.newContext();
   const tabs = await Promise.all([1, 2, 3].map(() => context.newPage()));
   const waitForTasks = async (options) => {
     const client = new granary.Client(options);
-    const start = (key) => client.grain('job', key).start('run', { key, ms: 3_600_000 });
+    const start = (key) => client.grain('worker', key).start('nap', { ms: 3_600_000 });
     globalThis.tasks = await Promise.all([1, 2, 3].map(() => start(crypto.randomUUID())));
     globalThis.ended = Promise.allSettled(tasks.map((task) => task.result()));
   };
