@@ -1,7 +1,10 @@
 //! Simulated clusters of whole hosts.
 #![allow(clippy::print_stdout, reason = "shows what was reached")]
 
+use std::ops::ControlFlow;
+
 use granary_sim::coverage::Coverage;
+use granary_sim::seeds;
 use granary_sim::whole::{Broken, Rule, Whole};
 
 const SEEDS: u64 = 24;
@@ -63,8 +66,8 @@ const FLOORS: &[(&str, &str, u64)] = &[
 #[test]
 fn whole_clusters_lose_nothing_and_come_together_again() {
     let mut coverage = Coverage::default();
-    for seed in 0..SEEDS {
-        let report = Whole::run(seed, None);
+    let run = |seed| Whole::run(seed, None);
+    seeds::each(0..SEEDS, run, |seed, report| {
         assert_eq!(
             report.broken, None,
             "repeat with: cargo xtask simulate --whole --seed {seed}"
@@ -74,7 +77,8 @@ fn whole_clusters_lose_nothing_and_come_together_again() {
             "seed {seed}: {report:?}"
         );
         coverage.add(&report.coverage);
-    }
+        ControlFlow::Continue(())
+    });
     println!("{}", coverage.table());
     assert_eq!(coverage.missed(FLOORS), [""; 0], "{}", coverage.table());
 }
@@ -200,10 +204,10 @@ fn a_straggler_that_is_given_an_outdated_state_is_found() {
 
 #[test]
 fn an_image_that_is_taken_for_another_of_the_same_number_is_found() {
-    check_found(Rule::SameNumber, 0);
+    check_found(Rule::SameNumber, 1);
 }
 
 #[test]
 fn a_vote_with_a_part_of_its_memory_is_found() {
-    check_found(Rule::KeptIdentity, 7);
+    check_found(Rule::KeptIdentity, 11);
 }

@@ -6,6 +6,7 @@
 //!
 //! The guest of these grains has a memory of one global, which each commit writes: the last commit has the whole state.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, VecDeque};
 
 use granary_core::commit::{Commit, CommitChange, Delta, Head, NOTHING};
@@ -34,8 +35,11 @@ pub(super) enum File {
 
 enum Written {
     Record(u64, ClusterRecord),
-    Rewrite(Vec<ClusterRecord>),
+    Rewrite(LazyRecords),
 }
+
+/// Decoded only if the host restarts. A rewrite has records for all 4,096 slots, and most are replaced unread.
+type LazyRecords = LazyCell<Vec<ClusterRecord>, Box<dyn FnOnce() -> Vec<ClusterRecord>>>;
 
 /// Images that are being written.
 struct Checkpoint {
@@ -101,7 +105,8 @@ impl Files for Disk {
 
     fn rewrite(&mut self, records: granary_protocol::cluster::persistence::Snapshot) {
         self.noted.push(Noted::Record("rewrite"));
-        self.journal.push(Written::Rewrite(records.collect()));
+        let records = LazyRecords::new(Box::new(|| records.collect()));
+        self.journal.push(Written::Rewrite(records));
     }
 }
 
@@ -164,7 +169,13 @@ impl Disk {
             Written::Rewrite(_) => None,
         });
         let marks = marks.collect();
-        self.journal_durable = upto;
+        // No crash can bring back what a durable rewrite has replaced.
+        let rewrite = synced
+            .iter()
+            .rposition(|written| matches!(written, Written::Rewrite(_)));
+        let replaced = rewrite.map_or(0, |offset| self.journal_durable + offset);
+        self.journal.drain(..replaced);
+        self.journal_durable = upto - replaced;
         marks
     }
 
@@ -252,7 +263,7 @@ impl Disk {
         for written in &self.journal {
             match written {
                 Written::Record(_, record) => records.push(record.clone()),
-                Written::Rewrite(all) => records = all.clone(),
+                Written::Rewrite(all) => records = all.to_vec(),
             }
         }
         records
