@@ -72,6 +72,7 @@ fn every_kind_of_wait(host: &Host) {
     let gate = start(host, "worker/waits/gate", "[]");
     assert_eq!(call(host, "worker/waits/add", "[7]").integer(), 7);
     assert_eq!(view(host, &gate)["steps"], 1, "a false condition runs no step");
+    assert_eq!(view(host, &gate)["retention_ms"], 86_400_000);
     call(host, "worker/waits/open", "[]").expect(200);
     assert_eq!(result(host, &gate).integer(), 7);
 

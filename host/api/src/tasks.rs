@@ -34,6 +34,8 @@ responses! {
         /// Until now, or until its end.
         pub age_ms: u64,
         pub ended: Option<String>,
+        /// How long its result is kept after its end.
+        pub retention_ms: u64,
         /// When a queued task starts at the latest; absent if it needs its grain's upgrade first.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub starts: Option<String>,

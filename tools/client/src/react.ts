@@ -178,7 +178,8 @@ export function useTask<Result>(task: Task<Result> | undefined): TaskState<Resul
       if (refusals > 0)
         stable.status({ signal }).then(
           () => isWaiting && show({ state: 'running' }),
-          () => {},
+          // A lasting refusal is the hook's state already.
+          (error: GranaryError) => isWaiting && !signal.aborted && error.code !== 'forbidden' && console.error(error),
         );
       try {
         show({ state: 'completed', value: await stable.result({ signal }) });

@@ -20,6 +20,8 @@ export interface TaskStatus {
   revision: number;
   started: string;
   ended?: string;
+  /** How long the result is kept after the task's end. */
+  retention_ms?: number;
   steps: number;
   waits: { kind: string; label: string; since: string; until?: string }[];
 }
@@ -30,8 +32,10 @@ export type TaskOutcome = { value: unknown } | { problem: Problem };
 /** The pause between polls grows with the number of waiting tasks, to spare the user's rate limit. */
 const POLL_PAUSE_PER_TASK_MS = 500;
 const MAX_POLL_PAUSE_MS = 5000;
-/** For a page that may not read the status: holds a connection for a small share of the time. */
-const BRIEF_POLL = { headers: { 'granary-timeout': '250ms' }, maxPauseMs: () => MAX_POLL_PAUSE_MS };
+/** A result must still be there after a pause and two requests. */
+const POLLS_PER_RETENTION = 4;
+/** For a page that may not read the status, and so must assume the shortest retention, which is one second. */
+const BRIEF_POLL = { headers: { 'granary-timeout': '250ms' }, maxPauseMs: () => 750 };
 let polledTasks = 0;
 
 export class Task<Result = unknown> {
@@ -72,12 +76,17 @@ export class Task<Result = unknown> {
     // request would stall. Tabs cannot share a quota, because Web Locks need a secure context, so none holds any.
     const isLimited = globalThis.location !== undefined && this.#connection.httpUrl(0).startsWith('http:');
     if (!isLimited) return this.#request('GET', '/result', timeoutMs, signal);
+    let longestPauseMs = MAX_POLL_PAUSE_MS;
     const request: HttpRequest = {
       method: 'GET',
       path: this.#path,
       subject: `the task ${this.id}`,
-      isPending: (_, body) => !['completed', 'failed'].includes(JSON.parse(body).state),
-      maxPauseMs: () => Math.min(polledTasks * POLL_PAUSE_PER_TASK_MS, MAX_POLL_PAUSE_MS),
+      isPending: (_, body) => {
+        const { state, retention_ms = Infinity }: TaskStatus = JSON.parse(body);
+        longestPauseMs = Math.min(retention_ms / POLLS_PER_RETENTION, MAX_POLL_PAUSE_MS);
+        return state !== 'completed' && state !== 'failed';
+      },
+      maxPauseMs: () => Math.min(polledTasks * POLL_PAUSE_PER_TASK_MS, longestPauseMs),
     };
     polledTasks++;
     const outcome = await send(this.#connection, request, { timeoutMs, signal }).finally(() => polledTasks--);

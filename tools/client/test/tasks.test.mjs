@@ -137,3 +137,23 @@ test('a page without TLS holds no connection for a waiting task', async (context
   assert.deepEqual(seen, ['status', 'status', '25s', 'status', '250ms', '250ms']);
   await assert.rejects(order.task('4').result({ timeoutMs: 1 }), { code: 'deadline', task: '4' });
 });
+
+test('a page that polls many tasks asks again before a result can expire', async (context) => {
+  globalThis.location = new URL('http://page.test');
+  context.after(() => delete globalThis.location);
+  const waiting = Array(6).fill([200, { state: 'waiting', retention_ms: 1000 }]);
+  const forbidden = [[403, { code: 'forbidden' }], ...Array(6).fill([202, {}])];
+  const responses = [...waiting, [200, { state: 'completed' }], [200, 7], ...forbidden, [200, 8]];
+  const { order } = connect(context, await mockHost(context, { responses }));
+  const other = connect(context, await mockHost(context, {}));
+  const unanswered = Promise.allSettled(Array.from({ length: 10 }, (_, id) => other.order.task(`${id}`).result()));
+  // No jitter.
+  context.mock.method(Math, 'random', () => 1);
+  const { mock } = context.mock.method(globalThis, 'setTimeout');
+  assert.equal(await order.task('a').result(), 7);
+  assert.equal(await order.task('b').result(), 8);
+  const pauses = mock.calls.filter(({ stack }) => stack.stack.includes('at pause ')).map((call) => call.arguments[1]);
+  assert.deepEqual(pauses, [100, 200, 250, 250, 250, 250, 100, 200, 400, 750, 750, 750]);
+  other.client.close();
+  await unanswered;
+});

@@ -221,6 +221,7 @@ fn task(kind: &GrainType, key: &GrainKey, view: &TaskView) -> Task {
         started: format_time(task.created_ms),
         age_ms: ended_ms.unwrap_or_else(wall_millis).saturating_sub(task.created_ms),
         ended: ended_ms.map(format_time),
+        retention_ms: task.retention_ms,
         starts: progress
             .due_ms
             .filter(|_| view.state == TaskState::Queued)
