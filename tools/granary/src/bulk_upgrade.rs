@@ -95,13 +95,8 @@ fn line(status: &UpgradeStatus) -> String {
 
 /// The failures, a line each, with a last line for those that aren't shown.
 fn failures(status: &UpgradeStatus) -> Vec<String> {
-    let shown = status.failures.iter().take(FAILURES_SHOWN).map(|failure| {
-        let UpgradeFailure { key, code, reason, .. } = failure;
-        let (key, reason) = (escape::key(key), escape::indented(reason));
-        let (kind, revision) = (&status.r#type, failure.revision);
-        format!("  {kind}/{key} stays on revision {revision}: {code}: {reason}")
-    });
-    let mut lines: Vec<String> = shown.collect();
+    let shown = &status.failures[..status.failures.len().min(FAILURES_SHOWN)];
+    let mut lines = Vec::from_iter(failure_lines(&status.r#type, "stays", shown));
     let more = status.counts.failed.saturating_sub(lines.len() as u64);
     if more > 0 {
         lines.push(format!("  and {more} more"));
@@ -111,6 +106,22 @@ fn failures(status: &UpgradeStatus) -> Vec<String> {
         format!("  {kind}/{key} is held back on revision {}: {reason}", held.revision)
     }));
     lines
+}
+
+/// A line for each grain. A reason can be a whole stack trace, and usually all grains have the same, so it is not repeated.
+pub(crate) fn failure_lines(kind: &str, verb: &str, failures: &[UpgradeFailure]) -> impl Iterator<Item = String> {
+    failures.iter().enumerate().map(move |(at, failure)| {
+        let (key, revision, code) = (escape::key(&failure.key), failure.revision, &failure.code);
+        let head = format!("  {kind}/{key} {verb} on revision {revision}");
+        if failures[..at]
+            .last()
+            .is_some_and(|last| last.code == *code && last.reason == failure.reason)
+        {
+            format!("{head} for the same reason")
+        } else {
+            format!("{head}: {code}: {}", escape::indented(&failure.reason))
+        }
+    })
 }
 
 fn bar(status: &UpgradeStatus) -> String {
@@ -150,8 +161,14 @@ mod tests {
     #[test]
     fn the_first_failures_are_listed_and_the_others_counted() {
         assert_eq!(failures(&status(5, 0, 0)), [""; 0]);
-        let lines = failures(&status(5, 2, 0));
-        assert_eq!(lines[1], "  counter/k1 stays on revision 1: trap: it trapped");
+        let mut three = status(5, 3, 0);
+        three.failures[2].reason = "bang".to_owned();
+        let expected = [
+            "  counter/k0 stays on revision 1: trap: it trapped",
+            "  counter/k1 stays on revision 1 for the same reason",
+            "  counter/k2 stays on revision 1: trap: bang",
+        ];
+        assert_eq!(failures(&three), expected);
         let lines = failures(&status(5, 112, 0));
         assert_eq!((lines.len(), lines[10].as_str()), (11, "  and 102 more"));
     }

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use granary_api::deploys::Deploy;
-use granary_api::modules::{DroppedField, DryRunReport, PendingWork, UpgradeFailure};
+use granary_api::modules::{DroppedField, DryRunReport, PendingWork};
 
 use super::{Changed, Checks, Plan};
+use crate::bulk_upgrade::failure_lines;
 use crate::output::counted;
 use crate::{Failure, escape};
 
@@ -161,7 +162,7 @@ pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
     let uncounted = check.pending_skipped.iter();
     lines.extend(uncounted.map(|why| format!("  not all pending work was counted: {}", escape::line(why))));
     let shown = &check.failures[..check.failures.len().min(FAILURES_SHOWN)];
-    lines.extend(failure_lines(kind, shown));
+    lines.extend(failure_lines(kind, "would stay", shown));
     lines.extend(more(failed.saturating_sub(shown.len() as u64)));
     lines.extend(held_line(check).map(|line| format!("  {line}")));
     for DroppedField {
@@ -223,40 +224,12 @@ fn pending_line(kind: &str, work: &PendingWork) -> String {
     )
 }
 
-/// A reason can be a whole stack trace, and usually all grains have the same.
-fn failure_lines(kind: &str, failures: &[UpgradeFailure]) -> impl Iterator<Item = String> {
-    failures.iter().enumerate().map(move |(at, failure)| {
-        let (key, revision, code) = (escape::key(&failure.key), failure.revision, &failure.code);
-        let head = format!("  {kind}/{key} would stay on revision {revision}");
-        if failures[..at]
-            .last()
-            .is_some_and(|last| last.code == *code && last.reason == failure.reason)
-        {
-            format!("{head} for the same reason")
-        } else {
-            format!("{head}: {code}: {}", escape::indented(&failure.reason))
-        }
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
     use crate::document::parsed;
-
-    #[test]
-    fn a_repeated_reason_is_printed_once() {
-        let failure = |(key, reason)| parsed(json!({ "key": key, "revision": 1, "code": "trap", "reason": reason }));
-        let failures: [UpgradeFailure; 3] = [("a", "boom"), ("b", "boom"), ("c", "bang")].map(failure);
-        let expected = [
-            "  cart/a would stay on revision 1: trap: boom",
-            "  cart/b would stay on revision 1 for the same reason",
-            "  cart/c would stay on revision 1: trap: bang",
-        ];
-        assert_eq!(Vec::from_iter(failure_lines("cart", &failures)), expected);
-    }
 
     #[test]
     fn a_type_that_takes_the_place_of_another_is_pointed_out() {
