@@ -5,7 +5,7 @@ mod embedded;
 use granary_tests::indexes::model::Model;
 use granary_tests::indexes::users::{self, Access};
 use granary_tests::indexes::{EVICTING, Members, deploys, feed, lists, lookups, unique};
-use granary_tests::{Cluster, Request, wait};
+use granary_tests::{Cluster, Request, built, releases, wait};
 use serde_json::json;
 
 /// Only an active grain can move, and these hosts may evict it again before the order arrives.
@@ -82,4 +82,25 @@ fn lookups_and_the_feed_agree_with_a_model_while_hosts_come_and_go() {
     assert!(cluster.hosts.remove(1).stop().success());
     cluster.settle();
     model.round(&cluster.hosts, "drained");
+}
+
+#[test]
+fn a_new_unique_index_is_incomplete_while_a_live_host_does_not_know_it() {
+    let mut cluster = Cluster::start(2);
+    // It has the machine code of the first revision, and cannot compile the second.
+    let lagging = cluster.join_with(&["--compile-deadline", "1ms"]);
+    cluster.settle();
+    Members::deployed(&cluster.hosts, "member");
+    let others = Members::on(&cluster.hosts[..lagging], "member");
+    let second = releases::revised(&built::module_bytes("member-2"), 1);
+    let deploy = Request::new("PUT", "/v1/modules/member?allow_breaking=true").body(second);
+    others.send(&deploy).expect(201);
+
+    let page = wait::until("the index is built", || {
+        Some(others.find("by_note", json!({}))).filter(|reply| reply.status == 200)
+    });
+    assert_eq!(page.json()["complete"], false, "{}", page.text());
+
+    cluster.hosts[lagging].kill();
+    Members::on(&cluster.hosts, "member").until_complete();
 }

@@ -197,14 +197,7 @@ impl RowService {
     /// Goes through a unique index, and tells the hosts if it has no duplicates.
     async fn check(self: &Arc<Self>, deployment: &Deployment, index: &Index) -> Result<Vec<Duplicate>, CallFailure> {
         let (kind, soon) = (&deployment.kind, || Instant::now() + RPC_TIMEOUT);
-        // A host that does not know the index yet lets its grains take values without a claim.
-        let has_index = |it: &Option<granary_storage::TableStatus>| {
-            it.as_ref().is_some_and(|it| it.indexes.contains_key(&index.id))
-        };
-        let hosts = self
-            .round((Reach::All, soon()), |_, _| CountRows(kind.clone()), has_index)
-            .await?;
-        if !hosts.unready.is_empty() {
+        if !self.is_known_to_all(kind, index.id).await {
             return Err(CallFailure::before(
                 Code::Incomplete,
                 "a host has yet to learn of the index",
@@ -236,6 +229,16 @@ impl RowService {
             self.round((Reach::All, soon()), request, |()| true).await?;
         }
         Ok(duplicates)
+    }
+
+    /// A host that does not know an index yet lets its grains take values without a claim. A round would miss such a
+    /// host: it ends once it has a quorum, and on a shared store it asks no other host.
+    async fn is_known_to_all(self: &Arc<Self>, kind: &GrainType, index: IndexId) -> bool {
+        let (responses, silent) = self.host.gather(self, |_| CountRows(kind.clone()), RPC_TIMEOUT).await;
+        let (alive, _) = self.host.peers();
+        let mut tables = responses.into_iter().map(|(_, (_, table))| table);
+        tables.all(|table| table.is_some_and(|it| it.indexes.contains_key(&index)))
+            && !silent.iter().any(|host| alive.contains(host))
     }
 
     /// Lists the grains that share a row's entry. It looks again, because the value may only have changed hands.
