@@ -42,11 +42,11 @@ pub(crate) fn measure(effort: Effort, only: &[String]) -> Outcome<()> {
     }
     if has_memory {
         eprintln!("measuring indexes-memory");
-        print(&memory::measure(effort, 1, 2_000_000)?);
+        print(&memory::measure(effort, 1)?);
     }
     if has_replicas {
         eprintln!("measuring indexes-replicas");
-        print(&memory::measure(effort, 3, 1_000_000)?);
+        print(&memory::measure(effort, 3)?);
     }
     Ok(())
 }

@@ -25,8 +25,8 @@ struct Usages {
     plain: f64,
 }
 
-pub(super) fn measure(effort: Effort, hosts: usize, grains: usize) -> Outcome<[Row; 3]> {
-    let large = effort.grains(grains)?;
+pub(super) fn measure(effort: Effort, hosts: usize) -> Outcome<[Row; 3]> {
+    let large = effort.grains(2_000_000)?;
     let (mut indexed, mut plain) = (
         Tickets::start(&binary()?, WITH_ROW, hosts)?,
         Tickets::start(&binary()?, PLAIN, hosts)?,
