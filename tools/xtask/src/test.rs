@@ -77,7 +77,8 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
 
 fn run_doctests(workspace: &Workspace) -> Result<String, Failed> {
     let mut cargo = workspace.cargo(&["test", "--doc", "--locked", "--no-fail-fast"]);
-    run_for_output("doctests", &mut run::at_low_priority(workspace, cargo.args(TOGETHER)))
+    let mut cargo = run::at_low_priority(workspace, cargo.args(TOGETHER), run::DOCTEST_NICENESS);
+    run_for_output("doctests", &mut cargo)
 }
 
 /// Builds what the integration tests start: the guests, the host, and the host with injected faults.
@@ -98,8 +99,10 @@ fn prepare(workspace: &Workspace, build: &Build, options: &Options, mode: Mode) 
             run.nextest.env("GRANARY_BIN", workspace.shipped());
         }
     }
+    // A background run gets a small share of the CPU. Concurrent tests would divide it while all their timeouts run.
+    let jobs = if mode == Mode::Background { 1 } else { options.jobs() };
     run.nextest
-        .arg(format!("--test-threads={}", options.jobs()))
+        .arg(format!("--test-threads={jobs}"))
         .args(&options.selection.names);
     Ok(run)
 }

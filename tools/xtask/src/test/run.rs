@@ -9,8 +9,10 @@ use crate::plugin;
 use crate::work::run_quietly;
 use crate::workspace::{Workspace, command};
 
-/// The niceness of a background run. The simulator keeps many threads busy, and together they must weigh less than one host.
-const NICENESS: &str = "15";
+/// The simulator's threads must together weigh less than one host, yet get enough CPU time to meet their timeout.
+const SIMULATOR_NICENESS: u8 = 10;
+/// Doctests have no timeout.
+pub(super) const DOCTEST_NICENESS: u8 = 15;
 /// nextest's exit code for "the run finished and some tests failed".
 const TESTS_FAILED: i32 = 100;
 
@@ -47,7 +49,7 @@ impl Run {
     pub(super) fn new(workspace: &Workspace, build: &Build, mode: Mode) -> Result<Run, String> {
         let mut nextest = plugin::NEXTEST.command(workspace)?;
         if mode == Mode::Background {
-            nextest = at_low_priority(workspace, &nextest);
+            nextest = at_low_priority(workspace, &nextest, SIMULATOR_NICENESS);
         }
         nextest
             .args(["run", "--locked", "--no-tests=pass", "--profile", mode.profile()])
@@ -100,10 +102,10 @@ impl Run {
     }
 }
 
-/// The same program and arguments, at the priority of a background run.
-pub(super) fn at_low_priority(workspace: &Workspace, normal: &Command) -> Command {
+/// The same program and arguments, with this niceness.
+pub(super) fn at_low_priority(workspace: &Workspace, normal: &Command, niceness: u8) -> Command {
     let mut nice = command("nice");
-    nice.current_dir(&workspace.root).args(["-n", NICENESS]);
+    nice.current_dir(&workspace.root).args(["-n", &niceness.to_string()]);
     nice.arg(normal.get_program()).args(normal.get_args());
     nice
 }
