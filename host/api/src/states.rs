@@ -1,5 +1,7 @@
 //! Whole states and their past: imports, `/v1/history` and `/v1/restore`.
 
+use std::collections::BTreeMap;
+
 reports! {
     pub struct ImportReport {
         pub imported: u64,
@@ -89,6 +91,9 @@ responses! {
         pub summary: RestoreSummary,
         pub failures: Vec<GrainFailure>,
         pub next: Option<String>,
+        /// In the dry run of a type, the digests of the unique values that would be new to their grains, with those keys.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        pub taken: BTreeMap<String, String>,
     }
 
     pub struct RestoreSummary {

@@ -20,6 +20,7 @@ use granary_runtime::activation::{GrainImage, StateFormat};
 pub use self::changes::Changes;
 #[doc(hidden)]
 pub use self::images::fuzz_bundle;
+pub use self::rehearsal::TakenValues;
 pub use self::restore_live::{RestoreOptions, RestoreReport};
 use crate::backup::BackupService;
 use crate::deploy::DeployService;

@@ -9,7 +9,7 @@ use granary_tests::indexes::Members;
 use granary_tests::indexes::model::Model;
 use granary_tests::past::archived;
 use granary_tests::recovery::{resume, start_restored};
-use granary_tests::{Host, built};
+use granary_tests::{Host, Request, built};
 use serde_json::{Value, json};
 
 type Damage = fn(&Path);
@@ -132,6 +132,43 @@ fn a_restore_that_fails_names_the_grain_that_is_still_in_the_way() {
             errors.contains("`member/new` already has") && !errors.contains("member/b"),
             "{errors}"
         );
+    }
+}
+
+#[test]
+fn a_dry_run_finds_grains_in_different_pages_that_shared_a_value() {
+    let archive = tempfile::tempdir().unwrap();
+    let path = archive.path().to_str().unwrap();
+    let hosts = [Host::start_with(&["--archive", path, "--archive-interval", "100ms"])];
+    let (host, members) = (&hosts[0], Members::deployed(&hosts, "member"));
+    let note = |key: &str, note: &str| _ = members.try_set(key, &json!([null, "red", 1, [], note])).expect(200);
+    (0..256).for_each(|number| note(&format!("k{number:03}"), ""));
+    for (key, text) in [("a", "same"), ("y", "same"), ("z", "own")] {
+        note(key, text);
+    }
+    let then = archived(host, "member");
+    // Since `y` cannot be restored, it keeps the value that `z` needs.
+    for (key, text) in [("a", ""), ("y", "own"), ("z", "")] {
+        note(key, text);
+    }
+    members.deploy_second();
+    members.until_complete();
+    let [predicted, ended] = ["--dry-run", "--yes"]
+        .map(|mode| granary(host, &["restore", "--type", "member", "--at", &then, "--json", mode]));
+    let report: Value = serde_json::from_str(&ended.expect(1).stdout).unwrap();
+    assert_eq!([&report["replaced"], &report["failed"]], [257, 2]);
+    assert_eq!(predicted.expect(1).stdout, ended.stdout);
+    for refusal in [r#""y": `member/a` already has"#, r#""z": `member/y` already has"#] {
+        assert!(predicted.stderr.contains(refusal), "{}", predicted.stderr);
+    }
+    for (mode, body) in [
+        ("confirm=member", "{}"),
+        ("dry_run=true", ""),
+        ("dry_run=true", r#"{"d": ""}"#),
+    ] {
+        let request = Request::new("POST", format!("/v1/restore/member?at_ms=1&taken=true&{mode}"));
+        let problem = members.send(&request.body(body)).problem(400, "bad_arguments");
+        assert!(problem.to_string().contains("`taken"), "{problem}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! `granary restore --type` and `--grain`: brings archived states back into a running cluster.
 
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, stdin};
 
 use clap::Args;
@@ -90,12 +91,9 @@ fn confirm(kind: &str, plan: impl FnOnce() -> Result<RestoreSummary, Failure>) -
 fn restore(client: &Client, path: &str, is_dry: bool) -> Result<RestoreSummary, Failure> {
     let work = if is_dry { "checking" } else { "restoring" };
     let (progress, mut total, mut cursor) = (Progress::new(work), RestoreSummary::default(), String::new());
+    let mut taken = BTreeMap::new();
     loop {
-        let answer = patiently(client, &Method::POST, &format!("{path}&dry_run={is_dry}{cursor}"), &[]);
-        let page = answer.and_then(|answer| match answer.status.is_success() {
-            true => answer.read::<RestorePage>(),
-            false => Err(answer.refusal()),
-        });
+        let page = request_page(client, &format!("{path}&dry_run={is_dry}{cursor}"), &mut taken);
         let page = page.inspect_err(|_| {
             if !is_dry && !cursor.is_empty() {
                 progress.note(format_args!(
@@ -121,6 +119,29 @@ fn restore(client: &Client, path: &str, is_dry: bool) -> Result<RestoreSummary, 
         progress.say(format!("{work}: {done} grains"));
         let Some(next) = page.next else { return Ok(total) };
         cursor = format!("&cursor={}", segment(&next));
+    }
+}
+
+/// Requests one page. In a dry run, it repeats one that takes a unique value which earlier pages have `taken`.
+fn request_page(client: &Client, path: &str, taken: &mut BTreeMap<String, String>) -> Result<RestorePage, Failure> {
+    let mut conflicts = BTreeMap::new();
+    loop {
+        let (flag, body) = match conflicts.is_empty() {
+            true => ("", String::new()),
+            false => ("&taken=true", json!(conflicts).to_string()),
+        };
+        let answer = patiently(client, &Method::POST, &format!("{path}{flag}"), body.as_bytes())?;
+        if !answer.status.is_success() {
+            return Err(answer.refusal());
+        }
+        let (mut page, known) = (answer.read::<RestorePage>()?, conflicts.len());
+        for (digest, key) in &page.taken {
+            conflicts.extend(taken.get_key_value(digest).filter(|(_, first)| *first != key));
+        }
+        if conflicts.len() == known {
+            taken.extend(std::mem::take(&mut page.taken));
+            return Ok(page);
+        }
     }
 }
 

@@ -92,8 +92,8 @@ pub(super) async fn import(
 
 fn line_values(number: usize, key: &GrainKey, values: Vec<WantedValue>) -> LineValues {
     let values = values.into_iter().map(|wanted| LineValue {
+        digest: wanted.digest(),
         index: wanted.index,
-        digest: blake3::hash(&wanted.value).to_hex()[..32].to_owned(),
         holder: wanted.holder.map(|key| key.as_str().to_owned()),
     });
     LineValues {

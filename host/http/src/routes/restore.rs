@@ -1,19 +1,22 @@
 //! `POST /v1/restore/{type}[/{key}]`: brings earlier states back into the running cluster.
 
 use axum::Json;
+use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use granary_api::states::{RestorePage, RestoreSummary};
 use granary_core::api::Code;
-use granary_services::history::RestoreOptions;
+use granary_services::history::{RestoreOptions, TakenValues};
 use serde_json::json;
 
 use super::grains::{cursor, key_of};
 use super::import::grain_failure;
 use super::invoke::deployed;
+use super::states::large_body;
 use crate::access::{About, Act};
-use crate::api::{Caller, Shared};
+use crate::api::{Api, Caller, Shared};
+use crate::arguments::body;
 use crate::arguments::options::{MOMENT, Options};
 use crate::arguments::path::{self, Target};
 use crate::error::HttpError;
@@ -22,13 +25,14 @@ pub(super) async fn post(
     State(api): Shared,
     Extension(caller): Extension<Caller>,
     uri: Uri,
+    body: Body,
 ) -> Result<Response, HttpError> {
     let query = uri.query().unwrap_or_default();
     let target = path::parse(uri.path().strip_prefix("/v1/restore/").unwrap_or_default())?;
     caller.may(Act::Deploy(target.kind()))?;
     deployed(&api, target.kind()).await?;
     let own: &[&str] = if matches!(target, Target::Type(_)) {
-        &["at_ms", "confirm", "cursor"]
+        &["at_ms", "confirm", "cursor", "taken"]
     } else {
         &MOMENT
     };
@@ -50,9 +54,14 @@ pub(super) async fn post(
                 .number("at_ms")?
                 .ok_or_else(|| bad("`at_ms` is required".to_owned()))?;
             let after = given.text("cursor").map(key_of).transpose()?;
+            let taken = match given.flag("taken")? {
+                true if !options.is_dry => return Err(bad("`taken` needs `dry_run=true`".to_owned())),
+                true => taken_values(&api, body).await?,
+                false => TakenValues::new(),
+            };
             api.services
                 .history
-                .restore_type(&kind, (time_ms, after.as_ref()), options)
+                .restore_type(&kind, (time_ms, after.as_ref()), options, taken)
                 .await?
         }
         Target::Grain(grain) => {
@@ -75,10 +84,23 @@ pub(super) async fn post(
     let mut about = json!(summary);
     about["query"] = json!(query.chars().take(256).collect::<String>());
     let failures = report.failures.iter().map(|(key, failure)| grain_failure(key, failure));
+    let taken = report.taken.into_iter();
     let shown = RestorePage {
         summary,
         failures: failures.collect(),
         next: report.next.as_ref().map(cursor),
+        taken: taken.map(|(digest, key)| (digest, key.as_str().to_owned())).collect(),
     };
     Ok((Extension(About(about)), Json(shown)).into_response())
+}
+
+async fn taken_values(api: &Api, mut body: Body) -> Result<TakenValues, HttpError> {
+    let read = body::read(&mut body, large_body(api), &api.body_memory).await?;
+    serde_json::from_slice(&read.bytes).map_err(|error| {
+        let detail = format!(
+            "with `taken=true`, the body must map digests to keys: {:.300}",
+            error.to_string()
+        );
+        HttpError::new(Code::BadArguments, detail)
+    })
 }

@@ -71,7 +71,7 @@ pub(super) async fn route(api: &Api, caller: &Caller, parts: &Parts, body: &mut 
 }
 
 /// A state is limited by the grain's memory, not by what a call may carry.
-fn large_body(api: &Api) -> Limits {
+pub(super) fn large_body(api: &Api) -> Limits {
     Limits {
         bytes: api.config.body_memory_limit,
         time: api.config.body_timeout,

@@ -14,7 +14,7 @@ use granary_core::message::Work;
 use granary_runtime::activation::GrainImage;
 use tokio::task::JoinSet;
 
-use super::rehearsal::Rehearsal;
+use super::rehearsal::{Rehearsal, TakenValues};
 use super::{HistoryService, check_covered, failure};
 
 /// A page ends after this many archived or live grains, or after this time.
@@ -55,6 +55,8 @@ pub struct RestoreReport {
     pub point_ms: Option<u64>,
     /// The key after which the next page starts.
     pub next: Option<GrainKey>,
+    /// Only in the dry run of a type.
+    pub taken: TakenValues,
 }
 
 /// A grain that exists now, existed then, or both.
@@ -99,12 +101,14 @@ impl HistoryService {
         Ok(report)
     }
 
-    /// Restores the next page of a type's grains to the newest recovery point that is not after `time_ms`.
+    /// Restores the next page of a type's grains to the newest recovery point that is not after `time_ms`. A dry run
+    /// assumes that earlier pages have `taken` these values.
     pub async fn restore_type(
         self: &Arc<Self>,
         kind: &GrainType,
         (time_ms, after): (u64, Option<&GrainKey>),
         options: RestoreOptions,
+        taken: TakenValues,
     ) -> Result<RestoreReport, CallFailure> {
         self.stateful(kind).await?;
         let archive = self.archive_reader().await?;
@@ -113,7 +117,7 @@ impl HistoryService {
         let mut archived = archive.grains(&point, Some((kind, after))).await.map_err(failure)?;
         let listed = self.inspect.list(kind, "", after, PAGE).await?;
         let mut live: BTreeSet<GrainKey> = listed.keys.into_iter().collect();
-        let mut steps = Steps::new(self, options);
+        let mut steps = Steps::new(self, options, taken);
         // The page covers the keys up to `end`, or all that remain.
         let (mut end, mut count, began) = (listed.next, 0, Instant::now());
         while let Some(rebuilt) = archived.next().await.map_err(failure)? {
@@ -140,7 +144,9 @@ impl HistoryService {
         steps.report.failures.sort_by(|a, b| a.0.cmp(&b.0));
         self.retry_duplicates((kind, point.number), options, &steps.rehearsal, &mut steps.report)
             .await;
+        let taken = std::mem::take(&mut steps.rehearsal.lock().expect("no panic under this lock").taken);
         Ok(RestoreReport {
+            taken,
             point_ms: Some(point.time_ms),
             next: end,
             ..steps.report
@@ -208,11 +214,11 @@ struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    fn new(service: &Arc<HistoryService>, options: RestoreOptions) -> Steps<'_> {
+    fn new(service: &Arc<HistoryService>, options: RestoreOptions, taken: TakenValues) -> Steps<'_> {
         Steps {
             service,
             options,
-            rehearsal: Arc::default(),
+            rehearsal: Arc::new(Mutex::new(Rehearsal::after(taken))),
             running: JoinSet::new(),
             bytes: 0,
             report: RestoreReport::default(),

@@ -131,6 +131,11 @@ impl TriedValues {
 }
 
 impl WantedValue {
+    /// Names the value for clients, which compare those of several requests.
+    pub fn digest(&self) -> String {
+        blake3::hash(&self.value).to_hex()[..32].to_owned()
+    }
+
     /// How a replacement with an image of `target` fails while the holder keeps the value.
     pub fn refusal(self, target: &Deployment) -> CallFailure {
         let holder = self.holder.map(|key| GrainName::new(target.kind.clone(), key));
