@@ -27,6 +27,7 @@ fn every_host_finds_watches_and_guards_the_same_rows() {
     lookups::run_no_guest_code(hosts);
     lookups::select_and_order_rows(hosts);
     lookups::bad_rows_change_nothing(hosts);
+    lookups::cursors_name_only_returned_rows(hosts);
     feed::scans_and_then_follows(hosts);
     users::see_only_what_the_rule_names(hosts, &access);
     let members = Members::deployed(hosts, "member");
@@ -85,22 +86,55 @@ fn lookups_and_the_feed_agree_with_a_model_while_hosts_come_and_go() {
 }
 
 #[test]
-fn a_new_unique_index_is_incomplete_while_a_live_host_does_not_know_it() {
+fn a_unique_index_is_never_complete_with_the_duplicate_of_a_host_that_does_not_know_it() {
     let mut cluster = Cluster::start(2);
     // It has the machine code of the first revision, and cannot compile the second.
     let lagging = cluster.join_with(&["--compile-deadline", "1ms"]);
     cluster.settle();
+    let (id, noted) = (cluster.id(lagging), json!([null, "red", 1, [], "same"]));
     Members::deployed(&cluster.hosts, "member");
     let others = Members::on(&cluster.hosts[..lagging], "member");
     let second = releases::revised(&built::module_bytes("member-2"), 1);
     let deploy = Request::new("PUT", "/v1/modules/member?allow_breaking=true").body(second);
     others.send(&deploy).expect(201);
-
-    let page = wait::until("the index is built", || {
-        Some(others.find("by_note", json!({}))).filter(|reply| reply.status == 200)
-    });
-    assert_eq!(page.json()["complete"], false, "{}", page.text());
+    let until_awaited = |cluster: &Cluster| {
+        wait::until("the check names the host", || {
+            let page = Members::on(&cluster.hosts[..1], "member")
+                .find("by_note", json!({}))
+                .json();
+            assert_ne!(page["complete"], true, "{page}");
+            page["missing"].to_string().contains(&id).then_some(())
+        });
+    };
+    until_awaited(&cluster);
 
     cluster.hosts[lagging].kill();
-    Members::on(&cluster.hosts, "member").until_complete();
+    cluster.settle();
+    let others = Members::on(&cluster.hosts, "member");
+    others.try_set("first", &noted).expect(200);
+    // Only on PostgreSQL is the third of three hosts removed.
+    match cluster.hosts[0].database_url() {
+        Some(_) => others.until_complete(),
+        None => (0..5).for_each(|_| until_awaited(&cluster)),
+    }
+
+    cluster.hosts[lagging].start_again();
+    cluster.settle();
+    let mut keys = (0..).map(|number| format!("late-{number}"));
+    let late = wait::until("a grain on that host takes the value", || {
+        let there = Members::on(&cluster.hosts[lagging..], "member");
+        keys.next().filter(|key| there.try_set(key, &noted).status == 200)
+    });
+    until_awaited(&cluster);
+
+    let mut host = cluster.hosts.remove(lagging);
+    assert!(host.stop().success());
+    host.take_machine_code_of(&cluster.hosts[0]);
+    host.set_flag("--compile-deadline", "1m");
+    host.start_again();
+    cluster.hosts.push(host);
+    let members = Members::on(&cluster.hosts, "member");
+    members.until_duplicate("by_note", &["first", &late]);
+    members.delete(&late);
+    members.until_complete();
 }

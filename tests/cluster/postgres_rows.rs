@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use granary_tests::indexes::Members;
 use granary_tests::postgres::{self, PASSWORD, Postgres};
 use granary_tests::{Host, Request, built, cli, recovery, wait};
 use serde_json::{Value, json};
@@ -228,4 +229,35 @@ fn rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_re
         (sql(&format!("DO 'BEGIN PERFORM pg_sleep(0.2); END'; {counts}")) == "1|5|2|12").then_some(())
     });
     assert_eq!(team(&host, "red"), set(&["a", "b"]));
+}
+
+#[test]
+fn only_a_value_without_a_claim_has_its_index_checked_again() {
+    if !postgres::is_there("only_a_value_without_a_claim_has_its_index_checked_again") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let sql = |statements: &str| postgres.sql(&database, statements);
+    let hosts = [start(&postgres.url(&database))];
+    let members = Members::deployed(&hosts, "member");
+    members.set("late", Some("ann"), "red", 1);
+    for knows_the_index in [true, false] {
+        // As if the commit with the name were still under way.
+        sql(
+            "SELECT granary.move_entries(tab, key, entries, entries[1:1]) FROM granary.rows WHERE key = 'late' FOR UPDATE; \
+             UPDATE granary.rows SET entries = entries[1:1] WHERE key = 'late'",
+        );
+        for (name, score) in [(None, 1), (Some("bob"), 1), (Some("ann"), 1), (Some("ann"), 2)] {
+            members.set("other", name, "red", score);
+        }
+        assert_eq!(sql("SELECT count(*) FROM granary.row_unclaimed"), "0");
+        match knows_the_index {
+            true => members.set("late", Some("ann"), "red", 2),
+            false => drop(sql("UPDATE granary.rows SET indexes = '{}' WHERE key = 'late'")),
+        }
+        members.until_duplicate("by_name", &["late", "other"]);
+        members.delete("other");
+        members.until_complete();
+    }
 }

@@ -160,7 +160,8 @@ impl<'a> Members<'a> {
         self.until_current(&self.send(&Request::new("POST", path)));
     }
 
-    fn until_current(&self, deployed: &Reply) {
+    /// Waits until every host has the revision of a deploy or rollback.
+    pub fn until_current(&self, deployed: &Reply) {
         assert!(deployed.status < 300, "{}", deployed.text());
         for host in &self.hosts {
             wait::until_equal(
@@ -180,6 +181,23 @@ impl<'a> Members<'a> {
                     Some(indexes) => indexes.iter().filter(|it| it["complete"] != true).cloned().collect(),
                     None => vec![status],
                 }
+            });
+        }
+    }
+
+    /// Waits until every host lists these grains as an index's only duplicate. None may call it complete meanwhile.
+    pub fn until_duplicate(&self, index: &str, keys: &[&str]) {
+        for host in &self.hosts {
+            wait::until_equal("the duplicate is listed", Some(vec![json!(keys)]), || {
+                let all = host.client().fetch(&format!("/v1/indexes/{}", self.kind)).json();
+                let status = all["indexes"].as_array()?.iter().find(|it| it["name"] == index)?;
+                assert_eq!(status["complete"], false, "{status}");
+                Some(
+                    items(&status["duplicates"])
+                        .iter()
+                        .map(|it| it["keys"].clone())
+                        .collect(),
+                )
             });
         }
     }

@@ -25,7 +25,7 @@ const INLINE_TOTAL_BYTES: u64 = 2 << 20;
 
 const APPEND: &str = "SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
 const APPEND_ROWS: &str = "SELECT * FROM granary.append_rows($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, \
-    $12, $13, $14, $15, $16, $17, $18, $19, $20)";
+    $12, $13, $14, $15, $16, $17, $18, $19, $20, $21)";
 
 /// A connection on behalf of one start of a host.
 pub(crate) struct Session<'a> {

@@ -145,7 +145,10 @@ impl LocalHost {
         for (result, host) in join_all(requests).await.into_iter().zip(hosts) {
             match result {
                 Ok(response) => responses.push((host, response)),
-                Err(_) => silent.push(host),
+                Err(error) => {
+                    tracing::debug!(%host, %error, rpc = std::any::type_name::<R>(), "a request to a host has failed");
+                    silent.push(host);
+                }
             }
         }
         (responses, silent)

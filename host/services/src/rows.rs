@@ -5,8 +5,10 @@
 //!
 //! **Not here:** evaluating rows (`granary_runtime`), storing them (`granary_storage`), live lists (`streams`).
 
+mod checks;
 mod cursors;
 mod feed;
+mod filling;
 mod fuzzing;
 mod gaps;
 mod lookup;
@@ -32,6 +34,7 @@ use granary_storage::{RowSource, StorageError};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
+use self::checks::Checks;
 pub use self::feed::FeedRequest;
 pub(crate) use self::feed::Tail;
 pub use self::fuzzing::fuzz_rows;
@@ -41,7 +44,6 @@ pub(crate) use self::pages::{Read, Reading};
 #[cfg(test)]
 pub(crate) use self::replicas::{AwaitChange, CountRows, ListChanges, ReadRecords, ScanIndex, SetChecked};
 use self::replicas::{Installing, register};
-use self::unique::Checks;
 use crate::local_host::{LocalHost, unreadable};
 
 /// Reads of this host's rows at a time. Each takes a thread that the loads of grains need too.

@@ -52,3 +52,24 @@ fn a_replica_that_is_behind_is_not_believed_and_one_alone_is_incomplete() {
     let scan = Request::new("GET", "/v1/changes/member");
     members.send(&scan).problem(503, "incomplete");
 }
+
+#[test]
+fn a_host_that_has_missed_the_removal_of_a_unique_index_does_not_vouch_for_it_after_the_rollback() {
+    let mut cluster = Cluster::start(3);
+    let members = Members::on(&cluster.hosts, "member");
+    members.deploy_second();
+    members.until_complete();
+    assert!(cluster.hosts[2].stop().success());
+    let members = Members::on(&cluster.hosts, "member");
+    members.until_current(&members.deploy("member", "?allow_breaking=true"));
+    for key in ["a", "b"] {
+        members.try_set(key, &json!([null, "red", 1, [], "same"])).expect(200);
+    }
+    members.roll_back();
+    cluster.hosts[2].start_again();
+    cluster.settle();
+    let members = Members::on(&cluster.hosts, "member");
+    members.until_duplicate("by_note", &["a", "b"]);
+    members.delete("b");
+    members.until_complete();
+}

@@ -1,5 +1,7 @@
 //! Lookups by clients and grains, rows that cannot be stored, and queries of the row method.
 
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 use super::{Members, items, keys, profile, texts};
@@ -229,4 +231,25 @@ pub fn bad_rows_change_nothing(hosts: &[Host]) {
     let page = members.find("by_team", json!({})).value();
     let rows = Vec::from_iter(items(&page["rows"]).iter().map(|it| &it["row"]));
     assert_eq!(rows, [&large, &profile(Some("ann"), "red", 2)]);
+}
+
+/// Replicas keep the entries of a replaced row for a moment, and a cursor must not give those away.
+pub fn cursors_name_only_returned_rows(hosts: &[Host]) {
+    let members = Members::deployed(hosts, "moving");
+    let tag = |key, tags: Value| _ = members.try_set(key, &json!([null, "red", 1, tags, ""])).expect(200);
+    tag("stays", json!(["t100", "t200"]));
+    for (limit, order) in [(1, "asc"), (2, "asc"), (1, "desc"), (3, "desc")] {
+        tag("leaves", (0..256).map(|number| format!("t{number:03}")).collect());
+        tag("leaves", json!([]));
+        let (mut lookup, mut found) = (json!({"limit": limit, "order": order}), Vec::new());
+        loop {
+            let page = members.find("by_tag", lookup.clone()).value();
+            found.extend(keys(&page));
+            let Some(cursor) = page["cursor"].as_str() else { break };
+            let decoded = BASE64_URL_SAFE_NO_PAD.decode(cursor).unwrap();
+            assert!(decoded.ends_with(b"stays"), "{}", decoded.escape_ascii());
+            lookup["cursor"] = json!(cursor);
+        }
+        assert_eq!(found, ["stays", "stays"]);
+    }
 }

@@ -32,6 +32,7 @@ pub(crate) struct Edits {
     indexes: Vec<String>,
     entries: Vec<String>,
     wanted: Vec<String>,
+    unique: Vec<String>,
 }
 
 /// What decides a grain's record.
@@ -84,8 +85,9 @@ impl Edits {
         let ids = layout.map(index_ids).unwrap_or_default();
         let ids = Vec::from_iter(ids.iter().map(i64::to_string));
         self.indexes.push(format!("{{{}}}", ids.join(",")));
-        self.entries
-            .push(json.map_or_else(|| "{}".to_owned(), |json| entries(json, layout)));
+        let (all, unique) = json.map_or_else(|| (literal(&[]), literal(&[])), |json| entries(json, layout));
+        self.entries.push(all);
+        self.unique.push(unique);
         self.wanted.push(literal(row.map_or(&[], |row| &row.wanted[..])));
     }
 
@@ -94,7 +96,7 @@ impl Edits {
     }
 
     /// In the order of the fields.
-    pub(crate) fn arguments(&self) -> [(&(dyn ToSql + Sync), Type); 9] {
+    pub(crate) fn arguments(&self) -> [(&(dyn ToSql + Sync), Type); 10] {
         [
             (&self.ids, Type::BYTEA_ARRAY),
             (&self.versions, Type::INT8_ARRAY),
@@ -105,6 +107,7 @@ impl Edits {
             (&self.indexes, Type::TEXT_ARRAY),
             (&self.entries, Type::TEXT_ARRAY),
             (&self.wanted, Type::TEXT_ARRAY),
+            (&self.unique, Type::TEXT_ARRAY),
         ]
     }
 }
@@ -121,19 +124,20 @@ pub(super) fn module_number(module: ModuleHash) -> i64 {
     i64::from_be_bytes(module_tag(module))
 }
 
-/// The value of the column `entries` for a row, as text.
-pub(super) fn entries(json: &str, layout: Option<&Layout>) -> String {
+/// The value of the column `entries` for a row, and those of its elements that need a claim, as text.
+pub(super) fn entries(json: &str, layout: Option<&Layout>) -> (String, String) {
     let Some(row) = Members::of(json) else {
-        return literal(&[IndexId::PRIMARY.unique_value(&[END])]);
+        return (literal(&[IndexId::PRIMARY.unique_value(&[END])]), literal(&[]));
     };
-    let mut all = vec![IndexId::PRIMARY.unique_value(&[])];
+    let (mut all, mut unique) = (vec![IndexId::PRIMARY.unique_value(&[])], Vec::new());
     for index in layout.iter().flat_map(|layout| &layout.indexes) {
+        unique.extend(index.unique_values(&row));
         match index.values(&row) {
             Ok(values) => all.extend(values.iter().map(|values| index.id.unique_value(&values.bytes))),
             Err(_) => all.push(index.id.unique_value(&[END])),
         }
     }
-    literal(&all)
+    (literal(&all), literal(&unique))
 }
 
 /// A `bytea[]` as text.

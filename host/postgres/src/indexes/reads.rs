@@ -149,11 +149,16 @@ impl RowSource for Postgres {
         Ok((keys.collect::<Result<_, _>>()?, last.transpose()?))
     }
 
-    fn set_checked(&self, kind: &GrainType, index: IndexId, checked: Revision) -> Result<(), StorageError> {
-        let statement = "UPDATE granary.row_indexes i SET checked = $4 FROM granary.row_tables t \
-            WHERE t.kind = $1 AND t.since = $2 AND i.tab = t.id AND i.id = $3";
-        let checked = number(i64::from(checked.0));
-        self.ask(kind, statement, |_| vec![number(index.0.cast_signed()), checked])?;
+    fn set_checked(
+        &self,
+        kind: &GrainType,
+        index: IndexId,
+        checked: Revision,
+        marks: &[u64],
+    ) -> Result<(), StorageError> {
+        let marks = ids(marks.iter().map(|mark| mark.cast_signed()).collect());
+        let more = vec![number(index.0.cast_signed()), number(checked.0.into()), marks];
+        self.ask(kind, "SELECT granary.set_checked($1, $2, $3, $4, $5)", |_| more)?;
         Ok(())
     }
 }
@@ -196,11 +201,14 @@ fn found(row: &Row) -> Result<Found, Error> {
 fn index_state(row: &Row) -> Result<IndexState, Error> {
     let lacking: Vec<&[u8]> = row.get("o_lacking");
     let keys = lacking.iter().take(LACKING_KEYS).map(|key| rows::key(key));
+    let marks: Vec<i64> = row.get("o_unclaimed");
     Ok(IndexState {
+        is_defined: true,
         is_built: row.get("o_is_built"),
         lacking: lacking.len() as u64,
         lacking_keys: keys.collect::<Result<_, _>>()?,
         checked: row.get::<_, Option<i64>>("o_checked").map(|it| Revision(it as u32)),
+        unclaimed: marks.into_iter().map(i64::cast_unsigned).collect(),
     })
 }
 

@@ -191,7 +191,7 @@ impl Table {
         let mut arguments: Vec<(&(dyn ToSql + Sync), Type)> =
             vec![(&id, Type::INT8), (&after, Type::BYTEA), (&last, Type::BYTEA)];
         arguments.extend(edits.arguments());
-        let statement = "SELECT granary.load_rows($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
+        let statement = "SELECT granary.load_rows($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)";
         client.query_typed(statement, &arguments).await?;
         Ok(())
     }
@@ -246,19 +246,22 @@ impl Table {
         let stale = client.query_typed(statement, &arguments).await?;
         let keys: Vec<Vec<u8>> = stale.iter().map(|row| row.get("o_key")).collect();
         let versions: Vec<i64> = stale.iter().map(|row| row.get("o_version")).collect();
+        let unique = self.layout.indexes.iter().filter(|index| index.is_unique);
+        let unique = Vec::from_iter(unique.map(|index| index.id.0.cast_signed()));
         let encode = move || {
-            let of = |row: &Row| entries(&String::from_utf8_lossy(row.get("o_json")), Some(&self.layout));
+            let of = |row: &Row| entries(&String::from_utf8_lossy(row.get("o_json")), Some(&self.layout)).0;
             Vec::from_iter(stale.iter().map(of))
         };
         let entries = off_thread(encode).await?;
-        let arguments: [(&(dyn ToSql + Sync), Type); 5] = [
+        let arguments: [(&(dyn ToSql + Sync), Type); 6] = [
             (&id, Type::INT8),
             (&indexes, Type::INT8_ARRAY),
             (&keys, Type::BYTEA_ARRAY),
             (&versions, Type::INT8_ARRAY),
             (&entries, Type::TEXT_ARRAY),
+            (&unique, Type::INT8_ARRAY),
         ];
-        let statement = "SELECT granary.index_rows($1, $2, $3, $4, $5)";
+        let statement = "SELECT granary.index_rows($1, $2, $3, $4, $5, $6)";
         Ok(client.query_typed_one(statement, &arguments).await?.get(0))
     }
 }

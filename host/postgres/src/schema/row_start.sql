@@ -10,7 +10,7 @@ BEGIN
     LOOP
         EXECUTE format(
             'GRANT %s ON granary.row_schema, granary.row_tables, granary.row_indexes, granary.rows, '
-                'granary.row_entries TO %s',
+                'granary.row_entries, granary.row_unclaimed TO %s',
             a.privilege_type, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
         );
     END LOOP;

@@ -16,6 +16,20 @@ BEGIN
     UPDATE granary.row_indexes SET checked = NULL WHERE tab = own AND id <> ALL (p_kept) AND checked IS NOT NULL;
 END $$;
 
+-- Records a check that has found no duplicates, and removes the marks that were there before it. A mark that is locked
+-- is being replaced.
+CREATE FUNCTION granary.set_checked(p_kind text, p_since bigint, p_index bigint, p_revision bigint, p_marks bigint[])
+RETURNS void LANGUAGE plpgsql {index_plans} AS $$
+DECLARE
+    own bigint := (SELECT id FROM granary.row_tables WHERE kind = p_kind AND since = p_since);
+BEGIN
+    UPDATE granary.row_indexes SET checked = p_revision WHERE tab = own AND id = p_index;
+    DELETE FROM granary.row_unclaimed WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM granary.row_unclaimed WHERE tab = own AND id = p_index AND mark = ANY (p_marks)
+        FOR UPDATE SKIP LOCKED
+    ));
+END $$;
+
 -- Notes that a host uses these indexes, and returns the locked table; NULL if the host should ask again later.
 -- p_is_settled says that the host has had its layout for long enough to drop what others used before.
 CREATE FUNCTION granary.use_rows(p_kind text, p_since bigint, p_indexes bigint[], p_is_settled boolean)
@@ -44,6 +58,12 @@ BEGIN
     INSERT INTO granary.row_indexes (tab, id) SELECT t.id, unnest(p_indexes)
     ON CONFLICT (tab, id) DO UPDATE SET used_at = now();
     DELETE FROM granary.row_indexes WHERE p_is_settled AND tab = t.id AND granary.is_unused(used_at);
+    IF FOUND THEN
+        DELETE FROM granary.row_unclaimed WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM granary.row_unclaimed
+            WHERE tab = t.id AND id <> ALL (SELECT id FROM granary.row_indexes WHERE tab = t.id) FOR UPDATE SKIP LOCKED
+        ));
+    END IF;
     RETURN t.id;
 END $$;
 
@@ -128,7 +148,8 @@ END $$;
 -- created has left a record if it changed the row, so what was read is still right for a grain without one.
 CREATE FUNCTION granary.load_rows(
     p_tab bigint, p_from bytea, p_to bytea, p_ids bytea[], p_versions bigint[], p_modules bigint[],
-    p_contents smallint[], p_shapes bigint[], p_jsons bytea[], p_indexes text[], p_entries text[], p_wanted text[]
+    p_contents smallint[], p_shapes bigint[], p_jsons bytea[], p_indexes text[], p_entries text[], p_wanted text[],
+    p_unique text[]
 ) RETURNS void LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     t granary.row_tables;
@@ -147,7 +168,7 @@ BEGIN
         CONTINUE WHEN EXISTS (SELECT FROM granary.rows WHERE tab = p_tab AND key = g.key);
         PERFORM granary.put_row(
             t, g, p_versions[i], p_modules[i], p_contents[i], p_shapes[i], p_jsons[i], p_indexes[i]::bigint[],
-            p_entries[i]::bytea[], p_wanted[i]::bytea[]
+            p_entries[i]::bytea[], p_wanted[i]::bytea[], p_unique[i]::bytea[]
         );
     END LOOP;
 END $$;
@@ -165,9 +186,9 @@ BEGIN
 END $$;
 
 -- Enters rows into p_indexes, unless they have changed since they were read, and takes them out of dropped indexes.
--- They stay in those of other hosts. Returns how many were written.
+-- They stay in those of other hosts. p_unique has the unique ones of p_indexes. Returns how many rows were written.
 CREATE FUNCTION granary.index_rows(
-    p_tab bigint, p_indexes bigint[], p_keys bytea[], p_versions bigint[], p_entries text[]
+    p_tab bigint, p_indexes bigint[], p_keys bytea[], p_versions bigint[], p_entries text[], p_unique bigint[]
 ) RETURNS bigint LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     r record;
@@ -200,8 +221,7 @@ BEGIN
         written := written + 1;
     END LOOP;
     -- A host that did not know an index may not have claimed its values either.
-    UPDATE granary.row_indexes SET checked = NULL
-    WHERE tab = p_tab AND id = ANY (p_indexes) AND id <> ALL (in_all) AND checked IS NOT NULL;
+    PERFORM granary.mark_unclaimed(p_tab, ARRAY(SELECT x FROM unnest(p_unique) x WHERE x <> ALL (in_all)));
     RETURN written;
 END $$;
 
@@ -233,6 +253,7 @@ BEGIN
         DELETE FROM granary.rows WHERE ctid = ANY (ARRAY(SELECT ctid FROM granary.rows WHERE tab = dropped LIMIT 5000));
     END IF;
     IF NOT FOUND THEN
+        DELETE FROM granary.row_unclaimed WHERE tab = dropped;
         DELETE FROM granary.row_indexes WHERE tab = dropped;
         DELETE FROM granary.row_tables WHERE id = dropped;
     END IF;

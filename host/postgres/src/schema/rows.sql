@@ -42,6 +42,16 @@ CREATE TABLE granary.row_indexes (
     PRIMARY KEY (tab, id)
 );
 
+-- Marks the unique indexes that values have entered without a claim, until a check for duplicates has covered them.
+-- Each connection has its own row, so commits do not wait for each other here.
+CREATE TABLE granary.row_unclaimed (
+    tab bigint NOT NULL,
+    id bigint NOT NULL,
+    backend int NOT NULL,
+    mark bigint NOT NULL,
+    PRIMARY KEY (tab, id, backend)
+);
+
 CREATE TABLE granary.rows (
     tab bigint NOT NULL,
     -- Changes whenever json or wanted does.
@@ -121,10 +131,18 @@ BEGIN
     END LOOP;
 END $$;
 
--- Stores the row of a locked grain. The same row a second time writes nothing.
+CREATE FUNCTION granary.mark_unclaimed(p_tab bigint, p_indexes bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO granary.row_unclaimed AS u
+    SELECT DISTINCT p_tab, i, pg_backend_pid(), pg_current_xact_id()::text::bigint FROM unnest(p_indexes) i
+    ON CONFLICT (tab, id, backend) DO UPDATE SET mark = excluded.mark WHERE u.mark <> excluded.mark;
+END $$;
+
+-- Stores the row of a locked grain. The same row a second time writes nothing. p_unique has those of p_entries that no
+-- other grain may have.
 CREATE FUNCTION granary.put_row(
     t granary.row_tables, g granary.grains, p_version bigint, p_module bigint, p_content smallint, p_shape bigint,
-    p_json bytea, p_indexes bigint[], p_entries bytea[], p_wanted bytea[]
+    p_json bytea, p_indexes bigint[], p_entries bytea[], p_wanted bytea[], p_unique bytea[]
 ) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     r granary.rows;
@@ -146,6 +164,12 @@ BEGIN
     END IF;
     SELECT * INTO r FROM granary.rows WHERE tab = t.id AND key = g.key FOR UPDATE;
     is_stored := FOUND;
+    IF p_content = 2 AND NOT p_unique <@ coalesce(r.entries || r.wanted, '{}') THEN
+        PERFORM granary.mark_unclaimed(t.id, ARRAY(
+            SELECT granary.leading_number(v) FROM unnest(p_unique) v
+            WHERE v <> ALL (coalesce(r.entries || r.wanted, '{}'))
+        ));
+    END IF;
     -- During the load even the lack of a row is stored, which tells the load that what it has read is out of date.
     is_news := (r.json, coalesce(r.shape, 0)) IS DISTINCT FROM (p_json, p_shape)
         OR (t.loaded_to IS NOT NULL AND p_content = 0 AND r.change IS NULL);
@@ -175,13 +199,13 @@ BEGIN
     END IF;
 END $$;
 
--- granary.append for a batch in which the grains p_edited change their rows. The last three arrays hold arrays as text,
+-- granary.append for a batch in which the grains p_edited change their rows. The last four arrays hold arrays as text,
 -- because those differ in length.
 CREATE FUNCTION granary.append_rows(
     p_ids bytea[], p_hashes bytea[], p_seqs bigint[], p_revisions bigint[], p_states smallint[], p_dues bigint[],
     p_dead_letters boolean[], p_heads bytea[], p_chunks bytea[], p_ballots bigint[], p_prev_hashes bytea[],
     p_edited bytea[], p_versions bigint[], p_modules bigint[], p_contents smallint[], p_shapes bigint[],
-    p_jsons bytea[], p_indexes text[], p_entries text[], p_wanted text[]
+    p_jsons bytea[], p_indexes text[], p_entries text[], p_wanted text[], p_unique text[]
 ) RETURNS TABLE (o_id bytea, o_compact_bytes bigint) LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     accepted bytea[];
@@ -205,7 +229,7 @@ BEGIN
         CONTINUE WHEN t.id IS NULL;
         PERFORM granary.put_row(
             t, g, p_versions[i], p_modules[i], p_contents[i], p_shapes[i], p_jsons[i], p_indexes[i]::bigint[],
-            p_entries[i]::bytea[], p_wanted[i]::bytea[]
+            p_entries[i]::bytea[], p_wanted[i]::bytea[], p_unique[i]::bytea[]
         );
     END LOOP;
     RETURN QUERY SELECT * FROM unnest(accepted, sizes);
@@ -220,7 +244,7 @@ BEGIN
     PERFORM granary.pass_barrier();
     SELECT * INTO t FROM granary.row_tables WHERE kind = NEW.kind;
     IF FOUND AND (OLD.state <> NEW.state OR least(OLD.revision, NEW.revision) < t.since) THEN
-        PERFORM granary.put_row(t, NEW, 0, 0, 1::smallint, 0, NULL, NULL, '{}', '{}');
+        PERFORM granary.put_row(t, NEW, 0, 0, 1::smallint, 0, NULL, NULL, '{}', '{}', '{}');
     END IF;
     RETURN NULL;
 END $$;

@@ -195,7 +195,7 @@ impl Index {
         Ok(all)
     }
 
-    /// The values of a row that no other grain may have. A row that does not fit has none.
+    /// The values of a row that no other grain may have, in ascending order. A row that does not fit has none.
     pub fn unique_values(&self, row: &Members<'_>) -> impl Iterator<Item = UniqueValue> + use<> {
         let (id, all) = (self.id, self.is_unique.then(|| self.values(row).ok()).flatten());
         let present = all.into_iter().flatten().filter(|values| !values.has_null);

@@ -200,6 +200,23 @@ impl Record {
         is_news
     }
 
+    /// The unique indexes in which the next commit gives the grain a value that it has neither had nor announced. Its
+    /// host did not know the index, or an upgrade brings the grain into it, so another grain may have the value too.
+    pub fn unclaimed(&self, update: &Update, indexes: &[Index]) -> Vec<IndexId> {
+        let mut unique = indexes.iter().filter(|index| index.is_unique).peekable();
+        let json = unique.peek().and(update.content.json());
+        let changed = json.filter(|json| Some(*json) != self.content.json());
+        let Some(new) = changed.and_then(|json| Members::of(json)) else {
+            return Vec::new();
+        };
+        let old = self.content.json().and_then(|json| Members::of(json));
+        let lacks_a_claim = |index: &&Index| {
+            let had = Vec::from_iter(old.iter().flat_map(|old| index.unique_values(old)));
+            (index.unique_values(&new)).any(|value| had.binary_search(&value).is_err() && !self.wanted.contains(&value))
+        };
+        unique.filter(lacks_a_claim).map(|index| index.id).collect()
+    }
+
     /// Notes that a quorum has this version. Returns whether that changes the record.
     pub fn settle(&mut self, stamp: Stamp) -> bool {
         self.stamp == stamp && !std::mem::take(&mut self.formers).is_empty()

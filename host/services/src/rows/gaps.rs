@@ -7,6 +7,8 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainType, HostId};
 use granary_storage::LACKING_KEYS;
 
+use super::checks::Doubt;
+
 /// The reasons for which rows may be missing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gaps {
@@ -82,12 +84,18 @@ pub(crate) enum Audience {
 
 impl Audience {
     /// Says why a unique index is incomplete although no row is missing.
-    pub(super) fn duplicates(self, kind: &GrainType, are_known: bool) -> Missing {
-        let what = match are_known {
-            true => "some grains had the same value before the index was unique",
-            false => "the index has not been checked for duplicates yet",
+    pub(super) fn duplicates(self, kind: &GrainType, doubt: &Doubt) -> Missing {
+        let what = match doubt {
+            Doubt::Duplicates(_) => "some grains took the same value before their hosts knew that it must be unique",
+            Doubt::Unchecked | Doubt::Awaits(_) => "the index has not been checked for duplicates yet",
         };
-        self.tell("duplicates", what, self.see_indexes(kind).as_deref(), [])
+        let advice = match doubt {
+            Doubt::Awaits(host) => Some(format!(
+                "the check waits for host {host}, which is down or does not run this revision yet; check `granary status`"
+            )),
+            _ => self.see_indexes(kind),
+        };
+        self.tell("duplicates", what, advice.as_deref(), [])
     }
 
     fn see_indexes(self, kind: &GrainType) -> Option<String> {

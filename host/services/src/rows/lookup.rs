@@ -11,21 +11,18 @@ use granary_protocol::rows::key::{END, Kind, PRESENT, encode_prefix};
 use granary_protocol::rows::layout::{Field, Index, Members};
 use granary_protocol::rows::page::{PageRow, Range};
 use granary_runtime::modules::Deployment;
-use granary_storage::RESPONSE_BYTES;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use super::filling::{Filling, MAX_ROWS};
 use super::gaps::{Audience, incomplete};
 use super::{Gaps, Reading, RowService, cursors};
 
 const DEFAULT_ROWS: usize = 100;
-const MAX_ROWS: usize = 1000;
 /// Bytes of a lookup's JSON. Its values cannot usefully be longer than an entry.
 const LOOKUP_BYTES: usize = 32 << 10;
 /// How long a lookup waits for an index to become complete. Small ones are, that soon after their deploy.
 const COMPLETION_WAIT: Duration = Duration::from_secs(2);
-/// Rounds after which a page stays short, because its range is full of candidates.
-const ROUNDS: usize = 4;
 
 /// A lookup that its caller may make.
 #[derive(Clone, Debug)]
@@ -171,22 +168,19 @@ impl RowService {
             waits_for_grains: !lookup.is_partial,
             deadline: now + timeout,
         };
-        let (mut rows, mut gaps, mut bound, mut checked) = (Vec::new(), Gaps::default(), None, Vec::new());
-        for _ in 0..ROUNDS {
+        let (mut filling, mut gaps) = (Filling::new(lookup.limit), Gaps::default());
+        let checked = loop {
             let mut read = self.page(&reading).await?;
-            read.page.truncate(reading.limit);
-            reading.limit -= read.page.rows.len();
-            rows.append(&mut read.page.rows);
+            read.page.truncate(filling.room);
+            filling.add(read.page.rows, read.page.bound);
             gaps.add(read.gaps);
-            (bound, checked) = (read.page.bound, read.checked);
-            let is_full = reading.limit == 0 || rows.iter().map(|row| row.json.len()).sum::<usize>() >= RESPONSE_BYTES;
-            match &bound {
-                Some(bound) if !is_full && (gaps.is_empty() || lookup.is_partial) => {
-                    reading.range = reading.range.after(bound)
+            match filling.next_round(now.elapsed() < timeout / 2) {
+                Some((bound, entries)) if gaps.is_empty() || lookup.is_partial => {
+                    (reading.range, reading.limit) = (reading.range.after(bound), entries);
                 }
-                _ => break,
+                _ => break read.checked,
             }
-        }
+        };
         let audience = lookup.visible.as_ref().map_or(Audience::Service, |_| Audience::User);
         let mut missing = gaps.missing(kind, audience);
         if !missing.is_empty() {
@@ -198,17 +192,16 @@ impl RowService {
             let doubt = self
                 .doubt_uniqueness(&lookup.deployment, &lookup.index, &checked, reading.wait_until)
                 .await;
-            missing.extend(doubt.map(|duplicates| audience.duplicates(kind, duplicates.is_some())));
+            missing.extend(doubt.map(|doubt| audience.duplicates(kind, &doubt)));
         }
+        let last = filling.cursor(audience, !gaps.is_empty())?;
         let page = Page {
-            rows: rows.into_iter().filter_map(|row| lookup.shown(row)).collect(),
-            cursor: bound
-                .as_ref()
-                .map(|entry| cursors::of_lookup(lookup.index.id, &lookup.range, entry)),
+            cursor: last.map(|entry| cursors::of_lookup(lookup.index.id, &lookup.range, entry)),
+            rows: filling.rows.into_iter().filter_map(|row| lookup.shown(row)).collect(),
             complete: missing.is_empty(),
             missing,
         };
-        Ok((page, bound))
+        Ok((page, filling.bound))
     }
 }
 

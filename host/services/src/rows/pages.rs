@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use granary_core::api::CallFailure;
 use granary_core::backoff::Backoff;
-use granary_core::id::{GrainKey, GrainName, GrainType, Revision};
+use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::system::{Contest, RowReply, SystemWork};
 use granary_protocol::rows::layout::Index;
 use granary_protocol::rows::page::{Page, Range};
@@ -16,6 +16,7 @@ use granary_protocol::rows::record::Content;
 use granary_storage::{Held, Scan, Scanned};
 use tokio::time::Instant;
 
+use super::checks::Checked;
 use super::replicas::{Reach, ReadRecords, Round, ScanIndex};
 use super::{Gaps, RowService};
 
@@ -43,8 +44,7 @@ pub(crate) struct Reading {
 pub(crate) struct Read {
     pub(crate) page: Page,
     pub(crate) gaps: Gaps,
-    /// For each host, the revision under which it knows a unique index to have no duplicates.
-    pub(crate) checked: Vec<Option<Revision>>,
+    pub(super) checked: Checked,
     pub(crate) holders: usize,
 }
 
@@ -88,7 +88,7 @@ impl RowService {
             let is_done = gaps.is_covered() && (gaps.lacking == 0 || !reading.waits_for_grains);
             let pause = backoff.advance();
             if is_done || Instant::now() + pause >= reading.wait_until.min(reading.deadline) {
-                let checked = round.answers.iter().map(|it| it.index.checked).collect();
+                let checked = Checked::of(round.answers.iter().map(|it| &it.index));
                 let pages = std::mem::take(&mut round.answers)
                     .into_iter()
                     .map(|it| it.page)
@@ -117,8 +117,7 @@ impl RowService {
         let reading = Reading {
             kind: kind.clone(),
             index: index.clone(),
-            // No entry begins with a zero.
-            range: Range::prefix(&[0]),
+            range: no_entries(),
             limit: 1,
             wait_until,
             waits_for_grains: true,
@@ -211,6 +210,11 @@ impl RowService {
         let reply = tokio::time::timeout_at(deadline, self.host.calls.peek(grain, SystemWork::ReadRow(contest))).await;
         reply.unwrap_or_else(|_| Err(CallFailure::deadline(granary_core::api::Committed::No)))
     }
+}
+
+/// The range for a scan that only wants the state of an index. No entry begins with a zero.
+pub(super) fn no_entries() -> Range {
+    Range::prefix(&[0])
 }
 
 /// The record of the grain at position `at` that a quorum has, or `Some(None)` if a quorum has none.

@@ -51,8 +51,14 @@ rpc!(AwaitChange => (), Services(36, 37), since V7);
 pub(crate) struct CountRows(pub(super) GrainType);
 rpc!(CountRows => (Standing, Option<TableStatus>), Services(37, 38), since V7);
 
+/// With the marks of all hosts that the check has covered.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct SetChecked(pub(super) GrainType, pub(super) IndexId, pub(super) Revision);
+pub(crate) struct SetChecked(
+    pub(super) GrainType,
+    pub(super) IndexId,
+    pub(super) Revision,
+    pub(super) Vec<u64>,
+);
 rpc!(SetChecked => (Standing, ()), Services(38, 39), since V7);
 
 pub(super) fn register(service: &Arc<RowService>, router: &mut Router) {
@@ -283,10 +289,12 @@ impl Handler<SetChecked> for RowService {
     async fn handle(
         self: &Arc<Self>,
         _: HostId,
-        SetChecked(kind, index, checked): SetChecked,
+        SetChecked(kind, index, checked, marks): SetChecked,
     ) -> RpcResult<SetChecked> {
-        self.answer(&kind, move |source, kind| source.set_checked(kind, index, checked))
-            .await
+        self.answer(&kind, move |source, kind| {
+            source.set_checked(kind, index, checked, &marks)
+        })
+        .await
     }
 }
 

@@ -11,9 +11,9 @@ use granary_storage::TableStatus;
 use tokio::time::Instant;
 
 use super::RowService;
+use super::checks::{CHECK_WAIT, Doubt};
 use super::gaps::{Audience, incomplete};
 use super::replicas::{CountRows, Reach};
-use super::unique::CHECK_WAIT;
 use crate::local_host::RPC_TIMEOUT;
 
 /// How long the status waits for indexes that are about to be built.
@@ -30,10 +30,12 @@ impl RowService {
             let until = Instant::now() + CHECK_WAIT;
             if index.is_unique
                 && missing.is_empty()
-                && let Some(found) = self.doubt_uniqueness(&deployment, index, &read.checked, until).await
+                && let Some(doubt) = self.doubt_uniqueness(&deployment, index, &read.checked, until).await
             {
-                missing.push(Audience::Status.duplicates(kind, found.is_some()));
-                duplicates = found.unwrap_or_default();
+                missing.push(Audience::Status.duplicates(kind, &doubt));
+                if let Doubt::Duplicates(found) = doubt {
+                    duplicates = found;
+                }
             }
             let status = IndexStatus {
                 name: spec.name.clone(),

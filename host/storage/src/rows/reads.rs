@@ -175,13 +175,15 @@ impl RowSource for LocalRows {
         Ok(self.view(kind, read).unwrap_or_default())
     }
 
-    fn set_checked(&self, kind: &GrainType, id: IndexId, checked: Revision) -> Result<(), StorageError> {
+    fn set_checked(&self, kind: &GrainType, id: IndexId, checked: Revision, marks: &[u64]) -> Result<(), StorageError> {
         self.with_tree(|tree| {
             let Some(mut writer) = Writer::new(tree, kind) else {
                 return Ok(());
             };
-            let index = writer.table.indexes.iter_mut().filter(|index| index.id == id);
-            index.for_each(|index| index.checked = Some(checked));
+            if let Some(index) = writer.table.indexes.iter_mut().find(|index| index.id == id) {
+                index.checked = Some(checked);
+                index.unclaimed.take_if(|mark| marks.contains(mark));
+            }
             writer.commit()
         });
         Ok(())
@@ -210,10 +212,12 @@ fn state(view: &View, table: &Table, index: &IndexTable) -> Result<IndexState, T
         })?;
     }
     Ok(IndexState {
+        is_defined: true,
         is_built: table.loaded == Progress::Done && index.built == Progress::Done,
         lacking: index.lacking,
         lacking_keys,
         checked: index.checked,
+        unclaimed: Vec::from_iter(index.unclaimed),
     })
 }
 

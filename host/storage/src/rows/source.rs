@@ -56,7 +56,14 @@ pub trait RowSource: Send + Sync {
     ) -> Result<(Vec<GrainKey>, Option<GrainKey>), StorageError>;
 
     /// Records under which revision a unique index was found to have no duplicates. This lasts until the index is dropped.
-    fn set_checked(&self, kind: &GrainType, index: IndexId, checked: Revision) -> Result<(), StorageError>;
+    /// It also removes these [marks](IndexState::unclaimed), which must have been read before the check began.
+    fn set_checked(
+        &self,
+        kind: &GrainType,
+        index: IndexId,
+        checked: Revision,
+        marks: &[u64],
+    ) -> Result<(), StorageError>;
 }
 
 /// A request for entries.
@@ -84,6 +91,8 @@ pub struct Scanned {
 /// How complete one host's index is.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct IndexState {
+    /// Whether the host's layout has the index. From then on, its turns claim the values of a unique one.
+    pub is_defined: bool,
     /// Whether every stored row has been put into the index, or noted as lacking its fields.
     pub is_built: bool,
     /// The number of grains that lack them. A scan may stop counting at [`LACKING_KEYS`].
@@ -92,6 +101,9 @@ pub struct IndexState {
     pub lacking_keys: Vec<GrainKey>,
     /// See [`RowSource::set_checked`].
     pub checked: Option<Revision>,
+    /// Not empty if values have entered a unique index without a claim, and no check has covered them. Each further one
+    /// replaces a mark or adds one, so a check that has already begun cannot remove them all.
+    pub unclaimed: Vec<u64>,
 }
 
 /// A grain's record, for a vote.

@@ -1,5 +1,7 @@
 //! The rows on disk, against a plain map.
 
+mod unclaimed;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

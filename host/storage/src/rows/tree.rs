@@ -16,7 +16,7 @@
 //!
 //! Numbers are never used twice, so dropping a table or an index is one write, and its keys go later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(super) const ROWS_DIR: &str = "rows";
 const CURRENT: &str = "current";
 const SYNCS: &str = "syncs";
 /// A tree of another format is not migrated, but rebuilt.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// With the memtables, this is all the memory that the tree takes, however many rows it has.
 const CACHE_BYTES: u64 = 32 << 20;
 const MEMTABLE_BYTES: u64 = 16 << 20;
@@ -108,6 +108,10 @@ pub(super) struct IndexTable {
     pub(super) built_rows: u64,
     pub(super) lacking: u64,
     pub(super) checked: Option<Revision>,
+    /// See [`IndexState::unclaimed`](super::source::IndexState::unclaimed).
+    pub(super) unclaimed: Option<u64>,
+    /// The other modules that grains ran when a unique index was added.
+    pub(super) earlier_modules: BTreeSet<[u8; 8]>,
 }
 
 /// How far a pass over a type's keys has come.

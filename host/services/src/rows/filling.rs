@@ -1,0 +1,130 @@
+//! Fills a lookup's page in one or more rounds, and decides where the next page begins.
+//!
+//! A round ends at an entry, which may stand for a row that has left the range or was never committed. Anybody can decode
+//! a cursor, so it names the last row of its page instead. That is never beyond the entry, so no row is skipped.
+
+use granary_core::api::{CallFailure, Code};
+use granary_protocol::rows::page::PageRow;
+use granary_storage::RESPONSE_BYTES;
+
+use super::gaps::Audience;
+
+pub(super) const MAX_ROWS: usize = 1000;
+/// Rounds after which a page stays short, because its range is full of entries without a row.
+const ROUNDS: usize = 4;
+/// Rounds after which a page that is still empty stays so.
+const EMPTY_ROUNDS: usize = 128;
+/// How many more entries are read after a round without a row.
+const GROWTH: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct Filling {
+    pub(super) rows: Vec<PageRow>,
+    /// The last entry that was read; `None` at the end of the range.
+    pub(super) bound: Option<Vec<u8>>,
+    /// The rows that the page still has room for.
+    pub(super) room: usize,
+    entries: usize,
+    rounds: usize,
+}
+
+impl Filling {
+    pub(super) fn new(limit: usize) -> Filling {
+        Filling {
+            rows: Vec::new(),
+            bound: None,
+            room: limit,
+            entries: limit,
+            rounds: 0,
+        }
+    }
+
+    /// Adds a round's rows, for which there must be room.
+    pub(super) fn add(&mut self, mut rows: Vec<PageRow>, bound: Option<Vec<u8>>) {
+        self.room -= rows.len();
+        self.entries = match rows.is_empty() {
+            true => (self.entries * GROWTH).min(MAX_ROWS),
+            false => self.room,
+        };
+        self.rows.append(&mut rows);
+        (self.bound, self.rounds) = (bound, self.rounds + 1);
+    }
+
+    /// The entry after which the next round begins, and how many it reads. `None` if the page is finished.
+    pub(super) fn next_round(&self, has_time: bool) -> Option<(&[u8], usize)> {
+        let bytes: usize = self.rows.iter().map(|row| row.json.len()).sum();
+        let rounds = if self.rows.is_empty() && has_time {
+            EMPTY_ROUNDS
+        } else {
+            ROUNDS
+        };
+        let goes_on = self.room > 0 && bytes < RESPONSE_BYTES && self.rounds < rounds;
+        goes_on.then_some((self.bound.as_deref()?, self.entries))
+    }
+
+    /// The entry for the page's cursor. `has_gaps` is set if the page says that rows may be missing.
+    pub(super) fn cursor(&self, audience: Audience, has_gaps: bool) -> Result<Option<&[u8]>, CallFailure> {
+        match (self.bound.as_deref(), self.rows.last()) {
+            (None, _) => Ok(None),
+            (_, Some(last)) => Ok(Some(&last.entry.bytes)),
+            (bound, None) if audience != Audience::User => Ok(bound),
+            _ if has_gaps => Ok(None),
+            _ => Err(CallFailure::before(
+                Code::Overloaded,
+                "too many rows have just left this range of the index: retry later",
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use granary_protocol::rows::page::Entry;
+
+    use super::*;
+
+    const ENTRIES: usize = 200_000;
+
+    fn entry(number: usize) -> Vec<u8> {
+        number.to_be_bytes().to_vec()
+    }
+
+    /// Fills a page from a range in which only one entry has a row.
+    fn fill(limit: usize, with_row: usize, has_time: bool) -> Filling {
+        let (mut filling, mut start, mut count) = (Filling::new(limit), 0, Some(limit));
+        while let Some(end) = count.map(|count| start + count) {
+            let (bytes, json) = (entry(with_row), "{}".into());
+            let row = (start..end).contains(&with_row).then_some(PageRow {
+                entry: Entry { bytes, key_at: 0 },
+                json,
+                shape: 1,
+            });
+            filling.add(Vec::from_iter(row), (end < ENTRIES).then(|| entry(end - 1)));
+            (start, count) = (end, filling.next_round(has_time).map(|(_, count)| count));
+        }
+        filling
+    }
+
+    #[test]
+    fn a_cursor_names_the_last_row_of_its_page() {
+        for (limit, with_row) in [(1, 0), (2, 0), (1, 5), (50, 100_000), (1, 100_000)] {
+            let filling = fill(limit, with_row, true);
+            for audience in [Audience::User, Audience::Service] {
+                assert_eq!(filling.cursor(audience, false), Ok(Some(&entry(with_row)[..])));
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_service_gets_a_cursor_without_a_row() {
+        for filling in [fill(1, ENTRIES - 1, true), fill(1, 1000, false)] {
+            assert!(filling.rows.is_empty() && filling.bound.is_some());
+            assert_eq!(filling.cursor(Audience::Service, false), Ok(filling.bound.as_deref()));
+            assert_eq!(filling.cursor(Audience::User, true), Ok(None));
+            assert_eq!(
+                filling.cursor(Audience::User, false).unwrap_err().code,
+                Code::Overloaded
+            );
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Which commits have a unique index checked again.
+
+use granary_core::commit::Delta;
+use granary_protocol::rows::layout::Members;
+
+use super::*;
+
+/// The module of [`World::define`], and the one that adds the index.
+const EARLIER: ModuleHash = ModuleHash([7; 32]);
+const CURRENT: ModuleHash = ModuleHash([8; 32]);
+
+fn unique() -> Index {
+    Index::new(index("a").fields, true)
+}
+
+impl World {
+    /// Its new unique index has passed its check.
+    fn checked(dir: &Path) -> World {
+        let world = World::new(dir);
+        world.define(&[]);
+        let layout = Layout {
+            since: Revision(1),
+            module: CURRENT,
+            indexes: vec![unique()],
+        };
+        world.storage.rows().define(&kind(), Some(Arc::new(layout))).unwrap();
+        assert!(!world.marks().is_empty());
+        world.cover(&world.marks());
+        world
+    }
+
+    fn marks(&self) -> Vec<u64> {
+        self.work();
+        let status = self.storage.rows().status(&kind()).unwrap().unwrap();
+        status.indexes[&unique().id].0.unclaimed.clone()
+    }
+
+    fn cover(&self, marks: &[u64]) {
+        let rows = self.storage.rows();
+        rows.set_checked(&kind(), unique().id, Revision(2), marks).unwrap();
+    }
+
+    /// Commits a row that has one value and wants another, or copies such a state of a module.
+    fn hold(&mut self, key: &str, (held, wanted): (&str, &str), copy_of: Option<ModuleHash>) {
+        self.version += 1;
+        let json = |value| format!(r#"{{"a":{value},"b":{}}}"#, self.version);
+        let row = Row {
+            id: self.version,
+            shape: 1,
+            chosen: 0,
+            json: Some(json(held).into()),
+            wanted: unique().unique_values(&Members::of(&json(wanted)).unwrap()).collect(),
+        };
+        let mut commit = write(&grain(key), self.heads.get(key), 0, self.version);
+        commit.system.effects = Some(Box::new(EffectsChange {
+            edits: vec![Edit::Row(Some(Arc::new(row)))],
+            ..EffectsChange::default()
+        }));
+        if let Some(module) = copy_of {
+            let state = Some(Delta::placeholder());
+            (commit.module, commit.change) = (module, CommitChange::Whole { hash: [1; 16], state });
+        }
+        self.append(key, &commit);
+    }
+}
+
+#[test]
+fn claimed_values_and_their_copies_need_no_check() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut world = World::checked(dir.path());
+    for values in [
+        ("null", "1"),
+        ("1", "null"),
+        ("1.0", "2"),
+        ("2", "null"),
+        ("null", "null"),
+    ] {
+        world.hold("a", values, None);
+    }
+    world.hold("b", ("3", "null"), Some(CURRENT));
+    world.hold("b", ("3", "null"), None);
+    assert_eq!(world.marks(), [0; 0]);
+}
+
+#[test]
+fn a_value_without_a_claim_needs_a_check_that_begins_after_it() {
+    for copy_of in [None, Some(EARLIER)] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut world = World::checked(dir.path());
+        world.hold("a", ("1", "null"), copy_of);
+        let at_the_start = world.marks();
+        assert_eq!(at_the_start.len(), 1);
+        world.hold("b", ("1", "null"), copy_of);
+        world.work();
+        world.cover(&at_the_start);
+        let world = world.restart(dir.path(), || ());
+        assert_eq!(world.marks().len(), 1);
+        world.cover(&world.marks());
+        assert_eq!(world.marks(), [0; 0]);
+    }
+}
