@@ -138,3 +138,26 @@ fn a_unique_index_is_never_complete_with_the_duplicate_of_a_host_that_does_not_k
     members.delete(&late);
     members.until_complete();
 }
+
+#[test]
+fn a_unique_index_is_not_checked_again_for_a_new_host_or_another_revision() {
+    let mut cluster = Cluster::start(2);
+    let checks = |cluster: &Cluster| -> usize {
+        let logs = cluster.hosts.iter().map(|host| host.log());
+        logs.map(|log| log.matches("checked a unique index").count()).sum()
+    };
+    Members::deployed(&cluster.hosts, "member").set("ann", Some("ann"), "red", 1);
+    wait::until("the check is logged", || (checks(&cluster) > 0).then_some(()));
+    cluster.join();
+    cluster.settle();
+    let (members, before) = (Members::on(&cluster.hosts, "member"), checks(&cluster));
+    let next = releases::revised(&built::module_bytes("member"), 1);
+    members.until_current(&members.send(&Request::new("PUT", "/v1/modules/member").body(next)));
+    members.until_complete();
+    for key in ["ann", "bob", "cy"] {
+        members.set(key, Some(&key.to_uppercase()), "red", 2);
+    }
+    members.until_complete();
+    cluster.hosts.iter_mut().for_each(|host| host.kill());
+    assert_eq!(checks(&cluster), before);
+}

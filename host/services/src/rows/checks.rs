@@ -28,36 +28,41 @@ use crate::local_host::RPC_TIMEOUT;
 
 /// The values that a check lists.
 const DUPLICATES: usize = 100;
-/// After a check that has read the whole index, the next one waits this long, or this many times as long as it took.
+/// After a check with a result, the next one waits this long, or this many times as long as it took.
 const REST: Duration = Duration::from_millis(500);
 const REST_FACTOR: u32 = 10;
 /// For how long after the beginning of a check callers wait for its result.
 pub(super) const CHECK_WAIT: Duration = Duration::from_secs(1);
 
 /// What some hosts say about the checks of a unique index.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Checked {
-    /// For each host, the revision under which it last learned that there were no duplicates.
-    revisions: Vec<Option<Revision>>,
+    /// For each host, whether it knows of a check that has passed.
+    passed: Vec<bool>,
     marks: BTreeSet<u64>,
 }
 
 impl Checked {
     pub(super) fn of<'a>(states: impl Iterator<Item = &'a IndexState> + Clone) -> Checked {
         Checked {
-            revisions: states.clone().map(|it| it.checked).collect(),
+            passed: states.clone().map(|it| it.checked.is_some()).collect(),
             marks: states.flat_map(|it| it.unclaimed.iter().copied()).collect(),
         }
     }
 
-    /// Whether any check has passed.
-    pub(super) fn ever(&self) -> bool {
-        self.revisions.iter().any(Option::is_some)
+    pub(super) fn add(&mut self, other: Checked) {
+        self.passed.extend(other.passed);
+        self.marks.extend(other.marks);
     }
 
-    fn holds_for(&self, current: Revision) -> bool {
-        // One host alone may have missed that the type's row was dropped and added again.
-        self.marks.is_empty() && (self.revisions.iter().all(Option::is_some) || self.revisions.contains(&Some(current)))
+    /// Whether any check has passed.
+    pub(super) fn ever(&self) -> bool {
+        self.passed.contains(&true)
+    }
+
+    /// Whether its result is still true, provided that the hosts cover all slots.
+    fn holds(&self) -> bool {
+        self.ever() && self.marks.is_empty()
     }
 }
 
@@ -89,11 +94,20 @@ struct Check {
 
 impl Checks {
     /// Follows an index's check. Returns a sender as well if the caller has to run it.
-    fn join(&self, deployment: &Deployment, index: IndexId) -> (watch::Receiver<Check>, Option<watch::Sender<Check>>) {
+    fn join(
+        &self,
+        deployment: &Deployment,
+        index: IndexId,
+        checked: &Checked,
+    ) -> (watch::Receiver<Check>, Option<watch::Sender<Check>>) {
         let (mut all, now) = (self.0.lock().expect("no panic under this lock"), Instant::now());
         let (key, revision) = ((deployment.kind.clone(), index), deployment.revision);
         let last = all.get(&key).filter(|last| last.borrow().revision == revision);
-        if let Some(last) = last.filter(|last| last.borrow().next.is_none_or(|next| now < next)) {
+        let is_current = |check: &Check| {
+            let is_overtaken = check.outcome.as_ref().is_ok_and(|it| !checked.marks.is_subset(it));
+            check.next.is_none_or(|next| now < next && !is_overtaken)
+        };
+        if let Some(last) = last.filter(|last| is_current(&last.borrow())) {
             return (last.subscribe(), None);
         }
         let doubt = last.and_then(|last| last.borrow().outcome.clone().err());
@@ -124,13 +138,13 @@ impl RowService {
         checked: &Checked,
         until: Instant,
     ) -> Option<Doubt> {
-        if checked.holds_for(deployment.revision) {
+        if checked.holds() && !checked.passed.contains(&false) {
             return None;
         }
-        let (mut progress, is_new) = self.checks.join(deployment, index.id);
+        let (mut progress, is_new) = self.checks.join(deployment, index.id, checked);
         if let Some(progress) = is_new {
             let (this, deployment, index) = (self.clone(), deployment.clone(), index.clone());
-            let seen = checked.marks.clone();
+            let seen = checked.clone();
             // In a task of its own, because a large index takes longer than any one caller waits.
             tokio::spawn(async move {
                 let (began, outcome) = (Instant::now(), this.check(&deployment, &index, seen).await);
@@ -141,6 +155,10 @@ impl RowService {
                 progress.send_modify(|it| (it.next, it.outcome) = (Some(Instant::now() + rest), outcome));
             });
         }
+        if checked.holds() {
+            // The task only tells the new hosts, so that the result outlasts the old ones.
+            return None;
+        }
         // A small index is checked at once. A large one must not hold up every lookup for as long as its check runs.
         let until = until.min(progress.borrow().began + CHECK_WAIT);
         (tokio::time::timeout_at(until, progress.wait_for(|check| check.next.is_some())).await).ok();
@@ -150,18 +168,26 @@ impl RowService {
         }
     }
 
-    /// Goes through a unique index, and tells the hosts if it has no duplicates. `marks` were read before.
-    async fn check(self: &Arc<Self>, deployment: &Deployment, index: &Index, mut marks: BTreeSet<u64>) -> Outcome {
+    /// Goes through a unique index unless an earlier check holds, and tells the hosts if it has no duplicates.
+    async fn check(self: &Arc<Self>, deployment: &Deployment, index: &Index, mut checked: Checked) -> Outcome {
         let kind = &deployment.kind;
         let failed = |failure: CallFailure| {
             tracing::debug!(%kind, %failure, "cannot check a unique index yet");
             Doubt::Unchecked
         };
-        marks.extend(self.ask_all_members(deployment, index.id).await?.marks);
-        let duplicates = self.duplicates(kind, index).await.map_err(failed)?;
-        if !duplicates.is_empty() {
-            return Err(Doubt::Duplicates(duplicates));
+        if !checked.holds() {
+            checked.add(self.ask_all_members(deployment, index.id).await?);
         }
+        if !checked.holds() {
+            let duplicates = self.duplicates(kind, index).await.map_err(failed)?;
+            if !duplicates.is_empty() {
+                return Err(Doubt::Duplicates(duplicates));
+            }
+            let found = deployment.contract.indexes().find(|(_, it)| it.id == index.id);
+            let index = found.map(|(spec, _)| spec.name.as_str());
+            tracing::info!(%kind, index, "checked a unique index for duplicates");
+        }
+        let marks = checked.marks;
         let request = |_, _| {
             SetChecked(
                 kind.clone(),

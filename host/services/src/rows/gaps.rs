@@ -86,7 +86,7 @@ impl Audience {
     /// Says why a unique index is incomplete although no row is missing.
     pub(super) fn duplicates(self, kind: &GrainType, doubt: &Doubt) -> Missing {
         let what = match doubt {
-            Doubt::Duplicates(_) => "some grains took the same value before their hosts knew that it must be unique",
+            Doubt::Duplicates(_) => "some grains had the same value before the unique index applied to them",
             Doubt::Unchecked | Doubt::Awaits(_) => "the index has not been checked for duplicates yet",
         };
         let advice = match doubt {

@@ -14,6 +14,7 @@ use granary_runtime::modules::Deployment;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use super::checks::Checked;
 use super::filling::{Filling, MAX_ROWS};
 use super::gaps::{Audience, incomplete};
 use super::{Gaps, Reading, RowService, cursors};
@@ -168,19 +169,20 @@ impl RowService {
             waits_for_grains: !lookup.is_partial,
             deadline: now + timeout,
         };
-        let (mut filling, mut gaps) = (Filling::new(lookup.limit), Gaps::default());
-        let checked = loop {
+        let (mut filling, mut gaps, mut checked) = (Filling::new(lookup.limit), Gaps::default(), Checked::default());
+        loop {
             let mut read = self.page(&reading).await?;
             read.page.truncate(filling.room);
             filling.add(read.page.rows, read.page.bound);
             gaps.add(read.gaps);
+            checked.add(read.checked);
             match filling.next_round(now.elapsed() < timeout / 2) {
                 Some((bound, entries)) if gaps.is_empty() || lookup.is_partial => {
                     (reading.range, reading.limit) = (reading.range.after(bound), entries);
                 }
-                _ => break read.checked,
+                _ => break,
             }
-        };
+        }
         let audience = lookup.visible.as_ref().map_or(Audience::Service, |_| Audience::User);
         let mut missing = gaps.missing(kind, audience);
         if !missing.is_empty() {

@@ -62,13 +62,22 @@ impl RowService {
             let lacking = contents.iter().filter(|(_, it)| it.values(&reading.index).is_none());
             read.gaps.lacking_keys.extend(lacking.map(|(key, _)| key.clone()));
             read.gaps.lacking = read.gaps.lacking.max(read.gaps.lacking_keys.len() as u64);
+            if reading.index.is_unique {
+                // A row may have been confirmed by a host that the first round did not ask, and only that has its mark.
+                let state = self.index_state(&reading.kind, &reading.index, Instant::now(), reading.deadline);
+                read.checked.add(state.await?.checked);
+            }
         }
         Ok(read)
     }
 
     /// The first round, which may leave grains open.
     pub(super) async fn scan(self: &Arc<Self>, reading: &Reading) -> Result<Read, CallFailure> {
-        let (mut backoff, mut reach) = (BACKOFF, Reach::Enough);
+        self.scan_with(Reach::Enough, reading).await
+    }
+
+    async fn scan_with(self: &Arc<Self>, mut reach: Reach, reading: &Reading) -> Result<Read, CallFailure> {
+        let mut backoff = BACKOFF;
         loop {
             // Each of many hosts has a part of the page. Half as much again makes it likely that they fill it.
             let share = (reading.limit * 9).div_ceil(2 * self.topology()?.holders.len()) + 4;
@@ -106,7 +115,7 @@ impl RowService {
         }
     }
 
-    /// What the hosts say about an index, without its entries. It waits for an incomplete one until `wait_until`.
+    /// What all live hosts say about an index, without its entries. It waits for an incomplete one until `wait_until`.
     pub(super) async fn index_state(
         self: &Arc<Self>,
         kind: &GrainType,
@@ -123,7 +132,7 @@ impl RowService {
             waits_for_grains: true,
             deadline,
         };
-        self.scan(&reading).await
+        self.scan_with(Reach::All, &reading).await
     }
 
     /// The last durable contents of these grains, and the grains for which there is no telling.

@@ -184,7 +184,9 @@ impl RowSource for LocalRows {
                 index.checked = Some(checked);
                 index.unclaimed.take_if(|mark| marks.contains(mark));
             }
-            writer.commit()
+            writer.commit()?;
+            // A mark that came back after a crash would cost another check.
+            tree.sync()
         });
         Ok(())
     }

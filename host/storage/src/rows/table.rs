@@ -37,6 +37,7 @@ pub(super) fn define(tree: &mut Tree, kind: &GrainType, layout: Option<&Arc<Layo
         .filter(|old| layout.is_some_and(|it| it.since <= old.layout.since));
     let (mut batch, table_key) = (tree.batch(), key(0, Part::Table, kind.as_str().as_bytes()));
     let catalog = &mut tree.catalog;
+    let had_a_table = catalog.without_table.remove(kind) || old.is_some();
     let mut number = || {
         catalog.last_number += 1;
         catalog.last_number
@@ -52,7 +53,7 @@ pub(super) fn define(tree: &mut Tree, kind: &GrainType, layout: Option<&Arc<Layo
             .chain(layout.indexes.iter().map(|it| it.id));
         let mark = random()?;
         let index = |id| {
-            let unclaimed_rows = kept.filter(|_| layout.index(id).is_some_and(|index| index.is_unique));
+            let is_unique = layout.index(id).is_some_and(|index| index.is_unique);
             let modules = |table: &Arc<Table>| {
                 let all = table.modules.keys().copied().chain([module_tag(table.layout.module)]);
                 all.filter(|it| *it != module_tag(layout.module)).collect()
@@ -67,8 +68,8 @@ pub(super) fn define(tree: &mut Tree, kind: &GrainType, layout: Option<&Arc<Layo
                 lacking: 0,
                 checked: None,
                 // This overrules a host that has missed that the index was dropped and added again.
-                unclaimed: unclaimed_rows.map(|_| mark),
-                earlier_modules: unclaimed_rows.map(modules).unwrap_or_default(),
+                unclaimed: (is_unique && had_a_table).then_some(mark),
+                earlier_modules: kept.filter(|_| is_unique).map(modules).unwrap_or_default(),
             })
         };
         table.indexes = ids.map(index).collect();
@@ -78,6 +79,7 @@ pub(super) fn define(tree: &mut Tree, kind: &GrainType, layout: Option<&Arc<Layo
         tree.tables.insert(kind.clone(), Arc::new(table));
     } else {
         batch.remove(table_key);
+        catalog.without_table.insert(kind.clone());
     }
     let dropped = old
         .iter()

@@ -144,6 +144,8 @@ pub(super) struct Catalog {
     pub(super) last_number: u32,
     /// Each with the key after which its removal continues.
     pub(super) dropped: Vec<(u32, Vec<u8>)>,
+    /// The types that have had a table, and have none now.
+    pub(super) without_table: BTreeSet<GrainType>,
     syncs: u64,
     /// The last starts, each with a count that none of its places has reached.
     starts: Vec<Place>,

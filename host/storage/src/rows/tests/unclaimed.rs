@@ -18,15 +18,19 @@ impl World {
     fn checked(dir: &Path) -> World {
         let world = World::new(dir);
         world.define(&[]);
+        world.define_unique();
+        assert!(!world.marks().is_empty());
+        world.cover(&world.marks());
+        world
+    }
+
+    fn define_unique(&self) {
         let layout = Layout {
             since: Revision(1),
             module: CURRENT,
             indexes: vec![unique()],
         };
-        world.storage.rows().define(&kind(), Some(Arc::new(layout))).unwrap();
-        assert!(!world.marks().is_empty());
-        world.cover(&world.marks());
-        world
+        self.storage.rows().define(&kind(), Some(Arc::new(layout))).unwrap();
     }
 
     fn marks(&self) -> Vec<u64> {
@@ -98,4 +102,17 @@ fn a_value_without_a_claim_needs_a_check_that_begins_after_it() {
         world.cover(&world.marks());
         assert_eq!(world.marks(), [0; 0]);
     }
+}
+
+#[test]
+fn a_row_that_comes_back_needs_a_check_but_a_new_replica_does_not() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut world = World::new(dir.path());
+    world.hold("a", ("1", "null"), Some(CURRENT));
+    world.define_unique();
+    assert_eq!(world.marks(), [0; 0]);
+    world.storage.rows().define(&kind(), None).unwrap();
+    let world = world.restart(dir.path(), || ());
+    world.define_unique();
+    assert_eq!(world.marks().len(), 1);
 }
