@@ -79,8 +79,8 @@ fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
     members.delete("k000");
     name("new", 0);
     // Each of these takes the value of the one before it.
-    name("k245", 999);
-    (246..270).for_each(|at| name(&keys[at], at - 1));
+    name("k200", 999);
+    (201..270).for_each(|at| name(&keys[at], at - 1));
     assert_eq!(restore(0).0, [269, 1, 1, 0]);
     assert_eq!(rows(), before);
 
@@ -101,6 +101,7 @@ fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
     let (counts, errors) = restore(1);
     assert_eq!(counts, [268, 0, 0, 2]);
     assert!(errors.contains("`member/k002` already has") && errors.contains("delete that grain first"));
+    assert!(errors.contains("swapped their values"), "{errors}");
     members.delete("k002");
     assert_eq!(restore(0).0, [269, 1, 0, 0]);
     assert_eq!(rows(), before);

@@ -65,7 +65,7 @@ impl Live {
             (0, _) => Ok(()),
             (_, true) => Err(Failure::Refused("some grains cannot be restored".to_owned())),
             (_, false) => Err(Failure::Refused(
-                "some grains were not restored: remove the causes above, and retry them with --grain".to_owned(),
+                "some grains were not restored: remove the causes above, then run the command again or retry them with --grain".to_owned(),
             )),
         }
     }

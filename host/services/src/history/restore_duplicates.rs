@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use granary_archive::At;
 use granary_core::api::{CallFailure, Code};
@@ -15,68 +15,129 @@ use super::HistoryService;
 use super::rehearsal::Rehearsal;
 use super::restore_live::{RETRY_TIME, RestoreOptions, RestoreReport};
 
+/// Grains that one grain may wait for, each behind the next. Later pages restore the far end of a longer chain.
+const CHAIN: usize = 65_536;
+
+/// The second attempts of one page.
+struct Retries<'a> {
+    service: &'a HistoryService,
+    source: (&'a GrainType, u64),
+    options: RestoreOptions,
+    rehearsal: &'a Mutex<Rehearsal>,
+    report: &'a mut RestoreReport,
+    /// The page's grains that have been refused and not restored since, each with its last failure.
+    refused: BTreeMap<GrainKey, CallFailure>,
+    /// The grains that cannot be restored, each with the failure that stands in the way in the end.
+    hopeless: BTreeMap<GrainKey, CallFailure>,
+    /// The time that went into grains which stayed unavailable. Only that is limited: a chain that is given up halfway
+    /// has restored nothing, however often it is tried.
+    wasted: Duration,
+}
+
 impl HistoryService {
     /// Removes the grains from the report's failures that can be restored to the recovery point after their holders.
     pub(super) async fn retry_duplicates(
         &self,
-        (kind, point): (&GrainType, u64),
+        source: (&GrainType, u64),
         options: RestoreOptions,
         rehearsal: &Mutex<Rehearsal>,
         report: &mut RestoreReport,
     ) {
-        // The grains that cannot be restored, each with the failure that stands in the way in the end.
-        let (deadline, mut hopeless) = (Instant::now() + RETRY_TIME, BTreeMap::<GrainKey, CallFailure>::new());
-        for (key, mut failure) in std::mem::take(&mut report.failures) {
-            if failure.code != Code::Duplicate {
-                report.failures.push((key, failure));
-                continue;
+        let refused = report
+            .failures
+            .extract_if(.., |(_, it)| it.code == Code::Duplicate)
+            .collect();
+        let mut retries = Retries {
+            service: self,
+            source,
+            options,
+            rehearsal,
+            report,
+            refused,
+            hopeless: BTreeMap::new(),
+            wasted: Duration::ZERO,
+        };
+        let mut advice = BTreeMap::new();
+        for key in Vec::from_iter(retries.refused.keys().cloned()) {
+            if retries.refused.contains_key(&key) {
+                advice.extend(retries.restore_chain(&key).await.err().map(|text| (key, text)));
             }
-            // Each grain waits for the next one. None is entered twice, which ends a cycle.
-            let (mut chain, mut entered) = (vec![key.clone()], BTreeSet::from([key.clone()]));
-            let mut obstacle = None;
-            while let Some(last) = chain.last().filter(|_| obstacle.is_none() && Instant::now() < deadline) {
-                let grain = GrainName::new(kind.clone(), last.clone());
-                match self.restore_after(rehearsal, grain, At::Point(point), options).await {
-                    Ok(one) => {
-                        chain.pop();
-                        // A holder is counted with its own page, unless it is gone by then.
-                        if chain.is_empty() || !options.is_dry {
-                            report.deleted += one.deleted;
-                            report.tasks_killed += one.tasks_killed;
-                        }
-                        if chain.is_empty() {
-                            report.replaced += one.replaced;
-                            report.recreated += one.recreated;
-                        }
-                    }
-                    Err(latest) => {
-                        // The first holder may have been restored since, and another value be in the way.
-                        if chain.len() == 1 {
-                            failure = latest.clone();
-                        }
-                        match holder(&latest).filter(|holder| entered.insert(holder.clone())) {
-                            Some(holder) => {
-                                obstacle = hopeless.get(&holder).cloned();
-                                chain.push(holder);
-                            }
-                            None => obstacle = Some(latest),
-                        }
-                    }
-                }
-            }
-            if !chain.is_empty() {
-                failure.detail += &advice(obstacle.as_ref(), chain.len() > 1);
-                report.failures.push((key, failure));
-                hopeless.extend(chain.into_iter().filter_map(|key| Some((key, obstacle.clone()?))));
-            }
+        }
+        for (key, mut failure) in retries.refused {
+            failure.detail.extend(advice.remove(&key));
+            retries.report.failures.push((key, failure));
         }
     }
 }
 
-/// What follows a grain's own failure. There is no `obstacle` if the time has run out.
+impl Retries<'_> {
+    /// Restores a grain after all that are in its way. The error is advice.
+    async fn restore_chain(&mut self, key: &GrainKey) -> Result<(), String> {
+        // Each grain waits for the next one. None is entered twice, which ends a cycle.
+        let (mut chain, mut entered, mut obstacle) = (vec![key.clone()], BTreeSet::from([key.clone()]), None);
+        while obstacle.is_none() && self.wasted < RETRY_TIME && chain.len() <= CHAIN {
+            let Some(last) = chain.last() else { break };
+            let Err(mut failure) = self.attempt(last).await else {
+                chain.pop();
+                continue;
+            };
+            match holder(&failure) {
+                Some(holder) if entered.insert(holder.clone()) => {
+                    obstacle = self.hopeless.get(&holder).cloned();
+                    chain.push(holder);
+                }
+                holder => {
+                    if holder.is_some_and(|holder| chain.contains(&holder)) {
+                        failure.detail += " (the grains have swapped their values)";
+                    }
+                    obstacle = Some(failure);
+                }
+            }
+        }
+        if chain.is_empty() {
+            return Ok(());
+        }
+        let advice = advice(obstacle.as_ref(), chain.len() > 1);
+        self.hopeless
+            .extend(chain.into_iter().filter_map(|key| Some((key, obstacle.clone()?))));
+        Err(advice)
+    }
+
+    async fn attempt(&mut self, key: &GrainKey) -> Result<(), CallFailure> {
+        let is_still_held = |failure: &&CallFailure| holder(failure).is_some_and(|it| self.refused.contains_key(&it));
+        if let Some(failure) = self.refused.get(key).filter(is_still_held) {
+            return Err(failure.clone());
+        }
+        let ((kind, point), began) = (self.source, Instant::now());
+        let grain = GrainName::new(kind.clone(), key.clone());
+        let restored = self
+            .service
+            .restore_after(self.rehearsal, grain, At::Point(point), self.options);
+        let one = restored.await.inspect_err(|latest| {
+            if latest.code.is_retryable() {
+                self.wasted += began.elapsed();
+            }
+            // The first holder may have been restored since, and another value be in the way.
+            self.refused.entry(key.clone()).and_modify(|it| it.clone_from(latest));
+        })?;
+        // Any other holder is counted with its own page, unless it is gone by then.
+        let is_own = self.refused.remove(key).is_some();
+        if is_own || !self.options.is_dry {
+            self.report.deleted += one.deleted;
+            self.report.tasks_killed += one.tasks_killed;
+        }
+        if is_own {
+            self.report.replaced += one.replaced;
+            self.report.recreated += one.recreated;
+        }
+        Ok(())
+    }
+}
+
+/// What follows a grain's own failure. There is no `obstacle` if a limit was reached.
 fn advice(obstacle: Option<&CallFailure>, is_of_a_holder: bool) -> String {
     let Some(obstacle) = obstacle else {
-        return "; there was no time left to restore that grain first: run the restore again".to_owned();
+        return "; too many grains before it were unavailable or had to go first: run the command again".to_owned();
     };
     let cause = is_of_a_holder.then(|| format!("; that grain cannot be restored first, because {}", obstacle.detail));
     let remedy = (obstacle.code == Code::Duplicate).then_some(": change or delete that grain first");

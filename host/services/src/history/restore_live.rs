@@ -141,9 +141,9 @@ impl HistoryService {
             steps.start(Step { grain, then, exists }).await;
         }
         while steps.finish_one().await {}
-        steps.report.failures.sort_by(|a, b| a.0.cmp(&b.0));
         self.retry_duplicates((kind, point.number), options, &steps.rehearsal, &mut steps.report)
             .await;
+        steps.report.failures.sort_by(|a, b| a.0.cmp(&b.0));
         let taken = std::mem::take(&mut steps.rehearsal.lock().expect("no panic under this lock").taken);
         Ok(RestoreReport {
             taken,
