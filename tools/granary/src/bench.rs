@@ -32,7 +32,7 @@ pub(crate) struct Bench {
     #[arg(short, long, value_name = "NUMBER", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
     /// Spread calls over this many grains: KEY-1, KEY-2 and so on
-    #[arg(short, long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short, long, value_name = "NUMBER", value_parser = crate::units::positive)]
     keys: Option<u64>,
     #[command(flatten)]
     format: Format,

@@ -49,7 +49,7 @@ pub(crate) struct Find {
     #[arg(long)]
     desc: bool,
     /// Print at most this many rows
-    #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = crate::units::positive)]
     limit: u64,
     /// Continue an earlier lookup that had the same values and order
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true)]
@@ -64,7 +64,7 @@ pub(crate) struct Find {
     #[arg(long, conflicts_with_all = ["all", "cursor"])]
     watch: bool,
     /// With --watch, exit after this many pages
-    #[arg(long, value_name = "NUMBER", requires = "watch", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "NUMBER", requires = "watch", value_parser = crate::units::positive)]
     count: Option<u64>,
     #[command(flatten)]
     format: Format,

@@ -20,7 +20,7 @@ pub(crate) struct History {
     /// Grain address, as TYPE/KEY
     grain: Address,
     /// Number of commits to list, newest first
-    #[arg(long, short = 'n', value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 20, value_parser = crate::units::positive)]
     limit: u64,
     /// Start below this position, to continue an earlier listing
     #[arg(long, value_name = "POSITION", value_parser = position)]

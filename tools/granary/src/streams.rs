@@ -27,7 +27,7 @@ pub(crate) struct Watch {
     /// `name=value` pairs (text for a string parameter, otherwise JSON), or one JSON object
     arguments: Vec<String>,
     /// Exit after this many values
-    #[arg(short = 'n', long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short = 'n', long, value_name = "NUMBER", value_parser = crate::units::positive)]
     count: Option<u64>,
     #[command(flatten)]
     target: Target,
@@ -44,7 +44,7 @@ pub(crate) struct Subscribe {
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
     /// Exit after this many events
-    #[arg(short = 'n', long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short = 'n', long, value_name = "NUMBER", value_parser = crate::units::positive)]
     count: Option<u64>,
     #[command(flatten)]
     target: Target,

@@ -10,6 +10,12 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     granary_host::duration::parse(text).map_err(str::to_owned)
 }
 
+/// Parses a number that has no upper limit worth naming in the error.
+pub(crate) fn positive(text: &str) -> Result<u64, &'static str> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.ok_or("expected a whole number, at least 1")
+}
+
 /// Parses a size in bytes: `4096`, `64KiB`, `1.5GiB`, `500MB`.
 fn bytes(text: &str) -> Result<u64, String> {
     let expected = "expected a number of bytes below 2^64 or a size in KiB, MiB or GiB, for example 64MiB";

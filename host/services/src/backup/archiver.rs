@@ -276,7 +276,7 @@ impl BackupService {
         let ends_base = batch.ends_base;
         if batch.follows_gap && !writer.windows().is_empty() {
             tracing::warn!(
-                "the archive has a gap, because hosts crashed or were replaced, or their buffers overflowed; writing images"
+                "the archive has a gap, because hosts crashed, were replaced or founded a cluster, or their buffers overflowed; writing images"
             );
         }
         writer.append(batch).await?;
