@@ -5,7 +5,7 @@ mod embedded;
 use granary_tests::indexes::model::Model;
 use granary_tests::indexes::users::{self, Access};
 use granary_tests::indexes::{EVICTING, Members, deploys, feed, lists, lookups, unique};
-use granary_tests::{Cluster, Request, built, releases, wait};
+use granary_tests::{Cluster, Host, Request, built, releases, wait};
 use serde_json::json;
 
 /// Only an active grain can move, and these hosts may evict it again before the order arrives.
@@ -143,7 +143,7 @@ fn a_unique_index_is_never_complete_with_the_duplicate_of_a_host_that_does_not_k
 fn a_unique_index_is_not_checked_again_for_a_new_host_or_another_revision() {
     let mut cluster = Cluster::start(2);
     let checks = |cluster: &Cluster| -> usize {
-        let logs = cluster.hosts.iter().map(|host| host.log());
+        let logs = cluster.hosts.iter().map(Host::log);
         logs.map(|log| log.matches("checked a unique index").count()).sum()
     };
     Members::deployed(&cluster.hosts, "member").set("ann", Some("ann"), "red", 1);
@@ -158,6 +158,6 @@ fn a_unique_index_is_not_checked_again_for_a_new_host_or_another_revision() {
         members.set(key, Some(&key.to_uppercase()), "red", 2);
     }
     members.until_complete();
-    cluster.hosts.iter_mut().for_each(|host| host.kill());
+    cluster.hosts.iter_mut().for_each(Host::kill);
     assert_eq!(checks(&cluster), before);
 }

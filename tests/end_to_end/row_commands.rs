@@ -161,6 +161,9 @@ fn a_deploy_points_to_incomplete_indexes_and_waiting_ends_at_duplicates() {
 
     let module = built::module("member-2");
     let words = ["deploy", module.to_str().unwrap(), "--allow-breaking", "--now"];
+    let tried = granary(&host, &[&words[..3], &["--dry-run"]].concat());
+    let warning = "`by_initial` would have duplicates, such as member/b and member/c";
+    assert!(tried.expect(0).stdout.contains(warning), "{tried:?}");
     let deployed = granary(&host, &words);
     assert!(
         deployed.expect(0).stderr.contains("`granary indexes member --wait`"),

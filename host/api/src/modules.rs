@@ -43,6 +43,9 @@ reports! {
         /// Set if waiting tasks would keep some of the tried grains on their revision for now.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub held_back: Option<HeldBack>,
+        /// The new unique indexes in which tried grains would be duplicates.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub duplicates: Vec<SharedValue>,
     }
 }
 
@@ -102,6 +105,12 @@ responses! {
         /// The first grains that are held back.
         #[serde(default)]
         pub held: Vec<UpgradeFailure>,
+    }
+
+    pub struct SharedValue {
+        pub index: String,
+        /// Two grains with the same value.
+        pub keys: [String; 2],
     }
 
     pub struct HeldBack {

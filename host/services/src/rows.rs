@@ -7,6 +7,7 @@
 
 mod checks;
 mod cursors;
+mod doubts;
 mod feed;
 mod filling;
 mod fuzzing;

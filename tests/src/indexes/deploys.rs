@@ -155,6 +155,10 @@ pub fn a_new_unique_index_lists_duplicates(hosts: &[Host]) {
     ] {
         members.try_set(key, &with_note(Some(name), note)).expect(200);
     }
+    assert_eq!(
+        members.try_second()["duplicates"],
+        json!([{"index": "by_initial", "keys": ["a", "b"]}, {"index": "by_note", "keys": ["a", "c"]}])
+    );
     members.deploy_second();
     for (index, value, holders) in [("by_initial", "a", ["a", "b"]), ("by_note", "same", ["a", "c"])] {
         wait::until_equal(
@@ -174,9 +178,10 @@ pub fn a_new_unique_index_lists_duplicates(hosts: &[Host]) {
     assert_eq!(members.call("a", "add", json!([1])).integer(), 0);
 
     members.call("b", "rename", json!(["bea"])).expect(200);
+    members.until_duplicate("by_note", &["a", "c"]);
     members.delete("c");
-    members.until_complete();
     assert_eq!(status(&members, "by_note")["duplicates"], json!([]));
+    members.until_complete();
     assert_eq!(members.keys("by_initial", json!({})), ["a", "b", "d"]);
 }
 

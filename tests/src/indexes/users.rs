@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Members, profile};
+use super::{Members, keys, profile};
 use crate::openssl::{Keys, user_flags};
 use crate::streams::{Events, Socket};
 use crate::{Client, Host, Request};
@@ -94,6 +94,16 @@ pub fn see_only_what_the_rule_names(hosts: &[Host], access: &Access) {
     assert_eq!(untold["error"], json!({"index": "by_name"}));
     assert!(!untold.to_string().contains("holder-key"), "{untold}");
     watch(&members, &red);
+    hidden_fields_do_not_shorten_a_page(&members, &blue);
+}
+
+fn hidden_fields_do_not_shorten_a_page(members: &Members<'_>, blue: &str) {
+    let large = json!([null, "blue", 1, [], "n".repeat(16_000)]);
+    (0..70).for_each(|number| _ = members.try_set(&format!("large-{number}"), &large).expect(200));
+    let lookup = members.lookup("by_team", &json!({"equals": ["blue"]}));
+    assert!(keys(&members.send(&lookup).value()).len() < 70);
+    let page = Client::new(members.host().address()).send(&lookup.header("authorization", blue));
+    assert_eq!(keys(&page.value()).len(), 70);
 }
 
 fn watch(members: &Members<'_>, red: &str) {

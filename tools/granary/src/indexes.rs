@@ -1,5 +1,6 @@
 //! `granary indexes`: the state of a type's indexes, and waiting until they are complete.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -48,6 +49,7 @@ impl Indexes {
     fn wait_until_complete(&self, client: &Client, answer: &mut Answer) -> Result<Option<String>, Failure> {
         let progress = Progress::new(format!("waiting for the indexes of {}", self.kind));
         let (mut last, mut advanced, mut upgrades) = (None, Instant::now(), RowUpgrades::default());
+        let mut told = BTreeSet::new();
         loop {
             let status: Status = answer.read()?;
             let summary = match (incomplete(&status), upgrades.stage(client, &status)) {
@@ -69,6 +71,11 @@ impl Indexes {
             {
                 return Ok(Some(obstacle));
             }
+            for why in
+                unchecked(&status).filter(|why| advanced.elapsed() >= BLOCKED_TIMEOUT && told.insert(why.clone()))
+            {
+                progress.note(format_args!("granary: {why}"));
+            }
             if advanced.elapsed() >= STALL_TIMEOUT {
                 let time = units::span(STALL_TIMEOUT);
                 return Ok(Some(format!("no progress for {time}: {summary}")));
@@ -85,8 +92,12 @@ pub(crate) fn note_after_deploy(client: &Client, kind: &str) -> Option<String> {
     let status: Status = fetch(client, kind).ok()?.read().ok()?;
     // The indexes of a new type are incomplete only for the moment that hosts take to create them.
     let summary = incomplete(&status).filter(|_| status.revision > 1 || status.rows > 0)?;
+    let why = unchecked(&status)
+        .next()
+        .map(|why| format!("; {why}"))
+        .unwrap_or_default();
     Some(format!(
-        "indexes are still incomplete: {summary}; follow them with `granary indexes {kind} --wait`"
+        "indexes are still incomplete: {summary}{why}; follow them with `granary indexes {kind} --wait`"
     ))
 }
 
@@ -115,6 +126,13 @@ fn position(status: &Status) -> (u64, Vec<(bool, usize, Option<u64>)>) {
 
 fn lacks(index: &IndexStatus, reason: &str) -> bool {
     index.missing.iter().any(|missing| missing.reason == reason)
+}
+
+/// What the hosts say about the unique indexes that wait for their check. That names a host which holds it up.
+fn unchecked(status: &Status) -> impl Iterator<Item = String> {
+    let waiting = status.indexes.iter().filter(|index| index.duplicates.is_empty());
+    let missing = waiting.flat_map(|index| &index.missing);
+    missing.filter(|missing| missing.reason == "duplicates").map(reason)
 }
 
 /// What the operator has to remove before the indexes can become complete.
@@ -149,6 +167,7 @@ fn incomplete(status: &Status) -> Option<String> {
 
 fn state(index: &IndexStatus) -> String {
     match index.duplicates.is_empty() {
+        true if lacks(index, "duplicates") => "not checked yet".to_owned(),
         // Rounded down, so that an index that lacks rows never shows 100 %.
         true => format!("{:.1} %", (index.progress * 1000.0).floor() / 10.0),
         false => "has duplicates".to_owned(),
@@ -175,6 +194,9 @@ fn report(status: &Status) -> Vec<String> {
         lines.push(format!("{kind:<6} {:<width$}  {state}", signature(index)));
         lines.extend(index.missing.iter().map(|missing| format!("  {}", reason(missing))));
         lines.extend(index.duplicates.iter().map(duplicate));
+        if status.outdated > 0 && !index.duplicates.is_empty() {
+            lines.push("  the values of grains that have yet to be upgraded may still change".to_owned());
+        }
     }
     lines
 }
@@ -208,6 +230,7 @@ mod tests {
                 r#"  1 grain is outdated (such as "c\n9")"#,
                 "unique byEmail(email)  incomplete, has duplicates",
                 r#"  "a@example.com" is held by c-1, c-7"#,
+                "  the values of grains that have yet to be upgraded may still change",
             ]
         );
         assert_eq!(incomplete(&status).unwrap(), "byAge (99.9 %), byEmail (has duplicates)");

@@ -2,24 +2,26 @@
 //!
 //! Those are the values from before the index, and those of hosts that did not know it yet. So the first check waits
 //! until every member knows the index. A commit can still arrive later, from a turn that was under way or from a host
-//! that had been removed. Storage then [marks](IndexState::unclaimed) the index, which is incomplete until the next check.
+//! that had been removed. Storage then marks the index, which is incomplete until the next check.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use granary_api::rows::Duplicate;
 use granary_core::api::CallFailure;
-use granary_core::id::{GrainType, HostId, Revision};
+use granary_core::id::{GrainType, Revision};
 use granary_protocol::rows::layout::{Index, IndexId, Members};
 use granary_protocol::rows::page::PageRow;
 use granary_runtime::modules::Deployment;
-use granary_storage::{IndexState, LACKING_KEYS, Scan};
+use granary_storage::{LACKING_KEYS, Scan};
 use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::RowService;
+use super::doubts::{Checked, Doubt};
 use super::gaps::{Audience, incomplete};
 use super::pages::no_entries;
 use super::replicas::{Reach, ScanIndex, SetChecked};
@@ -28,52 +30,13 @@ use crate::local_host::RPC_TIMEOUT;
 
 /// The values that a check lists.
 const DUPLICATES: usize = 100;
+/// How many of them are looked up again at a time.
+const LOOKUPS: usize = 8;
 /// After a check with a result, the next one waits this long, or this many times as long as it took.
 const REST: Duration = Duration::from_millis(500);
 const REST_FACTOR: u32 = 10;
 /// For how long after the beginning of a check callers wait for its result.
 pub(super) const CHECK_WAIT: Duration = Duration::from_secs(1);
-
-/// What some hosts say about the checks of a unique index.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Checked {
-    /// For each host, whether it knows of a check that has passed.
-    passed: Vec<bool>,
-    marks: BTreeSet<u64>,
-}
-
-impl Checked {
-    pub(super) fn of<'a>(states: impl Iterator<Item = &'a IndexState> + Clone) -> Checked {
-        Checked {
-            passed: states.clone().map(|it| it.checked.is_some()).collect(),
-            marks: states.flat_map(|it| it.unclaimed.iter().copied()).collect(),
-        }
-    }
-
-    pub(super) fn add(&mut self, other: Checked) {
-        self.passed.extend(other.passed);
-        self.marks.extend(other.marks);
-    }
-
-    /// Whether any check has passed.
-    pub(super) fn ever(&self) -> bool {
-        self.passed.contains(&true)
-    }
-
-    /// Whether its result is still true, provided that the hosts cover all slots.
-    fn holds(&self) -> bool {
-        self.ever() && self.marks.is_empty()
-    }
-}
-
-/// Why a unique index may have duplicates.
-#[derive(Clone, Debug)]
-pub(super) enum Doubt {
-    Unchecked,
-    /// This host may still let its grains take values without a claim.
-    Awaits(HostId),
-    Duplicates(Vec<Duplicate>),
-}
 
 /// The marks that a check has covered, if it has passed.
 type Outcome = Result<BTreeSet<u64>, Doubt>;
@@ -121,6 +84,19 @@ impl Checks {
         (receiver, Some(sender))
     }
 
+    /// Forgets an index's duplicates, and lets its next check begin at once.
+    fn expire(&self, kind: &GrainType, index: IndexId) {
+        let all = self.0.lock().expect("no panic under this lock");
+        let Some(check) = all.get(&(kind.clone(), index)) else {
+            return;
+        };
+        check.send_modify(|it| {
+            if matches!(it.outcome, Err(Doubt::Duplicates(_))) {
+                (it.next, it.outcome) = (it.next.map(|_| Instant::now()), Err(Doubt::Unchecked));
+            }
+        });
+    }
+
     /// Forgets the indexes for which `is_current` is false.
     pub(super) fn retain(&self, is_current: impl Fn(&GrainType, IndexId) -> bool) {
         let mut all = self.0.lock().expect("no panic under this lock");
@@ -138,7 +114,7 @@ impl RowService {
         checked: &Checked,
         until: Instant,
     ) -> Option<Doubt> {
-        if checked.holds() && !checked.passed.contains(&false) {
+        if checked.holds() && checked.is_known_to_all() {
             return None;
         }
         let (mut progress, is_new) = self.checks.join(deployment, index.id, checked);
@@ -181,7 +157,7 @@ impl RowService {
         if !checked.holds() {
             let duplicates = self.duplicates(kind, index).await.map_err(failed)?;
             if !duplicates.is_empty() {
-                return Err(Doubt::Duplicates(duplicates));
+                return Err(Doubt::Duplicates(duplicates.into()));
             }
             let found = deployment.contract.indexes().find(|(_, it)| it.id == index.id);
             let index = found.map(|(spec, _)| spec.name.as_str());
@@ -232,8 +208,26 @@ impl RowService {
             && (modules.history(&current.kind).iter()).all(|it| it.revision <= current.revision)
     }
 
-    /// The first values that several grains have.
-    async fn duplicates(self: &Arc<Self>, kind: &GrainType, index: &Index) -> Result<Vec<Duplicate>, CallFailure> {
+    /// Lists those of a check's duplicates that are still there. Operators delete grains by this list, so it must be fresh.
+    pub(super) async fn remaining_duplicates(
+        self: &Arc<Self>,
+        kind: &GrainType,
+        index: &Index,
+        rows: &[PageRow],
+    ) -> Result<Vec<Duplicate>, CallFailure> {
+        let mut remaining = Vec::new();
+        for some in rows.chunks(LOOKUPS) {
+            let found = try_join_all(some.iter().map(|row| self.duplicate(kind, index, row))).await?;
+            remaining.extend(found.into_iter().flatten());
+        }
+        if remaining.is_empty() {
+            self.checks.expire(kind, index.id);
+        }
+        Ok(remaining)
+    }
+
+    /// A row for each of the first values that several grains have.
+    async fn duplicates(self: &Arc<Self>, kind: &GrainType, index: &Index) -> Result<Vec<PageRow>, CallFailure> {
         let soon = || Instant::now() + RPC_TIMEOUT;
         let (mut whole, mut last, mut duplicates) =
             (reading(kind, index, &[], soon()), None::<(Vec<u8>, bool)>, Vec::new());
@@ -247,7 +241,7 @@ impl RowService {
                 match &mut last {
                     Some((values, is_seen)) if values == row.entry.values() => {
                         if !std::mem::replace(is_seen, true) && duplicates.len() < DUPLICATES {
-                            duplicates.extend(self.duplicate(kind, index, row).await?);
+                            duplicates.extend(self.duplicate(kind, index, row).await?.map(|_| row.clone()));
                         }
                     }
                     _ => last = Some((row.entry.values().to_vec(), false)),
@@ -272,6 +266,9 @@ impl RowService {
         let read = self
             .page(&reading(kind, index, row.entry.values(), Instant::now() + RPC_TIMEOUT))
             .await?;
+        if !read.gaps.is_covered() {
+            return Err(incomplete(&read.gaps.missing(kind, Audience::Service)));
+        }
         let keys = read
             .page
             .rows

@@ -10,10 +10,10 @@ use granary_storage::RESPONSE_BYTES;
 use super::gaps::Audience;
 
 pub(super) const MAX_ROWS: usize = 1000;
-/// Rounds after which a page stays short, because its range is full of entries without a row.
-const ROUNDS: usize = 4;
-/// Rounds after which a page that is still empty stays so.
-const EMPTY_ROUNDS: usize = 128;
+/// Rounds without a row after which a page stays short, unless it is still empty.
+const EMPTY_ROUNDS: usize = 4;
+/// Rounds after which any page ends.
+const ROUNDS: usize = 128;
 /// How many more entries are read after a round without a row.
 const GROWTH: usize = 8;
 
@@ -26,6 +26,7 @@ pub(super) struct Filling {
     pub(super) room: usize,
     entries: usize,
     rounds: usize,
+    empty_rounds: usize,
 }
 
 impl Filling {
@@ -36,12 +37,15 @@ impl Filling {
             room: limit,
             entries: limit,
             rounds: 0,
+            empty_rounds: 0,
         }
     }
 
-    /// Adds a round's rows, for which there must be room.
+    /// Adds a round's rows, for which there must be room. They are as the caller sees them, so that hidden fields do not
+    /// shorten a page.
     pub(super) fn add(&mut self, mut rows: Vec<PageRow>, bound: Option<Vec<u8>>) {
         self.room -= rows.len();
+        self.empty_rounds += usize::from(rows.is_empty());
         self.entries = match rows.is_empty() {
             true => (self.entries * GROWTH).min(MAX_ROWS),
             false => self.room,
@@ -53,12 +57,9 @@ impl Filling {
     /// The entry after which the next round begins, and how many it reads. `None` if the page is finished.
     pub(super) fn next_round(&self, has_time: bool) -> Option<(&[u8], usize)> {
         let bytes: usize = self.rows.iter().map(|row| row.json.len()).sum();
-        let rounds = if self.rows.is_empty() && has_time {
-            EMPTY_ROUNDS
-        } else {
-            ROUNDS
-        };
-        let goes_on = self.room > 0 && bytes < RESPONSE_BYTES && self.rounds < rounds;
+        let is_worth_it =
+            has_time && self.rounds < ROUNDS && (self.rows.is_empty() || self.empty_rounds < EMPTY_ROUNDS);
+        let goes_on = self.room > 0 && bytes < RESPONSE_BYTES && (is_worth_it || self.rounds < EMPTY_ROUNDS);
         goes_on.then_some((self.bound.as_deref()?, self.entries))
     }
 

@@ -7,7 +7,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainType, HostId};
 use granary_storage::LACKING_KEYS;
 
-use super::checks::Doubt;
+use super::doubts::Doubt;
 
 /// The reasons for which rows may be missing.
 #[derive(Clone, Debug, Default)]

@@ -14,7 +14,7 @@ use granary_runtime::modules::Deployment;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::checks::Checked;
+use super::doubts::Checked;
 use super::filling::{Filling, MAX_ROWS};
 use super::gaps::{Audience, incomplete};
 use super::{Gaps, Reading, RowService, cursors};
@@ -67,26 +67,27 @@ impl Prepared {
         granary_cluster::encode(&(what, self.limit, self.is_partial, &self.visible)).to_vec()
     }
 
-    fn shown(&self, row: PageRow) -> Option<KeyedRow> {
-        let json = match &self.visible {
-            None => row.json.to_string(),
-            Some(visible) => {
-                let members = Members::of(&row.json)?;
-                let member = |name: &String| {
-                    Some(format!(
-                        "{}:{}",
-                        serde_json::Value::from(name.as_str()),
-                        members.get(name)?
-                    ))
-                };
-                format!("{{{}}}", Vec::from_iter(visible.iter().filter_map(member)).join(","))
-            }
+    /// A row without the properties that the caller may not see.
+    fn shown(&self, row: PageRow) -> Option<PageRow> {
+        let Some(visible) = &self.visible else { return Some(row) };
+        let members = Members::of(&row.json)?;
+        let member = |name: &String| {
+            Some(format!(
+                "{}:{}",
+                serde_json::Value::from(name.as_str()),
+                members.get(name)?
+            ))
         };
-        Some(KeyedRow {
-            key: row.entry.key()?.as_str().to_owned(),
-            row: RawValue::from_string(json).ok(),
-        })
+        let json = format!("{{{}}}", Vec::from_iter(visible.iter().filter_map(member)).join(",")).into();
+        Some(PageRow { json, ..row })
     }
+}
+
+fn keyed(row: &PageRow) -> Option<KeyedRow> {
+    Some(KeyedRow {
+        key: row.entry.key()?.as_str().to_owned(),
+        row: RawValue::from_string(row.json.to_string()).ok(),
+    })
 }
 
 impl RowService {
@@ -173,7 +174,8 @@ impl RowService {
         loop {
             let mut read = self.page(&reading).await?;
             read.page.truncate(filling.room);
-            filling.add(read.page.rows, read.page.bound);
+            let shown = read.page.rows.into_iter().filter_map(|row| lookup.shown(row));
+            filling.add(shown.collect(), read.page.bound);
             gaps.add(read.gaps);
             checked.add(read.checked);
             match filling.next_round(now.elapsed() < timeout / 2) {
@@ -199,7 +201,7 @@ impl RowService {
         let last = filling.cursor(audience, !gaps.is_empty())?;
         let page = Page {
             cursor: last.map(|entry| cursors::of_lookup(lookup.index.id, &lookup.range, entry)),
-            rows: filling.rows.into_iter().filter_map(|row| lookup.shown(row)).collect(),
+            rows: filling.rows.iter().filter_map(keyed).collect(),
             complete: missing.is_empty(),
             missing,
         };
@@ -245,10 +247,14 @@ pub(super) fn range(index: &Index, equals: &[&str], lookup: &Lookup) -> Result<R
             ));
         }
         (Some(_), Some(_)) if has_bounds => return Err("`prefix` cannot be combined with a bound".to_owned()),
-        (Some(field), Some(prefix)) => {
+        (Some(Field { name, kind, .. }), Some(_)) if *kind != Kind::Text => {
+            return Err(format!(
+                "`prefix` is for strings, but `{name}` is {kind}: use bounds such as `gte` and `lt`"
+            ));
+        }
+        (Some(_), Some(prefix)) => {
             let mut bytes = start;
-            let encoded = encode_prefix(prefix.get(), &mut bytes).filter(|()| field.kind == Kind::Text);
-            encoded.ok_or_else(|| format!("`prefix` must be a string, and `{}` a text", field.name))?;
+            encode_prefix(prefix.get(), &mut bytes).ok_or("`prefix` must be a string")?;
             Range::prefix(&bytes)
         }
         (Some(field), None) => {

@@ -16,7 +16,7 @@ use granary_protocol::rows::record::Content;
 use granary_storage::{Held, Scan, Scanned};
 use tokio::time::Instant;
 
-use super::checks::Checked;
+use super::doubts::Checked;
 use super::replicas::{Reach, ReadRecords, Round, ScanIndex};
 use super::{Gaps, RowService};
 

@@ -11,7 +11,8 @@ use granary_storage::TableStatus;
 use tokio::time::Instant;
 
 use super::RowService;
-use super::checks::{CHECK_WAIT, Doubt};
+use super::checks::CHECK_WAIT;
+use super::doubts::Doubt;
 use super::gaps::{Audience, incomplete};
 use super::replicas::{CountRows, Reach};
 use crate::local_host::RPC_TIMEOUT;
@@ -30,12 +31,15 @@ impl RowService {
             let until = Instant::now() + CHECK_WAIT;
             if index.is_unique
                 && missing.is_empty()
-                && let Some(doubt) = self.doubt_uniqueness(&deployment, index, &read.checked, until).await
+                && let Some(mut doubt) = self.doubt_uniqueness(&deployment, index, &read.checked, until).await
             {
-                missing.push(Audience::Status.duplicates(kind, &doubt));
-                if let Doubt::Duplicates(found) = doubt {
-                    duplicates = found;
+                if let Doubt::Duplicates(rows) = &doubt {
+                    duplicates = self.remaining_duplicates(kind, index, rows).await?;
+                    if duplicates.is_empty() {
+                        doubt = Doubt::Unchecked;
+                    }
                 }
+                missing.push(Audience::Status.duplicates(kind, &doubt));
             }
             let status = IndexStatus {
                 name: spec.name.clone(),

@@ -48,6 +48,9 @@ pub(crate) struct DryRun {
     pub held: Since<7, (u64, String)>,
     /// For the comparison with those of other hosts.
     pub values: Since<7, TriedValues>,
+    /// Found by that comparison.
+    #[serde(skip)]
+    pub duplicates: Vec<body::SharedValue>,
 }
 
 /// A field whose data an upgrade would drop.
@@ -77,6 +80,7 @@ impl DryRun {
             skipped: self.skipped.into_iter().collect(),
             failed: self.failed,
             failures: self.failures,
+            duplicates: self.duplicates,
             held_back: self.held.0.map(|(grains, example)| body::HeldBack { grains, example }),
             drops: (!self.drops_unknown).then(|| drops.collect()),
             ..DryRunReport::default()
@@ -116,6 +120,13 @@ impl DryRun {
         let values = self.values.0.take().unwrap_or_default();
         if !values.is_complete() {
             self.skip("there are too many new unique values to compare them all");
+        }
+        for (spec, index) in target.contract.indexes() {
+            self.duplicates
+                .extend(values.duplicate(index.id).map(|(one, other)| body::SharedValue {
+                    index: spec.name.clone(),
+                    keys: [one.min(other), one.max(other)].map(|key| key.as_str().to_owned()),
+                }));
         }
         for (key, revision, failure) in values.refusals(target) {
             self.fail(key.as_str(), revision, &failure);

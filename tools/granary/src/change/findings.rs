@@ -26,6 +26,7 @@ pub(super) fn is_notable(check: &DryRunReport, plan: &Plan) -> bool {
             .flatten()
             .any(|dropped| is_rollback || !dropped.declared)
         || !check.breaking.is_empty()
+        || !check.duplicates.is_empty()
 }
 
 /// Why the host has refused a change.
@@ -181,6 +182,13 @@ pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
             "  the data in `{}` would be dropped{declared} from {grains} of {checked}, such as {kind}/{}",
             escape::line(field),
             escape::key(example)
+        ));
+    }
+    for shared in &check.duplicates {
+        let [one, other] = shared.keys.each_ref().map(|key| escape::key(key));
+        lines.push(format!(
+            "  the new unique index `{}` would have duplicates, such as {kind}/{one} and {kind}/{other}",
+            escape::line(&shared.index)
         ));
     }
     if check.drops.is_none() {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, RequestId, Revision};
 use granary_core::system::{Row, UniqueValue};
+use granary_protocol::rows::layout::IndexId;
 use granary_schema::description::Contract;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,8 @@ pub struct TriedValues {
     has_claims: bool,
     /// Grains that had passed when they were tried, each with its revision, the value that it loses and the holder.
     overruled: BTreeMap<GrainKey, (Revision, UniqueValue, GrainKey)>,
+    /// For each new index with duplicates, two grains that keep the same value.
+    shared: BTreeMap<IndexId, (GrainKey, GrainKey)>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -58,9 +61,15 @@ impl TriedValues {
     pub fn merge(&mut self, other: TriedValues) {
         (self.bytes, self.has_claims) = (self.bytes.max(other.bytes), self.has_claims || other.has_claims);
         self.overruled.extend(other.overruled);
+        self.shared.extend(other.shared);
         for (value, theirs) in other.holders {
             self.remember(value, theirs);
         }
+    }
+
+    /// Two grains that would be duplicates in a new index, if any were found.
+    pub fn duplicate(&self, index: IndexId) -> Option<&(GrainKey, GrainKey)> {
+        self.shared.get(&index)
     }
 
     /// The grains that would be refused although their own trial has passed, with their revisions.
@@ -111,6 +120,10 @@ impl TriedValues {
 
     /// In a collision, the grain that claims the value loses.
     fn remember(&mut self, value: UniqueValue, new: TriedHolder) {
+        let keeps_it_too = |known: &&TriedHolder| known.key != new.key && !known.claims && !new.claims;
+        if let Some((known, (index, _))) = self.holders.get(&value).filter(keeps_it_too).zip(IndexId::of(&value)) {
+            self.shared.entry(index).or_insert((known.key.clone(), new.key.clone()));
+        }
         let (winner, loser) = match self.rival(&value, &new).cloned() {
             _ if self.overruled.contains_key(&new.key) => return,
             Some(known) if new.claims => (known, Some(new)),
