@@ -6,7 +6,7 @@ use granary_tests::indexes::model::Model;
 use granary_tests::indexes::users::{self, Access};
 use granary_tests::indexes::{EVICTING, Members, deploys, feed, lists, lookups, unique};
 use granary_tests::{Cluster, Host, Request, built, releases, wait};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Only an active grain can move, and these hosts may evict it again before the order arrives.
 fn migrate(cluster: &Cluster, key: &str, to: usize) {
@@ -16,6 +16,30 @@ fn migrate(cluster: &Cluster, key: &str, to: usize) {
     wait::until_equal("the grain has moved", 200, || {
         members.call(key, "touch", json!([])).expect(200);
         cluster.hosts[0].owner().send(&order).status
+    });
+}
+
+/// A profile whose note only the second revision makes unique.
+fn noted() -> Value {
+    json!([null, "red", 1, [], "same"])
+}
+
+fn until_awaited(members: &Members<'_>, host: &str) {
+    wait::until("the check names the host", || {
+        let page = members.find("by_note", json!({})).json();
+        assert_ne!(page["complete"], true, "{page}");
+        page["missing"].to_string().contains(host).then_some(())
+    });
+}
+
+/// Removes a host that is down. On PostgreSQL that happens by itself.
+fn remove(cluster: &Cluster, host: &str) {
+    let (first, request) = (
+        &cluster.hosts[0],
+        Request::new("DELETE", format!("/v1/cluster/hosts/{host}")),
+    );
+    wait::until_equal("the host is removed", true, || {
+        first.database_url().is_some() || first.owner().send(&request).json()["removed"] == true
     });
 }
 
@@ -86,57 +110,40 @@ fn lookups_and_the_feed_agree_with_a_model_while_hosts_come_and_go() {
 }
 
 #[test]
-fn a_unique_index_is_never_complete_with_the_duplicate_of_a_host_that_does_not_know_it() {
-    let mut cluster = Cluster::start(2);
+fn a_host_that_cannot_run_a_unique_index_adds_no_duplicate_to_it() {
+    let mut cluster = Cluster::start(3);
     // It has the machine code of the first revision, and cannot compile the second.
     let lagging = cluster.join_with(&["--compile-deadline", "1ms"]);
     cluster.settle();
-    let (id, noted) = (cluster.id(lagging), json!([null, "red", 1, [], "same"]));
+    let id = cluster.id(lagging);
     Members::deployed(&cluster.hosts, "member");
     let others = Members::on(&cluster.hosts[..lagging], "member");
     let second = releases::revised(&built::module_bytes("member-2"), 1);
     let deploy = Request::new("PUT", "/v1/modules/member?allow_breaking=true").body(second);
     others.send(&deploy).expect(201);
-    let until_awaited = |cluster: &Cluster| {
-        wait::until("the check names the host", || {
-            let page = Members::on(&cluster.hosts[..1], "member")
-                .find("by_note", json!({}))
-                .json();
-            assert_ne!(page["complete"], true, "{page}");
-            page["missing"].to_string().contains(&id).then_some(())
-        });
-    };
-    until_awaited(&cluster);
+    until_awaited(&others, &id);
 
     cluster.hosts[lagging].kill();
-    cluster.settle();
+    remove(&cluster, &id);
     let others = Members::on(&cluster.hosts, "member");
-    others.try_set("first", &noted).expect(200);
-    // Only on PostgreSQL is the third of three hosts removed.
-    match cluster.hosts[0].database_url() {
-        Some(_) => others.until_complete(),
-        None => (0..5).for_each(|_| until_awaited(&cluster)),
-    }
+    others.try_set("first", &noted()).expect(200);
+    others.until_complete();
 
     cluster.hosts[lagging].start_again();
     cluster.settle();
-    let mut keys = (0..).map(|number| format!("late-{number}"));
-    let late = wait::until("a grain on that host takes the value", || {
-        let there = Members::on(&cluster.hosts[lagging..], "member");
-        keys.next().filter(|key| there.try_set(key, &noted).status == 200)
+    let mut numbers = 0..;
+    wait::until("a grain on that host is told why it cannot have the value", || {
+        let path = format!("member/late-{}/set", numbers.next()?);
+        let reply = cluster.hosts[lagging].client().call(&path, &noted().to_string());
+        assert_ne!(reply.status, 200);
+        reply
+            .text()
+            .contains("does not run the revision with the unique index `by_note`")
+            .then_some(())
     });
-    until_awaited(&cluster);
-
-    let mut host = cluster.hosts.remove(lagging);
-    assert!(host.stop().success());
-    host.take_machine_code_of(&cluster.hosts[0]);
-    host.set_flag("--compile-deadline", "1m");
-    host.start_again();
-    cluster.hosts.push(host);
-    let members = Members::on(&cluster.hosts, "member");
-    members.until_duplicate("by_note", &["first", &late]);
-    members.delete(&late);
-    members.until_complete();
+    let others = Members::on(&cluster.hosts[..lagging], "member");
+    others.until_complete();
+    assert_eq!(others.keys("by_note", json!({"equals": ["same"]})), ["first"]);
 }
 
 #[test]

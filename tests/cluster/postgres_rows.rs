@@ -261,3 +261,24 @@ fn only_a_value_without_a_claim_has_its_index_checked_again() {
         members.until_complete();
     }
 }
+
+#[test]
+fn the_database_refuses_a_new_row_from_a_host_that_has_missed_a_unique_index() {
+    if !postgres::is_there("the_database_refuses_a_new_row_from_a_host_that_has_missed_a_unique_index") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let hosts = [start(&postgres.url(&database))];
+    let members = Members::deployed(&hosts, "member");
+    members.deploy_second();
+    members.until_complete();
+    members.set("ann", Some("ann"), "red", 1);
+    // As if the check had followed the next deploy, which this host has not heard of.
+    postgres.sql(&database, "UPDATE granary.row_tables SET fence = fence + 1");
+    assert_eq!(hosts[0].client().call("member/ann/add", "[1]").status, 503);
+    members.call("ann", "touch", json!([])).expect(200);
+    assert_eq!(members.state("ann")["profile"]["score"], 1);
+    hosts[0].deploy("counter");
+    assert_eq!(members.call("ann", "add", json!([2])).value(), 3);
+}

@@ -147,8 +147,10 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
     handle.transport.get_or_init(|| transport.clone());
     handle.net.get_or_init(|| wakeups.net().clone());
     let (agreed, counts) = (handle.config.clone(), handle.counts.clone());
+    let fences = storage.rows().fences();
     let mut cluster_task = ClusterTask::new(backend, (storage, reader, codec), transport, clock, agreed, counts);
     cluster_task.step(now, Input::Start { founds });
+    cluster_task.step(now, Input::RowFences(fences));
     let driver = Arc::new(Mutex::new(cluster_task));
     handle.driver.get_or_init(|| Arc::downgrade(&driver));
     let run = ClusterTask::run(driver, inbox.0, wakeups.clone());

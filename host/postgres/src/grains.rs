@@ -25,7 +25,7 @@ const INLINE_TOTAL_BYTES: u64 = 2 << 20;
 
 const APPEND: &str = "SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
 const APPEND_ROWS: &str = "SELECT * FROM granary.append_rows($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, \
-    $12, $13, $14, $15, $16, $17, $18, $19, $20, $21)";
+    $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22)";
 
 /// A connection on behalf of one start of a host.
 pub(crate) struct Session<'a> {
@@ -97,7 +97,8 @@ impl Session<'_> {
         fence: &[(&(dyn ToSql + Sync), Type)],
         edits: &Edits,
     ) -> Result<Vec<Row>, Error> {
-        let more = || [fence, &edits.arguments()].concat();
+        let versions: [(&(dyn ToSql + Sync), Type); 1] = [(&edits.table_versions, Type::INT8_ARRAY)];
+        let more = || [fence, &edits.arguments(), &versions].concat();
         if !edits.is_empty() && self.indexes.probe(self.client).await? {
             return heads.query(self.client, APPEND_ROWS, &more()).await;
         }

@@ -58,8 +58,9 @@ struct Definition {
     layout: Option<Arc<Layout>>,
     made: Instant,
     is_announced: bool,
-    /// The indexes that every layout since the last announcement has had. The checks of all others are void.
-    kept: Vec<i64>,
+    /// The indexes that this host has lost since the last announcement, whose checks are void. That it has never had one
+    /// says nothing, because it may lag.
+    dropped: Vec<i64>,
 }
 
 impl Indexes {
@@ -86,17 +87,20 @@ impl Indexes {
     /// Takes effect for this host's commits at once, before it is announced.
     fn define(&self, kind: &GrainType, layout: Option<Arc<Layout>>) {
         let mut definitions = self.definitions.write().expect(UNPOISONED);
-        let mut kept = layout.as_deref().map(index_ids).unwrap_or_default();
-        match definitions.get(kind) {
-            Some(old) if old.layout == layout => return,
-            Some(old) if !old.is_announced => kept.retain(|id| old.kept.contains(id)),
-            _ => {}
+        let mut dropped = Vec::new();
+        if let Some(old) = definitions.get(kind) {
+            if old.layout == layout {
+                return;
+            }
+            let [had, has] = [&old.layout, &layout].map(|it| it.as_deref().map(index_ids).unwrap_or_default());
+            dropped.extend(old.dropped.iter().filter(|_| !old.is_announced));
+            dropped.extend(had.into_iter().filter(|id| !has.contains(id)));
         }
         let definition = Definition {
             layout,
             made: Instant::now(),
             is_announced: false,
-            kept,
+            dropped,
         };
         definitions.insert(kind.clone(), definition);
     }
@@ -113,8 +117,8 @@ impl Indexes {
         if definition.layout.is_some() {
             self.install(pool, &mut failure).await?;
         }
-        if self.is_installed() {
-            let arguments = vec![argument(kind.to_string(), Type::TEXT), ids(definition.kept.clone())];
+        if self.is_installed() && !definition.dropped.is_empty() {
+            let arguments = vec![argument(kind.to_string(), Type::TEXT), ids(definition.dropped.clone())];
             request(pool, "SELECT granary.forget_checks($1, $2)", arguments).await?;
         }
         if let Some(layout) = &definition.layout {

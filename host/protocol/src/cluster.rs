@@ -13,12 +13,13 @@
 //! - [`persistence`] says which record goes into which file, and what may be durable before what; [`recovery`] reads
 //!   both at a start.
 //! - `repairs` fetches states in the place of damaged ones.
-//! - [`soundness`] checks what peers send before a replica sees it.
+//! - [`soundness`] checks what peers send before a replica sees it, and `fences` refuses rows that come too late.
 //!
 //! **Not here:** membership (it probes on a thread of its own), turns, threads, sockets and files.
 
 pub mod activations;
 mod event;
+mod fences;
 pub mod garbage;
 pub mod persistence;
 pub mod protocols;
@@ -34,6 +35,7 @@ use granary_core::time::Time;
 
 use self::activations::{Activations, Effects};
 pub use self::event::{ActivationEvent, Checked, ClusterRecord, Edited, Input, OpenError, Opened, Output, PeerMessage};
+use self::fences::Fences;
 use self::garbage::Rounds;
 use self::persistence::{Files, Persistence};
 pub use self::protocols::Settings;
@@ -56,6 +58,7 @@ pub struct Cluster {
     persistence: Persistence,
     garbage: Rounds,
     repairs: Repairs,
+    fences: Fences,
     /// Grains whose whole state a proposer wants, for a replica that is far behind.
     images: BTreeSet<GrainId>,
     /// Inputs that the protocols still have to take in.
@@ -72,6 +75,7 @@ impl Cluster {
             persistence,
             garbage: Rounds::default(),
             repairs: Repairs::default(),
+            fences: Fences::default(),
             images: BTreeSet::new(),
             inputs: VecDeque::new(),
             outputs: Vec::new(),
@@ -107,6 +111,7 @@ impl Cluster {
             Input::Seen(change) => self.inputs.push_back(protocols::Input::Seen(change)),
             Input::Load(load_report) => self.inputs.push_back(protocols::Input::Load(load_report)),
             Input::FormatLevel(level) => self.inputs.push_back(protocols::Input::FormatLevel(level)),
+            Input::RowFences(by_type) => self.fences.by_type = by_type,
             Input::Open { token, name } => self.open(now, token, name.id(), files, out),
             Input::Propose { grain, proposal } => self.activations(out, |lives, to| lives.propose(grain, proposal, to)),
             Input::Read { token, grain, by, sees } => {
@@ -186,8 +191,12 @@ impl Cluster {
         &self.activations
     }
 
-    fn received(&mut self, from: HostId, message: Checked, out: &mut Vec<Output>) {
-        if let Some(PeerMessage::Replication(Message::Handover(Handover::Pulled { grain, body, .. }))) = &message.0
+    fn received(&mut self, from: HostId, checked: Checked, out: &mut Vec<Output>) {
+        if let Some(message) = self.fences.refusal(&checked) {
+            return out.push(Output::Send { to: from, message });
+        }
+        let message = checked.into_message();
+        if let Some(PeerMessage::Replication(Message::Handover(Handover::Pulled { grain, body, .. }))) = &message
             && self.repairs.is_damaged(*grain)
             && let Some(name) = self.persistence.name_of(*grain)
         {
@@ -196,7 +205,7 @@ impl Cluster {
                 state: body.clone(),
             });
         }
-        match message.0 {
+        match message {
             Some(message) => self.inputs.push_back(protocols::Input::Received { from, message }),
             None => out.push(Output::Unsound { from }),
         }

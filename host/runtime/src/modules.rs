@@ -7,6 +7,7 @@ mod agreed;
 #[cfg(test)]
 mod agreed_tests;
 mod ancestry;
+mod constraints;
 mod departures;
 mod deploys;
 mod failed_upgrades;

@@ -8,7 +8,9 @@
 mod checks;
 mod cursors;
 mod doubts;
+mod duplicates;
 mod feed;
+mod fences;
 mod filling;
 mod fuzzing;
 mod gaps;
@@ -19,7 +21,7 @@ mod status;
 mod unique;
 mod upkeep;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -35,16 +37,18 @@ use granary_storage::{RowSource, StorageError};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
-use self::checks::Checks;
+use self::doubts::Attempts;
 pub use self::feed::FeedRequest;
 pub(crate) use self::feed::Tail;
+#[cfg(test)]
+pub(crate) use self::fences::{DrainRows, UpdateCheck};
 pub use self::fuzzing::fuzz_rows;
 pub(crate) use self::gaps::Gaps;
 pub use self::lookup::{Prepared, parse_lookup};
 pub(crate) use self::pages::{Read, Reading};
+use self::replicas::Installing;
 #[cfg(test)]
-pub(crate) use self::replicas::{AwaitChange, CountRows, ListChanges, ReadRecords, ScanIndex, SetChecked};
-use self::replicas::{Installing, register};
+pub(crate) use self::replicas::{AwaitChange, CountRows, ListChanges, ReadRecords, ScanIndex};
 use crate::local_host::{LocalHost, unreadable};
 
 /// Reads of this host's rows at a time. Each takes a thread that the loads of grains need too.
@@ -57,7 +61,9 @@ pub struct RowService {
     defined: Mutex<HashMap<GrainType, (ModuleHash, Revision)>>,
     topology: Mutex<Option<Arc<Topology>>>,
     installing: tokio::sync::Mutex<Installing>,
-    checks: Checks,
+    attempts: Attempts,
+    /// What this host's replicas were last told.
+    fences: tokio::sync::Mutex<Option<BTreeMap<GrainType, u64>>>,
     reads: Semaphore,
     /// Rings when a type's layout has changed.
     redefined: Notify,
@@ -72,7 +78,8 @@ impl RowService {
             defined: Mutex::default(),
             topology: Mutex::default(),
             installing: tokio::sync::Mutex::default(),
-            checks: Checks::default(),
+            attempts: Attempts::default(),
+            fences: tokio::sync::Mutex::default(),
             reads: Semaphore::new(READS),
             redefined: Notify::new(),
             queued: Arc::default(),
@@ -84,7 +91,8 @@ impl RowService {
     }
 
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
-        register(self, router);
+        replicas::register(self, router);
+        fences::register(self, router);
     }
 
     /// The current revision of a type that has a row.
@@ -171,7 +179,7 @@ impl RowFinder for RowService {
         Box::pin(async move { self.find_rival(&claimant, value, Instant::now() + timeout).await })
     }
 
-    fn is_checked(self: Arc<Self>, kind: GrainType, index: Index, timeout: Duration) -> Finding<bool> {
-        Box::pin(async move { self.was_checked(&kind, &index, Instant::now() + timeout).await })
+    fn has_check_begun(self: Arc<Self>, kind: GrainType, index: Index, timeout: Duration) -> Finding<bool> {
+        Box::pin(async move { self.is_closed(&kind, &index, Instant::now() + timeout).await })
     }
 }

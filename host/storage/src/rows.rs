@@ -28,7 +28,8 @@ use std::time::Instant;
 
 use granary_core::commit::Commit;
 use granary_core::id::{GrainName, GrainType, Lsn};
-use granary_protocol::rows::layout::Layout;
+use granary_protocol::rows::check::CheckState;
+use granary_protocol::rows::layout::{IndexId, Layout};
 use granary_protocol::rows::record::Update;
 
 use self::table::Writer;
@@ -114,6 +115,12 @@ impl LocalRows {
         !self.queue.lock().expect(UNPOISONED).is_empty()
     }
 
+    /// The position that has to be durable before a read sees all rows that were appended so far.
+    pub fn last_queued(&self) -> Lsn {
+        let queue = self.queue.lock().expect(UNPOISONED);
+        queue.iter().map(|(lsn, ..)| *lsn).max().unwrap_or_default()
+    }
+
     /// Whether there may be anything for [`LocalRows::work`] to do.
     pub fn is_in_use(&self) -> bool {
         self.is_in_use.load(Ordering::Relaxed)
@@ -122,6 +129,27 @@ impl LocalRows {
     /// The types that are defined, also by an earlier start.
     pub fn kinds(&self) -> Vec<GrainType> {
         self.layouts.read().expect(UNPOISONED).keys().cloned().collect()
+    }
+
+    /// The states of all unique indexes.
+    pub fn checks(&self) -> BTreeMap<(GrainType, IndexId), CheckState> {
+        let mut all = BTreeMap::new();
+        for (kind, table) in self.lock().tree.iter().flat_map(|tree| &tree.tables) {
+            let is_unique = |id| table.layout.index(id).is_some_and(|index| index.is_unique);
+            let unique = table.indexes.iter().filter(|index| is_unique(index.id));
+            all.extend(unique.map(|index| ((kind.clone(), index.id), index.check)));
+        }
+        all
+    }
+
+    /// The highest fence of each type with a unique index.
+    pub fn fences(&self) -> BTreeMap<GrainType, u64> {
+        let mut fences = BTreeMap::new();
+        for ((kind, _), check) in self.checks() {
+            let fence = fences.entry(kind).or_default();
+            *fence = check.fence.max(*fence);
+        }
+        fences
     }
 
     fn layout(&self, kind: &GrainType) -> Option<Arc<Layout>> {

@@ -1,10 +1,12 @@
-//! Rows on replicas: a quorum of which one replica is behind, and no quorum at all.
+//! Rows on replicas: a quorum of which one replica is behind, no quorum at all, and commits that come late.
 
 use granary_tests::indexes::feed::Table;
 use granary_tests::indexes::{Members, items, keys, texts};
 use granary_tests::query::ask;
-use granary_tests::{Cluster, Request};
+use granary_tests::{Cluster, Request, wait};
 use serde_json::json;
+
+use super::{noted, remove, until_awaited};
 
 #[test]
 fn a_replica_that_is_behind_is_not_believed_and_one_alone_is_incomplete() {
@@ -63,7 +65,7 @@ fn a_host_that_has_missed_the_removal_of_a_unique_index_does_not_vouch_for_it_af
     let members = Members::on(&cluster.hosts, "member");
     members.until_current(&members.deploy("member", "?allow_breaking=true"));
     for key in ["a", "b"] {
-        members.try_set(key, &json!([null, "red", 1, [], "same"])).expect(200);
+        members.try_set(key, &noted()).expect(200);
     }
     members.roll_back();
     cluster.hosts[2].start_again();
@@ -72,4 +74,66 @@ fn a_host_that_has_missed_the_removal_of_a_unique_index_does_not_vouch_for_it_af
     members.until_duplicate("by_note", &["a", "b"]);
     members.delete("b");
     members.until_complete();
+}
+
+/// Cuts a host off while it commits a new grain's row, which only its own replica can get. Returns the grain's key.
+fn strand_a_commit(cluster: &Cluster, at: usize) -> String {
+    let members = Members::deployed(&cluster.hosts, "member");
+    let is_there = |key: &String| {
+        members.call(key, "touch", json!([])).expect(200);
+        cluster.holder(&format!("member/{key}")) == at
+    };
+    let key = (0..1000).map(|number| format!("late-{number}")).find(is_there).unwrap();
+    // The next deploy would upgrade a grain that exists, and so end this activation.
+    members.delete(&key);
+    cluster.network.as_ref().unwrap().isolate(at);
+    let set = Request::new("POST", format!("/v1/grains/member/{key}/set")).header("granary-timeout", "1s");
+    let reply = cluster.hosts[at].client().send(&set.body(noted().to_string()));
+    assert_eq!(reply.json()["committed"], "unknown", "{}", reply.text());
+    key
+}
+
+#[test]
+fn a_commit_from_before_a_unique_index_does_not_take_effect_after_its_check() {
+    let cluster = Cluster::start_apart(4);
+    let (id, late) = (cluster.id(3), strand_a_commit(&cluster, 3));
+    let others = Members::on(&cluster.hosts[..3], "member");
+    remove(&cluster, &id);
+    others.deploy_second();
+    others.try_set("first", &noted()).expect(200);
+    others.until_complete();
+
+    cluster.network.as_ref().unwrap().heal();
+    cluster.settle();
+    let members = Members::on(&cluster.hosts, "member");
+    members.call(&late, "touch", json!([])).expect(200);
+    assert!(members.state(&late)["profile"].is_null());
+    members.until_complete();
+    assert_eq!(members.keys("by_note", json!({"equals": ["same"]})), ["first"]);
+}
+
+#[test]
+fn a_check_waits_for_a_replica_that_is_down_and_decides_its_commit() {
+    let mut cluster = Cluster::start_apart(3);
+    let (id, late) = (cluster.id(2), strand_a_commit(&cluster, 2));
+    cluster.hosts[2].kill();
+    cluster.network.as_ref().unwrap().heal();
+    cluster.settle();
+    let others = Members::on(&cluster.hosts, "member");
+    others.deploy_second();
+    others.try_set("first", &noted()).expect(200);
+    until_awaited(&others, &id);
+
+    cluster.hosts[2].start_again();
+    // The commit may win or lose, but not after the check.
+    let (members, lookup) = (Members::on(&cluster.hosts[..1], "member"), json!({"equals": ["same"]}));
+    let holders = wait::until("the check has a result", || {
+        let page = members.find("by_note", lookup.clone()).json();
+        let has_duplicates = page["missing"].to_string().contains("the same value");
+        (page["complete"] == true || has_duplicates).then_some(1 + usize::from(has_duplicates))
+    });
+    cluster.hosts[1].kill();
+    let members = Members::on(&cluster.hosts, "member");
+    members.call(&late, "touch", json!([])).expect(200);
+    assert_eq!(keys(&members.find("by_note", lookup).value()).len(), holders);
 }

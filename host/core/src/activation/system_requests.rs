@@ -5,7 +5,7 @@
 use super::{Activation, Now, Output, Running};
 use crate::api::{CallFailure, Code};
 use crate::message::{Caller, Request, RestsOn, Work};
-use crate::system::{Awake, Claimed, Encoding, Receipt, Resolution, SystemWork};
+use crate::system::{Awake, Claimed, Contest, Encoding, Receipt, Resolution, SystemWork};
 
 impl Activation {
     /// Answers a system request that needs neither a turn nor a commit, and returns whether it did. Such requests
@@ -15,9 +15,7 @@ impl Activation {
             return false;
         };
         if let SystemWork::ReadRow(contest) = &**work {
-            let reply = self.read_row(contest.as_ref()).map(|reply| Ok(reply.to_bytes()));
-            let answer = |reply| self.reply(now, Running::of(Some(request)), reply, RestsOn::State, 0, out);
-            return reply.map(answer).is_some();
+            return self.answer_row(now, request, contest.as_ref(), out);
         }
         let ledger = self.ledger(now);
         let reply = match &**work {
@@ -69,6 +67,7 @@ impl Activation {
             SystemWork::ReadTopic(topic, cursor) => ledger.read_topic(topic, *cursor).to_bytes(),
             SystemWork::Inspect(after) => (ledger.listing(*after), ledger.details(*after)).to_bytes(),
             SystemWork::Forget(_)
+            | SystemWork::Seal
             | SystemWork::ReadRow(_)
             | SystemWork::Resume(_)
             | SystemWork::Pull(_)
@@ -83,6 +82,12 @@ impl Activation {
         };
         self.reply(now, Running::of(Some(request)), Ok(reply), RestsOn::State, 0, out);
         true
+    }
+
+    fn answer_row(&mut self, now: Now, request: &Request, contest: Option<&Contest>, out: &mut Vec<Output>) -> bool {
+        let reply = self.read_row(contest).map(|reply| Ok(reply.to_bytes()));
+        let answer = |reply| self.reply(now, Running::of(Some(request)), reply, RestsOn::State, 0, out);
+        reply.map(answer).is_some()
     }
 
     /// Starts a system request that [`Activation::answer_system`] could not answer. Returns whether the activation is
@@ -144,6 +149,7 @@ impl Activation {
             SystemWork::Declare(declared) => ledger.declare(declared, exists).map(|is_kept| is_kept.to_bytes()),
             SystemWork::Resume(resume) => ledger.use_url(resume).map(|is_used| is_used.to_bytes()),
             SystemWork::Pull(pull) => Ok(ledger.pull(pull).to_bytes()),
+            SystemWork::Seal => Ok(exists.to_bytes()),
             // What a turn has left wanted is committed away before the next request begins.
             SystemWork::ListSockets(_)
             | SystemWork::ReadRow(_)
@@ -152,7 +158,7 @@ impl Activation {
             | SystemWork::Inspect(_)
             | SystemWork::ReadTopic(..) => unreachable!("these are always answered at once"),
         };
-        let commits = self.ledger(now).has_edits();
+        let commits = self.ledger(now).has_edits() || matches!(*work, SystemWork::Seal);
         match result {
             Ok(reply) if commits => self.record(now, running, reply, out),
             result => self.reply(now, running, result, RestsOn::State, 0, out),

@@ -41,8 +41,11 @@ pub struct Row {
     pub json: Option<Arc<str>>,
     /// The values that a turn has announced.
     pub wanted: Vec<UniqueValue>,
+    /// If the commit changes `json`, the version of the table of revisions whose unique indexes its host has respected.
+    /// It is a fencing token: replicas refuse the commit if a unique index may be newer.
+    pub table_version: Option<u64>,
 }
-fields!(Row: id, shape, chosen, json, wanted);
+fields!(Row: id, shape, chosen, json, wanted, table_version);
 
 /// Asks a grain whether it stands in the way of a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]

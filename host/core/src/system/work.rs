@@ -82,6 +82,8 @@ pub enum SystemWork {
     ListSockets(Claim),
     /// Replies with a [`RowReply`](super::RowReply).
     ReadRow(Option<Contest>),
+    /// Makes a commit, so that none of an earlier activation can take effect any more. Replies with whether the grain exists.
+    Seal,
 }
 
 /// What waits for a grain's upgrade: a queued task, or the first message of a batch.
@@ -333,6 +335,7 @@ impl Encoding for SystemWork {
             SystemWork::Pull(pull) => tagged(out, 20, pull),
             SystemWork::ListSockets(claim) => tagged(out, 21, claim),
             SystemWork::ReadRow(contest) => tagged(out, 22, contest),
+            SystemWork::Seal => out.push(23),
         }
     }
 
@@ -365,7 +368,8 @@ impl Encoding for SystemWork {
             20 => Encoding::take(reader).map(SystemWork::Pull),
             21 => Encoding::take(reader).map(SystemWork::ListSockets),
             22 => Encoding::take(reader).map(SystemWork::ReadRow),
-            _ => Err(reader.error("a system request from 0 to 22")),
+            23 => Ok(SystemWork::Seal),
+            _ => Err(reader.error("a system request from 0 to 23")),
         }
     }
 }

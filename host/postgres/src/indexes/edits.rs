@@ -33,6 +33,8 @@ pub(crate) struct Edits {
     entries: Vec<String>,
     wanted: Vec<String>,
     unique: Vec<String>,
+    /// For each append, the lowest [`Row::table_version`] among its commits.
+    pub(crate) table_versions: Vec<Option<i64>>,
 }
 
 /// What decides a grain's record.
@@ -46,12 +48,15 @@ impl Edits {
     /// Adds the row that an append leaves, unless it has no effect on it that the database cannot see by itself.
     pub(crate) fn note(&mut self, append: &Append, indexes: &Indexes) {
         let (mut last, mut is_needed, mut kind) = (None::<Edit>, false, None);
+        let mut table_version = None;
         for body in append.bodies() {
             let summary = Commit::summary(body).expect("this host has encoded the commit");
             let (module, is_gone) = (summary.module, summary.deletes || summary.vacates);
             let was_gone = last.as_ref().is_some_and(|last| !last.exists);
             let exists = if summary.is_system_only { !was_gone } else { !is_gone };
             let edit = row_edit(body, &summary);
+            let row = edit.iter().flatten().filter(|_| summary.copies.is_none());
+            table_version = row.filter_map(|row| row.table_version).chain(table_version).min();
             // The grain's state ends as it began, so the trigger does not notice that its memory is another one.
             let is_replaced = exists && (was_gone || summary.copies.is_some());
             is_needed |= edit.is_some() || (is_replaced && indexes.is_installed());
@@ -63,6 +68,7 @@ impl Edits {
         }
         if let Some((edit, kind)) = last.zip(kind).filter(|_| is_needed) {
             self.push(append.grain, &edit, indexes.layout(&kind).as_deref());
+            self.table_versions.push(table_version.map(u64::cast_signed));
         }
     }
 
@@ -95,7 +101,7 @@ impl Edits {
         self.ids.is_empty()
     }
 
-    /// In the order of the fields.
+    /// Those that appends and loads have in common, in the order of the fields.
     pub(crate) fn arguments(&self) -> [(&(dyn ToSql + Sync), Type); 10] {
         [
             (&self.ids, Type::BYTEA_ARRAY),
@@ -131,10 +137,14 @@ pub(super) fn entries(json: &str, layout: Option<&Layout>) -> (String, String) {
     };
     let (mut all, mut unique) = (vec![IndexId::PRIMARY.unique_value(&[])], Vec::new());
     for index in layout.iter().flat_map(|layout| &layout.indexes) {
-        unique.extend(index.unique_values(&row));
-        match index.values(&row) {
-            Ok(values) => all.extend(values.iter().map(|values| index.id.unique_value(&values.bytes))),
-            Err(_) => all.push(index.id.unique_value(&[END])),
+        let Ok(found) = index.values(&row) else {
+            all.push(index.id.unique_value(&[END]));
+            continue;
+        };
+        for values in found {
+            let entry = index.id.unique_value(&values.bytes);
+            unique.extend((index.is_unique && !values.has_null).then(|| entry.clone()));
+            all.push(entry);
         }
     }
     (literal(&all), literal(&unique))

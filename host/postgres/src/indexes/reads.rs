@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use granary_core::id::{GrainKey, GrainType, Revision};
+use granary_core::id::{GrainKey, GrainType};
+use granary_protocol::rows::check::{CheckState, CheckUpdate};
 use granary_protocol::rows::feed::{Changed, Position};
 use granary_protocol::rows::layout::{IndexId, Layout};
 use granary_protocol::rows::page::{Entry, Found, HostPage, Reason};
@@ -149,16 +150,18 @@ impl RowSource for Postgres {
         Ok((keys.collect::<Result<_, _>>()?, last.transpose()?))
     }
 
-    fn set_checked(
-        &self,
-        kind: &GrainType,
-        index: IndexId,
-        checked: Revision,
-        marks: &[u64],
-    ) -> Result<(), StorageError> {
-        let marks = ids(marks.iter().map(|mark| mark.cast_signed()).collect());
-        let more = vec![number(index.0.cast_signed()), number(checked.0.into()), marks];
-        self.ask(kind, "SELECT granary.set_checked($1, $2, $3, $4, $5)", |_| more)?;
+    fn update_check(&self, kind: &GrainType, index: IndexId, update: CheckUpdate) -> Result<(), StorageError> {
+        let (statement, more) = match update {
+            CheckUpdate::Begin { number, fence } => (
+                "SELECT granary.begin_check($1, $2, $3, $4, $5)",
+                vec![index.0, number, fence],
+            ),
+            // All hosts read the same state, so only a result can be news.
+            CheckUpdate::Learn(state) => ("SELECT granary.pass_check($1, $2, $3, $4)", vec![index.0, state.passed]),
+        };
+        self.ask(kind, statement, |_| {
+            more.iter().map(|it| number(it.cast_signed())).collect()
+        })?;
         Ok(())
     }
 }
@@ -201,14 +204,19 @@ fn found(row: &Row) -> Result<Found, Error> {
 fn index_state(row: &Row) -> Result<IndexState, Error> {
     let lacking: Vec<&[u8]> = row.get("o_lacking");
     let keys = lacking.iter().take(LACKING_KEYS).map(|key| rows::key(key));
-    let marks: Vec<i64> = row.get("o_unclaimed");
+    let check = row.get::<_, Option<Vec<i64>>>("o_check").unwrap_or_default();
+    let [begun, passed, fence] = <[i64; 3]>::try_from(check).unwrap_or_default().map(i64::cast_unsigned);
     Ok(IndexState {
         is_defined: true,
         is_built: row.get("o_is_built"),
         lacking: lacking.len() as u64,
         lacking_keys: keys.collect::<Result<_, _>>()?,
-        checked: row.get::<_, Option<i64>>("o_checked").map(|it| Revision(it as u32)),
-        unclaimed: marks.into_iter().map(i64::cast_unsigned).collect(),
+        check: CheckState {
+            begun,
+            passed,
+            fence,
+            is_marked: row.get("o_is_marked"),
+        },
     })
 }
 

@@ -30,7 +30,7 @@ END $$;
 
 -- Returns nothing if the type has no table.
 CREATE FUNCTION granary.index_state(p_kind text, p_since bigint, p_index bigint, p_lacking_limit bigint)
-RETURNS TABLE (o_tab bigint, o_is_built boolean, o_lacking bytea[], o_checked bigint, o_unclaimed bigint[])
+RETURNS TABLE (o_tab bigint, o_is_built boolean, o_lacking bytea[], o_check bigint[], o_is_marked boolean)
 LANGUAGE plpgsql STABLE {index_plans} AS $$
 BEGIN
     RETURN QUERY SELECT t.id,
@@ -38,9 +38,8 @@ BEGIN
             AND (p_index = 0 OR NOT EXISTS (SELECT FROM granary.index_sets(t.id) s WHERE p_index <> ALL (s))),
         granary.lacking(t.id, 0, p_lacking_limit)
             || CASE WHEN p_index <> 0 THEN granary.lacking(t.id, p_index, p_lacking_limit) END,
-        (SELECT i.checked FROM granary.row_indexes i WHERE i.tab = t.id AND i.id = p_index),
-        -- Any further marks take a further check.
-        ARRAY(SELECT u.mark FROM granary.row_unclaimed u WHERE u.tab = t.id AND u.id = p_index LIMIT 4096)
+        (SELECT ARRAY[i.begun, i.passed, t.fence] FROM granary.row_indexes i WHERE i.tab = t.id AND i.id = p_index),
+        EXISTS (SELECT FROM granary.row_unclaimed u WHERE u.tab = t.id AND u.id = p_index)
     FROM granary.row_tables t WHERE t.kind = p_kind AND t.since = p_since;
 END $$;
 
@@ -50,7 +49,7 @@ CREATE FUNCTION granary.scan_rows(
     p_with_rows boolean, p_bytes bigint, p_lacking_limit bigint
 ) RETURNS TABLE (
     o_entry bytea, o_key_at int, o_version bigint, o_is_wanted boolean, o_json bytea, o_shape bigint,
-    o_has_more boolean, o_is_built boolean, o_lacking bytea[], o_checked bigint, o_unclaimed bigint[]
+    o_has_more boolean, o_is_built boolean, o_lacking bytea[], o_check bigint[], o_is_marked boolean
 ) LANGUAGE plpgsql STABLE {index_plans} SET enable_sort = off AS $$
 DECLARE
     state record;
@@ -92,8 +91,8 @@ BEGIN
     o_has_more := one.entry IS NOT NULL;
     o_is_built := state.o_is_built;
     o_lacking := state.o_lacking;
-    o_checked := state.o_checked;
-    o_unclaimed := state.o_unclaimed;
+    o_check := state.o_check;
+    o_is_marked := state.o_is_marked;
     RETURN NEXT;
 END $$;
 
@@ -236,7 +235,7 @@ CREATE FUNCTION granary.count_rows(
     p_kind text, p_since bigint, p_module bigint, p_indexes bigint[], p_lacking_limit bigint
 ) RETURNS TABLE (
     o_index bigint, o_rows bigint, o_outdated bigint, o_unbuilt bigint, o_lacking_count bigint, o_is_built boolean,
-    o_lacking bytea[], o_checked bigint, o_unclaimed bigint[]
+    o_lacking bytea[], o_check bigint[], o_is_marked boolean
 ) LANGUAGE plpgsql STABLE SET jit = off SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
     t granary.row_tables;
@@ -265,6 +264,6 @@ BEGIN
                 SELECT FROM granary.row_entries WHERE entry > m.mark AND entry < m.mark || '\xff'::bytea OFFSET 0
             ) e
         ),
-        s.o_is_built, s.o_lacking, s.o_checked, s.o_unclaimed
+        s.o_is_built, s.o_lacking, s.o_check, s.o_is_marked
     FROM unloaded u, unnest(p_indexes) i, granary.index_state(p_kind, p_since, i, p_lacking_limit) s;
 END $$;

@@ -8,26 +8,38 @@ CREATE FUNCTION granary.is_unused(used_at timestamptz) RETURNS boolean LANGUAGE 
 AS $$ SELECT used_at < now() - interval '20 s' $$;
 
 -- Without its index, turns no longer claim a value, so an earlier check for duplicates says nothing.
-CREATE FUNCTION granary.forget_checks(p_kind text, p_kept bigint[]) RETURNS void LANGUAGE plpgsql {index_plans} AS $$
+CREATE FUNCTION granary.forget_checks(p_kind text, p_dropped bigint[]) RETURNS void LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     own bigint;
 BEGIN
     SELECT id INTO own FROM granary.row_tables WHERE kind = p_kind FOR UPDATE;
-    UPDATE granary.row_indexes SET checked = NULL WHERE tab = own AND id <> ALL (p_kept) AND checked IS NOT NULL;
+    UPDATE granary.row_indexes SET begun = 0, passed = 0 WHERE tab = own AND id = ANY (p_dropped) AND begun > 0;
 END $$;
 
--- Records a check that has found no duplicates, and removes the marks that were there before it. A mark that is locked
--- is being replaced.
-CREATE FUNCTION granary.set_checked(p_kind text, p_since bigint, p_index bigint, p_revision bigint, p_marks bigint[])
+-- Raises the table's fence, and removes an index's marks if the check is a new one.
+CREATE FUNCTION granary.begin_check(p_kind text, p_since bigint, p_index bigint, p_number bigint, p_fence bigint)
 RETURNS void LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
-    own bigint := (SELECT id FROM granary.row_tables WHERE kind = p_kind AND since = p_since);
+    t granary.row_tables;
+    is_new boolean;
 BEGIN
-    UPDATE granary.row_indexes SET checked = p_revision WHERE tab = own AND id = p_index;
-    DELETE FROM granary.row_unclaimed WHERE ctid = ANY (ARRAY(
-        SELECT ctid FROM granary.row_unclaimed WHERE tab = own AND id = p_index AND mark = ANY (p_marks)
-        FOR UPDATE SKIP LOCKED
-    ));
+    SELECT * INTO t FROM granary.row_tables WHERE kind = p_kind AND since = p_since FOR UPDATE;
+    UPDATE granary.row_indexes SET begun = p_number WHERE tab = t.id AND id = p_index AND begun < p_number;
+    is_new := FOUND;
+    IF is_new OR t.fence < p_fence THEN
+        -- Each commit is either visible to the check, or sees the fence and leaves a mark of its own.
+        PERFORM granary.raise_barrier();
+        UPDATE granary.row_tables SET fence = greatest(fence, p_fence) WHERE id = t.id;
+        DELETE FROM granary.row_unclaimed WHERE is_new AND tab = t.id AND id = p_index;
+    END IF;
+END $$;
+
+-- Records a check that has found no duplicates, unless it has been overtaken or forgotten.
+CREATE FUNCTION granary.pass_check(p_kind text, p_since bigint, p_index bigint, p_number bigint)
+RETURNS void LANGUAGE plpgsql {index_plans} AS $$
+BEGIN
+    UPDATE granary.row_indexes SET passed = p_number WHERE id = p_index AND begun = p_number
+        AND tab = (SELECT id FROM granary.row_tables WHERE kind = p_kind AND since = p_since);
 END $$;
 
 -- Notes that a host uses these indexes, and returns the locked table; NULL if the host should ask again later.

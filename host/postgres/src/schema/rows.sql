@@ -16,6 +16,8 @@ CREATE TABLE granary.row_tables (
     since bigint NOT NULL,
     -- The key after which the existing grains have yet to be read; NULL when all are.
     loaded_to bytea,
+    -- A new row is refused if its host had an earlier version of the table of revisions, which may lack a unique index.
+    fence bigint NOT NULL DEFAULT 0,
     -- When a host last said that the type has a row.
     used_at timestamptz NOT NULL DEFAULT now(),
     -- The host that loads or indexes rows, so that the others do not repeat its work.
@@ -37,18 +39,18 @@ CREATE TABLE granary.row_indexes (
     tab bigint NOT NULL,
     id bigint NOT NULL,
     used_at timestamptz NOT NULL DEFAULT now(),
-    -- The revision under which the index was found to have no duplicates.
-    checked bigint,
+    -- The highest check for duplicates that has begun, and the highest that has found none.
+    begun bigint NOT NULL DEFAULT 0,
+    passed bigint NOT NULL DEFAULT 0,
     PRIMARY KEY (tab, id)
 );
 
--- Marks the unique indexes that values have entered without a claim, until a check for duplicates has covered them.
+-- Marks the unique indexes that values have entered without a claim, until the next check for duplicates begins.
 -- Each connection has its own row, so commits do not wait for each other here.
 CREATE TABLE granary.row_unclaimed (
     tab bigint NOT NULL,
     id bigint NOT NULL,
     backend int NOT NULL,
-    mark bigint NOT NULL,
     PRIMARY KEY (tab, id, backend)
 );
 
@@ -133,9 +135,7 @@ END $$;
 
 CREATE FUNCTION granary.mark_unclaimed(p_tab bigint, p_indexes bigint[]) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO granary.row_unclaimed AS u
-    SELECT DISTINCT p_tab, i, pg_backend_pid(), pg_current_xact_id()::text::bigint FROM unnest(p_indexes) i
-    ON CONFLICT (tab, id, backend) DO UPDATE SET mark = excluded.mark WHERE u.mark <> excluded.mark;
+    INSERT INTO granary.row_unclaimed SELECT p_tab, i, pg_backend_pid() FROM unnest(p_indexes) i ON CONFLICT DO NOTHING;
 END $$;
 
 -- Stores the row of a locked grain. The same row a second time writes nothing. p_unique has those of p_entries that no
@@ -199,13 +199,13 @@ BEGIN
     END IF;
 END $$;
 
--- granary.append for a batch in which the grains p_edited change their rows. The last four arrays hold arrays as text,
--- because those differ in length.
+-- granary.append for a batch in which the grains p_edited change their rows. The arrays of text hold arrays, because
+-- those differ in length. p_table_versions is NULL where a row is only repeated.
 CREATE FUNCTION granary.append_rows(
     p_ids bytea[], p_hashes bytea[], p_seqs bigint[], p_revisions bigint[], p_states smallint[], p_dues bigint[],
     p_dead_letters boolean[], p_heads bytea[], p_chunks bytea[], p_ballots bigint[], p_prev_hashes bytea[],
     p_edited bytea[], p_versions bigint[], p_modules bigint[], p_contents smallint[], p_shapes bigint[],
-    p_jsons bytea[], p_indexes text[], p_entries text[], p_wanted text[], p_unique text[]
+    p_jsons bytea[], p_indexes text[], p_entries text[], p_wanted text[], p_unique text[], p_table_versions bigint[]
 ) RETURNS TABLE (o_id bytea, o_compact_bytes bigint) LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     accepted bytea[];
@@ -213,6 +213,16 @@ DECLARE
     t granary.row_tables;
     g granary.grains;
 BEGIN
+    IF (SELECT max(fence) FROM granary.row_tables) > ANY (p_table_versions) THEN
+        FOR i IN 1 .. cardinality(p_edited) LOOP
+            IF p_table_versions[i] < (
+                SELECT fence FROM granary.row_tables WHERE kind = (SELECT kind FROM granary.grains WHERE id = p_edited[i])
+            ) THEN
+                -- No grain has this ballot, so the activation ends as if another one had taken over.
+                p_ballots[array_position(p_ids, p_edited[i])] := -1;
+            END IF;
+        END LOOP;
+    END IF;
     PERFORM set_config('granary.edited', string_agg(encode(e, 'hex'), ' '), true) FROM unnest(p_edited) e;
     SELECT array_agg(a.o_id), array_agg(a.o_compact_bytes) INTO accepted, sizes FROM granary.append(
         p_ids, p_hashes, p_seqs, p_revisions, p_states, p_dues, p_dead_letters, p_heads, p_chunks, p_ballots,
@@ -227,6 +237,10 @@ BEGIN
         END IF;
         -- The load of a later table finds the row in the grain's state.
         CONTINUE WHEN t.id IS NULL;
+        -- The barrier cannot be passed before the grains are locked. The host repeats the batch.
+        IF p_table_versions[i] < t.fence THEN
+            RAISE serialization_failure USING MESSAGE = 'the check of a unique index has overtaken a commit';
+        END IF;
         PERFORM granary.put_row(
             t, g, p_versions[i], p_modules[i], p_contents[i], p_shapes[i], p_jsons[i], p_indexes[i]::bigint[],
             p_entries[i]::bytea[], p_wanted[i]::bytea[], p_unique[i]::bytea[]

@@ -1,8 +1,9 @@
 //! Inputs and outputs of a host's cluster machine: its only contact with the world.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Seq};
+use granary_core::id::{Ballot, GrainId, GrainName, GrainType, HostId, Lsn, Seq};
 use granary_core::message::Token;
 use serde::{Deserialize, Serialize};
 
@@ -49,7 +50,11 @@ pub enum ClusterRecord {
 
 /// A peer's message, or `None` if it is [unsound](super::soundness). A driver can check a large one on another thread.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Checked(pub(super) Option<PeerMessage>);
+pub struct Checked {
+    pub(super) message: Option<PeerMessage>,
+    /// For a commit with a new row, its type and its [`table_version`](granary_core::system::Row::table_version).
+    pub(super) new_row: Option<(GrainType, u64)>,
+}
 
 /// An event for the cluster machine. The driver draws each [`Token`], which names a later answer.
 #[derive(Clone, Debug, PartialEq)]
@@ -109,6 +114,8 @@ pub enum Input {
     Load(LoadReport),
     /// The cluster is at this format level.
     FormatLevel(FormatLevel),
+    /// Replaces the [fences](crate::rows::check) of all types.
+    RowFences(BTreeMap<GrainType, u64>),
     /// Open an activation of a grain; answered by [`Output::Opened`]. An earlier activation of the grain on this host
     /// is dropped.
     Open {

@@ -12,17 +12,25 @@ use crate::replication::messages::{Accepted, GrainState, Handover, Message, Payl
 impl Checked {
     /// Decodes and hashes the message's payload.
     pub fn new(message: PeerMessage) -> Checked {
-        Checked(is_sound(&message).then_some(message))
+        let mut new_row = None;
+        let is_sound = verify(&message, &mut |commit| {
+            let is_copy = matches!(commit.change, CommitChange::Whole { .. });
+            let version = commit.system.row().flatten().and_then(|row| row.table_version);
+            new_row = version.filter(|_| !is_copy).map(|it| (commit.grain.kind, it));
+        });
+        let message = is_sound.then_some(message);
+        Checked { message, new_row }
     }
 
     /// The message, if it is sound.
     pub fn into_message(self) -> Option<PeerMessage> {
-        self.0
+        self.message
     }
 }
 
-/// Whether all states and commits in a message match their descriptions, and so can be stored.
-pub fn is_sound(message: &PeerMessage) -> bool {
+/// Whether all states and commits in a message match their descriptions, and so can be stored. `visit` gets the
+/// commit of an Accept.
+fn verify(message: &PeerMessage, visit: &mut dyn FnMut(Commit)) -> bool {
     let PeerMessage::Replication(message) = message else {
         return true;
     };
@@ -37,7 +45,7 @@ pub fn is_sound(message: &PeerMessage) -> bool {
             ..
         } => match &proposal.payload {
             Payload::Same => true,
-            Payload::Delta(body) | Payload::Full(body) => names(*grain, &proposal.accepted(*ballot), body),
+            Payload::Delta(body) | Payload::Full(body) => verify_body(*grain, &proposal.accepted(*ballot), body, visit),
         },
         Message::Answer {
             answer:
@@ -68,6 +76,10 @@ fn is_state(grain: GrainId, state: &GrainState) -> bool {
 
 /// Whether a body is the commit that `accepted` describes, or the state after it.
 pub(super) fn names(grain: GrainId, accepted: &Accepted, body: &Body) -> bool {
+    verify_body(grain, accepted, body, &mut drop)
+}
+
+fn verify_body(grain: GrainId, accepted: &Accepted, body: &Body, visit: &mut dyn FnMut(Commit)) -> bool {
     if body.is_empty() || is_table(body) {
         return accepted.deleted == body.is_empty();
     }
@@ -83,7 +95,9 @@ pub(super) fn names(grain: GrainId, accepted: &Accepted, body: &Body) -> bool {
     let is_it = (commit.grain.id(), commit.seq, hash) == (grain, accepted.seq, accepted.hash);
     // Only a commit's own activation proposes it; a state may have been accepted by many.
     let is_own = is_whole || commit.ballot == accepted.ballot;
-    is_it && is_own && hash != NOTHING && commit.change.deletes() == accepted.deleted
+    let is_sound = is_it && is_own && hash != NOTHING && commit.change.deletes() == accepted.deleted;
+    visit(commit);
+    is_sound
 }
 
 #[cfg(test)]
@@ -93,6 +107,10 @@ mod tests {
     use crate::replication::messages::Proposal;
     use granary_core::commit::Delta;
     use granary_core::id::{GrainKey, GrainName, GrainType, Seq};
+
+    fn is_sound(message: &PeerMessage) -> bool {
+        Checked::new(message.clone()).into_message().is_some()
+    }
 
     fn accept(change: impl FnOnce(&mut Proposal, &mut Vec<u8>)) -> PeerMessage {
         let name = GrainName::new(GrainType::new("t").unwrap(), GrainKey::new("k").unwrap());

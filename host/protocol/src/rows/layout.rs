@@ -201,6 +201,17 @@ impl Index {
         let present = all.into_iter().flatten().filter(|values| !values.has_null);
         present.map(move |values| id.unique_value(&values.bytes))
     }
+
+    /// The unique values that need a claim when the row `new` replaces `old`.
+    pub fn new_values(
+        &self,
+        old: Option<&Members<'_>>,
+        new: &Members<'_>,
+    ) -> impl Iterator<Item = UniqueValue> + use<> {
+        let had = Vec::from_iter(old.into_iter().flat_map(|old| self.unique_values(old)));
+        self.unique_values(new)
+            .filter(move |value| had.binary_search(value).is_err())
+    }
 }
 
 impl Values {

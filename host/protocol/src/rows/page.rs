@@ -139,6 +139,8 @@ pub struct Page {
     pub open: Vec<GrainKey>,
     /// The grains that have announced that they want an entry's values.
     pub wanting: Vec<GrainKey>,
+    /// The grains whose row has an entry on some host, but not in a confirmed version.
+    pub disputed: Vec<GrainKey>,
     /// The entry after which the next page begins; `None` at the end of the range.
     pub bound: Option<Vec<u8>>,
 }
@@ -162,6 +164,7 @@ impl Page {
             rows: Vec::with_capacity(hosts.iter().map(|host| host.found.len()).max().unwrap_or(0)),
             open: Vec::new(),
             wanting: Vec::new(),
+            disputed: Vec::new(),
             bound: bound.cloned(),
         };
         let mut lists: Vec<_> = hosts.into_iter().map(|host| host.found.into_iter()).collect();
@@ -200,7 +203,12 @@ impl Page {
     /// Decides about one entry, which each of `group` is.
     fn decide(&mut self, kind: &GrainType, quorums: &Quorums<'_>, votes: &[Vote], group: &mut Vec<Found>) {
         let Some(key) = group[0].entry.key() else { return };
-        let id = match quorums.verdict(|| GrainName::new(kind.clone(), key.clone()), votes) {
+        let verdict = quorums.verdict(|| GrainName::new(kind.clone(), key.clone()), votes);
+        let mut held = group.iter().filter(|it| matches!(it.reason, Reason::Row(_))).peekable();
+        if held.peek().is_some() && !held.any(|it| verdict == Verdict::Confirmed(it.stamp.id)) {
+            self.disputed.push(key.clone());
+        }
+        let id = match verdict {
             Verdict::Confirmed(id) => id,
             Verdict::Absent => return,
             Verdict::Open => return self.open.push(key),

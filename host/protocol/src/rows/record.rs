@@ -204,15 +204,17 @@ impl Record {
     /// host did not know the index, or an upgrade brings the grain into it, so another grain may have the value too.
     pub fn unclaimed(&self, update: &Update, indexes: &[Index]) -> Vec<IndexId> {
         let mut unique = indexes.iter().filter(|index| index.is_unique).peekable();
-        let json = unique.peek().and(update.content.json());
+        // A copy skips the announcement. The replica that it comes from has seen the commit itself.
+        let json = unique.peek().and(update.content.json()).filter(|_| !update.is_copy);
         let changed = json.filter(|json| Some(*json) != self.content.json());
         let Some(new) = changed.and_then(|json| Members::of(json)) else {
             return Vec::new();
         };
         let old = self.content.json().and_then(|json| Members::of(json));
         let lacks_a_claim = |index: &&Index| {
-            let had = Vec::from_iter(old.iter().flat_map(|old| index.unique_values(old)));
-            (index.unique_values(&new)).any(|value| had.binary_search(&value).is_err() && !self.wanted.contains(&value))
+            index
+                .new_values(old.as_ref(), &new)
+                .any(|it| !self.wanted.contains(&it))
         };
         unique.filter(lacks_a_claim).map(|index| index.id).collect()
     }

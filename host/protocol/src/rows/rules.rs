@@ -19,6 +19,22 @@ pub(super) enum Rule {
     WholeSource,
     /// The feed starts a new scan when a host has left.
     Departure,
+    /// A check's number is above those of all earlier versions of the table of revisions.
+    VersionedChecks,
+    /// A host with a mark has the others doubt the last result too.
+    SharedMarks,
+    /// A check needs all members, not only the live ones.
+    #[cfg(test)]
+    AllMembers,
+    /// Replicas refuse new rows below their fence.
+    #[cfg(test)]
+    Fence,
+    /// A check seals the grains with a row that only a minority has.
+    #[cfg(test)]
+    SealDisputed,
+    /// A host marks an index that it has been without.
+    #[cfg(test)]
+    MarkReturned,
     /// A lookup takes the version that a quorum has, not the newest that it hears of.
     #[cfg(test)]
     Quorum,

@@ -80,6 +80,22 @@ impl Catalog {
         of_kind.map(|driver| driver.name().key.clone()).collect()
     }
 
+    /// Waits until the rows that a type's grains have written so far are durable. Later ones respect its current indexes.
+    pub async fn drain_rows(&self, kind: &GrainType) {
+        let mut in_flight = Vec::new();
+        for shard in 0..self.shard_count() {
+            for driver in self.shard_activations(shard) {
+                if driver.name().kind == *kind {
+                    in_flight.extend(driver.row_in_flight().await.map(|place| (driver, place)));
+                }
+                tokio::task::consume_budget().await;
+            }
+        }
+        for (driver, place) in in_flight {
+            driver.drain(place).await;
+        }
+    }
+
     /// How many grains are in memory.
     pub fn len(&self) -> usize {
         self.shards

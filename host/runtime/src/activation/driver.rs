@@ -17,6 +17,7 @@ mod status;
 mod tasks;
 
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -364,6 +365,7 @@ impl Driver {
                 Some(Job::Run(request)) if request.is_for_memory() => Box::pin(self.memory_work(request)).await,
                 Some(Job::Run(request)) => self.turn(request).await,
             }
+            self.grain.has_admitted_row.store(false, Ordering::Release);
             if Background::is_current_thread() {
                 // The next job may be a call's.
                 tokio::task::yield_now().await;

@@ -1,5 +1,6 @@
 //! A grain that is in memory, apart from its state: its name, and what its type and its host give it.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use granary_core::id::{GrainId, GrainName, Lsn, RequestId};
@@ -21,6 +22,8 @@ pub(crate) struct Grain {
     /// The way of the grain's commits to durability.
     pub(super) commits: CommitPath,
     pub(crate) parts: Arc<Parts>,
+    /// Whether the running job has a new row that it is going to commit without looking at the type's indexes again.
+    pub(super) has_admitted_row: AtomicBool,
     /// `None` for a call of a type without state.
     claimant: Option<Weak<dyn Claimant>>,
 }
@@ -50,6 +53,7 @@ impl Grain {
     ) -> Grain {
         Grain {
             claimant: Some(claimant),
+            has_admitted_row: AtomicBool::new(false),
             id: name.id(),
             revisions,
             commits: CommitPath::new(&parts, &name),
@@ -78,6 +82,7 @@ impl Grain {
         Grain {
             id,
             claimant: None,
+            has_admitted_row: AtomicBool::new(false),
             revisions,
             // It commits nothing.
             commits: CommitPath::Log,

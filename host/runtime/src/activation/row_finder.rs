@@ -31,6 +31,6 @@ pub trait RowFinder: Send + Sync {
     /// Checks once whether another grain has or wants a value that `claimant` has announced.
     fn rival(self: Arc<Self>, claimant: GrainName, value: UniqueValue, timeout: Duration) -> Finding<Option<Rival>>;
 
-    /// Whether a unique index has ever been found complete and without duplicates.
-    fn is_checked(self: Arc<Self>, kind: GrainType, index: Index, timeout: Duration) -> Finding<bool>;
+    /// Whether a [check](granary_protocol::rows::check) of a unique index has begun.
+    fn has_check_begun(self: Arc<Self>, kind: GrainType, index: Index, timeout: Duration) -> Finding<bool>;
 }

@@ -28,7 +28,7 @@ use super::{Deployment, Modules, Shared, TypeRevisions, deployment, tombstone};
 
 /// The pause between questions about unknown types. A deploy tells all hosts, so only one that is cut off meanwhile
 /// doesn't know. The same pause follows a failed try to make a type ready here.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+pub(super) const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// How far this host has followed the table of revisions that its cluster has agreed on.
 #[derive(Default)]
@@ -196,7 +196,7 @@ impl Shared {
 
     /// Asks the other hosts what is agreed on, unless this host knows enough or has asked less than `again` ago. A host
     /// alone has nobody to ask.
-    async fn ask(&self, again: Duration, is_enough: impl Fn(&Agreed) -> bool) -> Result<(), CallFailure> {
+    pub(super) async fn ask(&self, again: Duration, is_enough: impl Fn(&Agreed) -> bool) -> Result<(), CallFailure> {
         let Some(by) = self.agreement.get() else { return Ok(()) };
         if is_enough(&self.newest()) {
             return Ok(());

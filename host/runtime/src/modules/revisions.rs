@@ -144,6 +144,12 @@ impl TypeRevisions {
         self.current.read().expect("no panic under this lock").clone()
     }
 
+    /// The current revision, and a version of the agreed table in which it is current.
+    pub fn current_with_version(&self) -> (u64, Arc<Deployment>) {
+        let current = self.current.read().expect("no panic under this lock");
+        (self.version(), current.clone())
+    }
+
     /// The current revision, unless the type is deleted.
     pub fn deployed(&self) -> Result<Arc<Deployment>, CallFailure> {
         let current = Some(self.current()).filter(|current| !current.is_tombstone());
@@ -221,7 +227,7 @@ impl TypeRevisions {
     }
 
     /// The agreed table's version that the type has followed.
-    pub(super) fn version(&self) -> u64 {
+    pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
@@ -251,12 +257,13 @@ impl TypeRevisions {
     }
 
     /// Makes another revision current.
-    fn advance(&self, deployment: Arc<Deployment>) {
+    fn advance(&self, deployment: Arc<Deployment>, version: u64) {
         self.departures.note_durability(deployment.contract.durability);
         let revision = deployment.revision;
         let last = {
             let mut current = self.write();
             let last = std::mem::replace(&mut *current, deployment);
+            self.version.fetch_max(version, Ordering::AcqRel);
             self.show(&current);
             last
         };
@@ -273,7 +280,7 @@ impl TypeRevisions {
     pub(super) fn follow(&self, current: Arc<Deployment>, records: Vec<ModuleRecord>, version: u64) {
         *self.records() = records;
         if !Arc::ptr_eq(&current, &self.current()) {
-            self.advance(current);
+            self.advance(current, version);
         }
         self.awaited_ms.store(0, Ordering::Release);
         self.settle(version);

@@ -1,57 +1,140 @@
-//! What is known about the duplicates of a unique index.
+//! Why a unique index may have duplicates, and when this host checks it again.
 //!
-//! **Not here:** looking for them (`checks`).
+//! **Not here:** the check itself (`checks`).
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use granary_core::id::HostId;
+use granary_core::id::{GrainType, HostId, Revision};
+use granary_protocol::rows::check::Checks;
+use granary_protocol::rows::layout::{Index, IndexId};
 use granary_protocol::rows::page::PageRow;
-use granary_storage::IndexState;
+use granary_runtime::modules::Deployment;
+use tokio::sync::watch;
+use tokio::time::Instant;
 
-/// What some hosts say about the checks of a unique index.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Checked {
-    /// For each host, whether it knows of a check that has passed.
-    passed: Vec<bool>,
-    /// See [`IndexState::unclaimed`].
-    pub(super) marks: BTreeSet<u64>,
-}
+use super::RowService;
 
-impl Checked {
-    pub(super) fn of<'a>(states: impl Iterator<Item = &'a IndexState> + Clone) -> Checked {
-        Checked {
-            passed: states.clone().map(|it| it.checked.is_some()).collect(),
-            marks: states.flat_map(|it| it.unclaimed.iter().copied()).collect(),
-        }
-    }
-
-    pub(super) fn add(&mut self, other: Checked) {
-        self.passed.extend(other.passed);
-        self.marks.extend(other.marks);
-    }
-
-    /// Whether any check has passed.
-    pub(super) fn ever(&self) -> bool {
-        self.passed.contains(&true)
-    }
-
-    pub(super) fn is_known_to_all(&self) -> bool {
-        !self.passed.contains(&false)
-    }
-
-    /// Whether the result of a check is still true, provided that the hosts cover all slots.
-    pub(super) fn holds(&self) -> bool {
-        self.ever() && self.marks.is_empty()
-    }
-}
+/// After a check that has found duplicates, the next one waits this long, or this many times as long as it took.
+const REST: Duration = Duration::from_millis(500);
+const REST_FACTOR: u32 = 10;
+/// For how long after the beginning of a check callers wait for its result.
+pub(super) const CHECK_WAIT: Duration = Duration::from_secs(1);
 
 /// Why a unique index may have duplicates.
 #[derive(Clone, Debug)]
 pub(super) enum Doubt {
     Unchecked,
-    /// This host may still let its grains take values without a claim.
+    /// The check needs this host.
     Awaits(HostId),
     /// A row for each value that several grains had at the last check.
     Duplicates(Arc<[PageRow]>),
+}
+
+/// This host's last attempt for each index that has needed a check.
+#[derive(Debug, Default)]
+pub(super) struct Attempts(Mutex<HashMap<(GrainType, IndexId), watch::Sender<Attempt>>>);
+
+#[derive(Debug)]
+struct Attempt {
+    revision: Revision,
+    began: Instant,
+    /// When the next one may begin; `None` while this one runs.
+    next: Option<Instant>,
+    /// The number of the check that has passed. While the attempt runs, the doubt that the previous one has left.
+    outcome: Result<u64, Doubt>,
+}
+
+impl Attempts {
+    /// Follows an index's check. Returns a sender as well if the caller has to run it.
+    fn join(
+        &self,
+        deployment: &Deployment,
+        index: IndexId,
+    ) -> (watch::Receiver<Attempt>, Option<watch::Sender<Attempt>>) {
+        let (mut all, now) = (self.0.lock().expect("no panic under this lock"), Instant::now());
+        let (key, revision) = ((deployment.kind.clone(), index), deployment.revision);
+        let last = all.get(&key).filter(|last| last.borrow().revision == revision);
+        if let Some(last) = last.filter(|last| last.borrow().next.is_none_or(|next| now < next)) {
+            return (last.subscribe(), None);
+        }
+        let doubt = last.and_then(|last| last.borrow().outcome.clone().err());
+        let (sender, receiver) = watch::channel(Attempt {
+            revision,
+            began: now,
+            next: None,
+            outcome: Err(doubt.unwrap_or(Doubt::Unchecked)),
+        });
+        all.insert(key, sender.clone());
+        (receiver, Some(sender))
+    }
+
+    /// Forgets an index's duplicates, and lets its next check begin at once.
+    pub(super) fn expire(&self, kind: &GrainType, index: IndexId) {
+        let all = self.0.lock().expect("no panic under this lock");
+        let Some(attempt) = all.get(&(kind.clone(), index)) else {
+            return;
+        };
+        attempt.send_modify(|it| {
+            if matches!(it.outcome, Err(Doubt::Duplicates(_))) {
+                (it.next, it.outcome) = (it.next.map(|_| Instant::now()), Err(Doubt::Unchecked));
+            }
+        });
+    }
+
+    /// Forgets the indexes for which `is_current` is false.
+    pub(super) fn retain(&self, is_current: impl Fn(&GrainType, IndexId) -> bool) {
+        let mut all = self.0.lock().expect("no panic under this lock");
+        all.retain(|(kind, index), _| is_current(kind, *index));
+    }
+}
+
+impl RowService {
+    /// Returns `None` if a unique index is known to have no duplicates, from the checks that the caller has `seen` or from
+    /// one that ends by `until`.
+    pub(super) async fn doubt_uniqueness(
+        self: &Arc<Self>,
+        deployment: &Arc<Deployment>,
+        index: &Index,
+        seen: Checks,
+        until: Instant,
+    ) -> Option<Doubt> {
+        if seen.hold() {
+            return None;
+        }
+        loop {
+            let (mut progress, sender) = self.attempts.join(deployment, index.id);
+            let is_own = sender.is_some();
+            if let Some(sender) = sender {
+                // In a task of its own, because a large index takes longer than any one caller waits.
+                tokio::spawn(self.clone().attempt(deployment.clone(), index.clone(), seen, sender));
+            }
+            // A small index is checked at once. A large one must not hold up every lookup for as long as its check runs.
+            let wait = until.min(progress.borrow().began + CHECK_WAIT);
+            (tokio::time::timeout_at(wait, progress.wait_for(|attempt| attempt.next.is_some())).await).ok();
+            match &progress.borrow().outcome {
+                Ok(passed) if is_own || *passed >= seen.needed() => return None,
+                // It may have begun before the mark that the caller has seen.
+                Ok(_) => {}
+                Err(doubt) => return Some(doubt.clone()),
+            }
+        }
+    }
+
+    async fn attempt(
+        self: Arc<Self>,
+        deployment: Arc<Deployment>,
+        index: Index,
+        seen: Checks,
+        progress: watch::Sender<Attempt>,
+    ) {
+        let (began, outcome) = (Instant::now(), self.check(&deployment, &index, seen).await);
+        let rest = match outcome {
+            Ok(_) => Duration::ZERO,
+            Err(Doubt::Duplicates(_)) => REST.max(began.elapsed() * REST_FACTOR),
+            Err(_) => began.elapsed(),
+        };
+        progress.send_modify(|it| (it.next, it.outcome) = (Some(Instant::now() + rest), outcome));
+    }
 }

@@ -7,6 +7,7 @@ use granary_api::rows::{KeyedRow, Lookup, Page};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
 use granary_core::identity::User;
+use granary_protocol::rows::check::Checks;
 use granary_protocol::rows::key::{END, Kind, PRESENT, encode_prefix};
 use granary_protocol::rows::layout::{Field, Index, Members};
 use granary_protocol::rows::page::{PageRow, Range};
@@ -14,7 +15,6 @@ use granary_runtime::modules::Deployment;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::doubts::Checked;
 use super::filling::{Filling, MAX_ROWS};
 use super::gaps::{Audience, incomplete};
 use super::{Gaps, Reading, RowService, cursors};
@@ -170,14 +170,14 @@ impl RowService {
             waits_for_grains: !lookup.is_partial,
             deadline: now + timeout,
         };
-        let (mut filling, mut gaps, mut checked) = (Filling::new(lookup.limit), Gaps::default(), Checked::default());
+        let (mut filling, mut gaps, mut checks) = (Filling::new(lookup.limit), Gaps::default(), Checks::default());
         loop {
             let mut read = self.page(&reading).await?;
             read.page.truncate(filling.room);
             let shown = read.page.rows.into_iter().filter_map(|row| lookup.shown(row));
             filling.add(shown.collect(), read.page.bound);
             gaps.add(read.gaps);
-            checked.add(read.checked);
+            checks.add(read.checks);
             match filling.next_round(now.elapsed() < timeout / 2) {
                 Some((bound, entries)) if gaps.is_empty() || lookup.is_partial => {
                     (reading.range, reading.limit) = (reading.range.after(bound), entries);
@@ -194,7 +194,7 @@ impl RowService {
             }
         } else if lookup.index.is_unique {
             let doubt = self
-                .doubt_uniqueness(&lookup.deployment, &lookup.index, &checked, reading.wait_until)
+                .doubt_uniqueness(&lookup.deployment, &lookup.index, checks, reading.wait_until)
                 .await;
             missing.extend(doubt.map(|doubt| audience.duplicates(kind, &doubt)));
         }

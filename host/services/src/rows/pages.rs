@@ -9,6 +9,7 @@ use granary_core::api::CallFailure;
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::system::{Contest, RowReply, SystemWork};
+use granary_protocol::rows::check::Checks;
 use granary_protocol::rows::layout::Index;
 use granary_protocol::rows::page::{Page, Range};
 use granary_protocol::rows::quorums::{Quorums, Verdict, Vote};
@@ -16,14 +17,13 @@ use granary_protocol::rows::record::Content;
 use granary_storage::{Held, Scan, Scanned};
 use tokio::time::Instant;
 
-use super::doubts::Checked;
 use super::replicas::{Reach, ReadRecords, Round, ScanIndex};
 use super::{Gaps, RowService};
 
 /// The pauses while a lookup waits for an index to become complete.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
 /// Grains that one lookup asks at a time.
-const GRAINS_AT_ONCE: usize = 16;
+pub(super) const GRAINS_AT_ONCE: usize = 16;
 
 /// What to read, and for how long.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ pub(crate) struct Reading {
 pub(crate) struct Read {
     pub(crate) page: Page,
     pub(crate) gaps: Gaps,
-    pub(super) checked: Checked,
+    pub(super) checks: Checks,
     pub(crate) holders: usize,
 }
 
@@ -62,11 +62,6 @@ impl RowService {
             let lacking = contents.iter().filter(|(_, it)| it.values(&reading.index).is_none());
             read.gaps.lacking_keys.extend(lacking.map(|(key, _)| key.clone()));
             read.gaps.lacking = read.gaps.lacking.max(read.gaps.lacking_keys.len() as u64);
-            if reading.index.is_unique {
-                // A row may have been confirmed by a host that the first round did not ask, and only that has its mark.
-                let state = self.index_state(&reading.kind, &reading.index, Instant::now(), reading.deadline);
-                read.checked.add(state.await?.checked);
-            }
         }
         Ok(read)
     }
@@ -97,7 +92,7 @@ impl RowService {
             let is_done = gaps.is_covered() && (gaps.lacking == 0 || !reading.waits_for_grains);
             let pause = backoff.advance();
             if is_done || Instant::now() + pause >= reading.wait_until.min(reading.deadline) {
-                let checked = Checked::of(round.answers.iter().map(|it| &it.index));
+                let checks = Checks::of(round.answers.iter().map(|it| it.index.check));
                 let pages = std::mem::take(&mut round.answers)
                     .into_iter()
                     .map(|it| it.page)
@@ -105,7 +100,7 @@ impl RowService {
                 return Ok(Read {
                     page: Page::merge(&reading.kind, &reading.range, &round.quorums(), pages),
                     gaps,
-                    checked,
+                    checks,
                     holders: round.topology.holders.len(),
                 });
             }

@@ -8,10 +8,11 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use granary_cluster::{Handler, Router, Rpc, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainType, HostId, Revision};
+use granary_core::id::{GrainKey, GrainType, HostId};
 use granary_protocol::configuration::config::ConfigNumber;
 use granary_protocol::rows::feed::{Changed, Position};
 use granary_protocol::rows::layout::IndexId;
+use granary_protocol::rows::page::Range;
 use granary_protocol::rows::quorums::{Quorums, Standing, Topology};
 use granary_protocol::slot::Slot;
 use granary_storage::{Held, RowSource, Scan, Scanned, StorageError, TableStatus};
@@ -33,6 +34,18 @@ const STORE_POLL: Duration = Duration::from_millis(100);
 pub(crate) struct ScanIndex(pub(super) Scan);
 rpc!(ScanIndex => (Standing, Scanned), Services(33, 34), since V7);
 
+impl ScanIndex {
+    pub(super) fn without_rows(kind: &GrainType, index: IndexId, range: Range, limit: usize) -> ScanIndex {
+        ScanIndex(Scan {
+            kind: kind.clone(),
+            index,
+            range,
+            limit,
+            with_rows: false,
+        })
+    }
+}
+
 /// With whether the rows are wanted.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReadRecords(pub(super) GrainType, pub(super) Vec<GrainKey>, pub(super) bool);
@@ -51,23 +64,12 @@ rpc!(AwaitChange => (), Services(36, 37), since V7);
 pub(crate) struct CountRows(pub(super) GrainType);
 rpc!(CountRows => (Standing, Option<TableStatus>), Services(37, 38), since V7);
 
-/// With the marks of all hosts that the check has covered.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct SetChecked(
-    pub(super) GrainType,
-    pub(super) IndexId,
-    pub(super) Revision,
-    pub(super) Vec<u64>,
-);
-rpc!(SetChecked => (Standing, ()), Services(38, 39), since V7);
-
 pub(super) fn register(service: &Arc<RowService>, router: &mut Router) {
     router.add::<AwaitChange>(service);
     router.add::<CountRows>(service);
     router.add::<ListChanges>(service);
     router.add::<ReadRecords>(service);
     router.add::<ScanIndex>(service);
-    router.add::<SetChecked>(service);
 }
 
 /// The slots that this host was last seen taking over, and when.
@@ -216,7 +218,7 @@ impl RowService {
     }
 
     /// Reads this host's rows, and says for which slots the result counts.
-    async fn answer<T: Send + 'static>(
+    pub(super) async fn answer<T: Send + 'static>(
         self: &Arc<Self>,
         kind: &GrainType,
         read: impl FnOnce(&dyn RowSource, &GrainType) -> Result<T, StorageError> + Send + 'static,
@@ -282,19 +284,6 @@ impl Handler<ListChanges> for RowService {
 impl Handler<CountRows> for RowService {
     async fn handle(self: &Arc<Self>, _: HostId, CountRows(kind): CountRows) -> RpcResult<CountRows> {
         self.answer(&kind, |source, kind| source.status(kind)).await
-    }
-}
-
-impl Handler<SetChecked> for RowService {
-    async fn handle(
-        self: &Arc<Self>,
-        _: HostId,
-        SetChecked(kind, index, checked, marks): SetChecked,
-    ) -> RpcResult<SetChecked> {
-        self.answer(&kind, move |source, kind| {
-            source.set_checked(kind, index, checked, &marks)
-        })
-        .await
     }
 }
 

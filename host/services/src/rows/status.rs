@@ -11,8 +11,7 @@ use granary_storage::TableStatus;
 use tokio::time::Instant;
 
 use super::RowService;
-use super::checks::CHECK_WAIT;
-use super::doubts::Doubt;
+use super::doubts::{CHECK_WAIT, Doubt};
 use super::gaps::{Audience, incomplete};
 use super::replicas::{CountRows, Reach};
 use crate::local_host::RPC_TIMEOUT;
@@ -31,7 +30,7 @@ impl RowService {
             let until = Instant::now() + CHECK_WAIT;
             if index.is_unique
                 && missing.is_empty()
-                && let Some(mut doubt) = self.doubt_uniqueness(&deployment, index, &read.checked, until).await
+                && let Some(mut doubt) = self.doubt_uniqueness(&deployment, index, read.checks, until).await
             {
                 if let Doubt::Duplicates(rows) = &doubt {
                     duplicates = self.remaining_duplicates(kind, index, rows).await?;

@@ -11,6 +11,7 @@ use granary_runtime::activation::Rival;
 use tokio::time::Instant;
 
 use super::gaps::{Audience, incomplete};
+use super::pages::no_entries;
 use super::{Reading, RowService};
 use crate::local_host::RPC_TIMEOUT;
 
@@ -43,12 +44,12 @@ impl RowService {
             if let Some(holder) = holders.find(|key| *key != claimant.key) {
                 return Ok(Some(Rival::Holder(holder)));
             }
-            // Any grain that a new index lacks may have the value. Once it is checked, such a grain has to claim too.
+            // Any grain that a new index lacks may have the value. Once its check has begun, such a grain has to claim too.
             let lacks_others = read.gaps.lacking > u64::from(read.gaps.lacking_keys.contains(&claimant.key));
             if !read.gaps.is_covered() {
                 return Err(incomplete(&read.gaps.missing(kind, Audience::User)));
             }
-            if lacks_others && !read.checked.ever() {
+            if lacks_others && !read.checks.has_begun() {
                 let detail = format!(
                     "a new unique index takes no values until all grains are upgraded (see `granary indexes {kind}`)"
                 );
@@ -81,17 +82,19 @@ impl RowService {
         }
     }
 
-    /// See [`RowFinder::is_checked`](granary_runtime::activation::RowFinder::is_checked).
-    pub(super) async fn was_checked(
+    /// See [`RowFinder::has_check_begun`](granary_runtime::activation::RowFinder::has_check_begun).
+    pub(super) async fn is_closed(
         self: &Arc<Self>,
         kind: &GrainType,
         index: &Index,
         deadline: Instant,
     ) -> Result<bool, CallFailure> {
-        let read = self.index_state(kind, index, Instant::now(), deadline).await?;
+        let mut reading = reading(kind, index, &[], deadline);
+        (reading.range, reading.wait_until) = (no_entries(), Instant::now());
+        let read = self.scan(&reading).await?;
         match read.gaps.lacks_hosts {
             true => Err(incomplete(&read.gaps.missing(kind, Audience::User))),
-            false => Ok(read.checked.ever()),
+            false => Ok(read.checks.has_begun()),
         }
     }
 }

@@ -43,7 +43,7 @@ struct Settling {
 impl RowService {
     /// Runs until the task is dropped.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.build(), self.settle(), self.refresh());
+        tokio::join!(self.build(), self.settle(), self.refresh(), self.share_checks());
     }
 
     fn with_rows(&self) -> Vec<Arc<Deployment>> {
@@ -171,7 +171,7 @@ impl RowService {
                 *after = next;
             }
             let has_index = |it: &Deployment, id| it.contract.indexes().any(|(_, index)| index.id == id);
-            self.checks
+            self.attempts
                 .retain(|kind, id| all.iter().any(|it| it.kind == *kind && has_index(it, id)));
             if !has_more {
                 tokio::time::timeout(if all.is_empty() { INTERVAL } else { WRITE_INTERVAL }, redefined)

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use granary_base::clock::wall_millis;
-use granary_core::id::{GrainKey, GrainType, Revision};
+use granary_core::id::{GrainKey, GrainType};
+use granary_protocol::rows::check::CheckUpdate;
 use granary_protocol::rows::feed::{Changed, Position};
 use granary_protocol::rows::layout::{IndexId, Layout};
 use granary_protocol::rows::page::{Entry, Found, HostPage, Reason};
@@ -175,17 +176,16 @@ impl RowSource for LocalRows {
         Ok(self.view(kind, read).unwrap_or_default())
     }
 
-    fn set_checked(&self, kind: &GrainType, id: IndexId, checked: Revision, marks: &[u64]) -> Result<(), StorageError> {
+    fn update_check(&self, kind: &GrainType, id: IndexId, update: CheckUpdate) -> Result<(), StorageError> {
         self.with_tree(|tree| {
             let Some(mut writer) = Writer::new(tree, kind) else {
                 return Ok(());
             };
-            if let Some(index) = writer.table.indexes.iter_mut().find(|index| index.id == id) {
-                index.checked = Some(checked);
-                index.unclaimed.take_if(|mark| marks.contains(mark));
+            match writer.table.indexes.iter_mut().find(|index| index.id == id) {
+                Some(index) if index.check.after(update) != index.check => index.check = index.check.after(update),
+                _ => return Ok(()),
             }
             writer.commit()?;
-            // A mark that came back after a crash would cost another check.
             tree.sync()
         });
         Ok(())
@@ -218,8 +218,7 @@ fn state(view: &View, table: &Table, index: &IndexTable) -> Result<IndexState, T
         is_built: table.loaded == Progress::Done && index.built == Progress::Done,
         lacking: index.lacking,
         lacking_keys,
-        checked: index.checked,
-        unclaimed: Vec::from_iter(index.unclaimed),
+        check: index.check,
     })
 }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use granary_core::id::{GrainKey, GrainType, Revision};
+use granary_core::id::{GrainKey, GrainType};
+use granary_protocol::rows::check::{CheckState, CheckUpdate};
 use granary_protocol::rows::feed::{Changed, Position};
 use granary_protocol::rows::layout::{IndexId, Layout};
 use granary_protocol::rows::page::{HostPage, Range};
@@ -55,15 +56,9 @@ pub trait RowSource: Send + Sync {
         after: Option<&GrainKey>,
     ) -> Result<(Vec<GrainKey>, Option<GrainKey>), StorageError>;
 
-    /// Records under which revision a unique index was found to have no duplicates. This lasts until the index is dropped.
-    /// It also removes these [marks](IndexState::unclaimed), which must have been read before the check began.
-    fn set_checked(
-        &self,
-        kind: &GrainType,
-        index: IndexId,
-        checked: Revision,
-        marks: &[u64],
-    ) -> Result<(), StorageError>;
+    /// Durably changes a unique index's [`CheckState`], which lasts until the index is dropped. A shared store also
+    /// enforces the fence.
+    fn update_check(&self, kind: &GrainType, index: IndexId, update: CheckUpdate) -> Result<(), StorageError>;
 }
 
 /// A request for entries.
@@ -99,11 +94,8 @@ pub struct IndexState {
     pub lacking: u64,
     /// Some of those grains.
     pub lacking_keys: Vec<GrainKey>,
-    /// See [`RowSource::set_checked`].
-    pub checked: Option<Revision>,
-    /// Not empty if values have entered a unique index without a claim, and no check has covered them. Each further one
-    /// replaces a mark or adds one, so a check that has already begun cannot remove them all.
-    pub unclaimed: Vec<u64>,
+    /// The default unless the index is unique.
+    pub check: CheckState,
 }
 
 /// A grain's record, for a vote.

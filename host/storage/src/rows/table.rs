@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use granary_base::clock::wall_millis;
 use granary_core::id::{GrainKey, GrainType, Lsn};
+use granary_protocol::rows::check::CheckState;
 use granary_protocol::rows::layout::{Index, IndexId, Layout};
 use granary_protocol::rows::page::{Entry, Reason};
-use granary_protocol::rows::record::{Content, Entries, Record, Stamp, Update, module_tag};
+use granary_protocol::rows::record::{Content, Entries, Record, Stamp, Update};
 
 use super::tree::{
     Batch, Change, IndexTable, Part, Progress, Slot, Table, Tree, TreeError, View, change_key, key, random,
@@ -51,13 +52,8 @@ pub(super) fn define(tree: &mut Tree, kind: &GrainType, layout: Option<&Arc<Layo
         let ids = [IndexId::PRIMARY]
             .into_iter()
             .chain(layout.indexes.iter().map(|it| it.id));
-        let mark = random()?;
         let index = |id| {
             let is_unique = layout.index(id).is_some_and(|index| index.is_unique);
-            let modules = |table: &Arc<Table>| {
-                let all = table.modules.keys().copied().chain([module_tag(table.layout.module)]);
-                all.filter(|it| *it != module_tag(layout.module)).collect()
-            };
             let found = table.indexes.iter().find(|index| index.id == id).cloned();
             found.unwrap_or_else(|| IndexTable {
                 id,
@@ -66,10 +62,11 @@ pub(super) fn define(tree: &mut Tree, kind: &GrainType, layout: Option<&Arc<Layo
                 built: kept.map_or(Progress::Done, |_| Progress::After(None)),
                 built_rows: 0,
                 lacking: 0,
-                checked: None,
-                // This overrules a host that has missed that the index was dropped and added again.
-                unclaimed: (is_unique && had_a_table).then_some(mark),
-                earlier_modules: kept.filter(|_| is_unique).map(modules).unwrap_or_default(),
+                check: CheckState {
+                    // This overrules a host that has missed that the index was dropped and added again.
+                    is_marked: is_unique && had_a_table,
+                    ..CheckState::default()
+                },
             })
         };
         table.indexes = ids.map(index).collect();
@@ -155,7 +152,7 @@ impl<'a> Writer<'a> {
         for (lsn, update) in updates.into_iter().filter(|(lsn, _)| *lsn > old.lsn) {
             // Until the load reaches a grain, there is no telling which values it had.
             if new.record.exists || self.table.loaded.includes(grain) {
-                self.mark_unclaimed(&new.record, &update)?;
+                self.mark_unclaimed(&new.record, &update);
             }
             is_news |= new.record.apply(update);
             new.lsn = lsn;
@@ -164,16 +161,11 @@ impl<'a> Writer<'a> {
     }
 
     /// Has a unique index checked again if a commit brings a value into it without a claim.
-    fn mark_unclaimed(&mut self, record: &Record, update: &Update) -> Result<(), TreeError> {
+    fn mark_unclaimed(&mut self, record: &Record, update: &Update) {
         let ids = record.unclaimed(update, &self.table.layout.indexes);
-        for index in self.table.indexes.iter_mut().filter(|index| ids.contains(&index.id)) {
-            // A copy skips the announcement, so it counts only if it may be from before the index. That is how a commit
-            // wins which only one replica had during the check.
-            if !update.is_copy || index.earlier_modules.contains(&module_tag(update.module)) {
-                index.unclaimed = Some(random()?);
-            }
+        for index in &mut self.table.indexes {
+            index.check.is_marked |= ids.contains(&index.id);
         }
-        Ok(())
     }
 
     /// Replaces a grain's slot. The default stands for none.

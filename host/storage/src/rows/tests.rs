@@ -92,7 +92,7 @@ impl World {
             shape: 1,
             chosen,
             json,
-            wanted: Vec::new(),
+            ..Row::default()
         };
         let mut commit = write(&grain(key), self.heads.get(key), 0, self.version);
         let edits = vec![Edit::Row(Some(Arc::new(row)))];

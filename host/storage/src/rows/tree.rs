@@ -24,7 +24,8 @@ use std::{fs, ops};
 
 use fjall::config::{CompressionPolicy, PartitioningPolicy, PinningPolicy};
 use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode, Readable};
-use granary_core::id::{GrainKey, GrainType, Lsn, Revision};
+use granary_core::id::{GrainKey, GrainType, Lsn};
+use granary_protocol::rows::check::CheckState;
 use granary_protocol::rows::layout::{IndexId, Layout};
 use granary_protocol::rows::record::Record;
 use serde::de::DeserializeOwned;
@@ -34,7 +35,7 @@ pub(super) const ROWS_DIR: &str = "rows";
 const CURRENT: &str = "current";
 const SYNCS: &str = "syncs";
 /// A tree of another format is not migrated, but rebuilt.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 /// With the memtables, this is all the memory that the tree takes, however many rows it has.
 const CACHE_BYTES: u64 = 32 << 20;
 const MEMTABLE_BYTES: u64 = 16 << 20;
@@ -107,11 +108,7 @@ pub(super) struct IndexTable {
     pub(super) built: Progress,
     pub(super) built_rows: u64,
     pub(super) lacking: u64,
-    pub(super) checked: Option<Revision>,
-    /// See [`IndexState::unclaimed`](super::source::IndexState::unclaimed).
-    pub(super) unclaimed: Option<u64>,
-    /// The other modules that grains ran when a unique index was added.
-    pub(super) earlier_modules: BTreeSet<[u8; 8]>,
+    pub(super) check: CheckState,
 }
 
 /// How far a pass over a type's keys has come.

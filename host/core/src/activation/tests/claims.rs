@@ -23,6 +23,7 @@ fn row(json: &str) -> Row {
     Row {
         shape: 1,
         json: Some(json.into()),
+        table_version: Some(1),
         ..Row::default()
     }
 }
@@ -335,4 +336,20 @@ fn a_deletion_leaves_a_vacancy_while_a_row_is_in_flight() {
     let mut grain = Grain::with_row(Durability::Committed);
     grain.send(2, Work::Delete);
     grain.expect(&["Deletion"]);
+}
+
+#[test]
+fn a_seal_commits_and_no_fence_takes_a_repeated_row_for_a_new_one() {
+    let mut grain = Grain::with_row(Durability::Committed);
+    let version = |grain: &Grain| grain.stored.system.row().unwrap().table_version;
+    assert_eq!(version(&grain), Some(1));
+    grain.restart();
+    grain.send(2, Work::System(SystemWork::Seal.into()));
+    grain.expect(&["SystemOnly: old"]);
+    assert_eq!(version(&grain), None);
+    grain.call(3);
+    grain.end_with("new");
+    grain.call(4);
+    grain.want(&["a"]);
+    assert_eq!(version(&grain), None);
 }

@@ -48,6 +48,7 @@ impl Ledger {
         if let Some(old) = self.row().filter(|_| self.has_wanted() || !self.has_written_row) {
             let row = Row {
                 wanted: Vec::new(),
+                table_version: None,
                 ..Row::clone(old)
             };
             self.set_row((!is_vacant).then_some(row), false);
@@ -59,7 +60,12 @@ impl Ledger {
     pub(crate) fn announce(&mut self, wanted: Vec<UniqueValue>) -> Box<EffectsChange> {
         let old = self.row().map(|row| Row::clone(row)).unwrap_or_default();
         let id = self.rng.draw();
-        let edit = Edit::Row(Some(Arc::new(Row { id, wanted, ..old })));
+        let edit = Edit::Row(Some(Arc::new(Row {
+            id,
+            wanted,
+            table_version: None,
+            ..old
+        })));
         self.has_written_row = true;
         let wall_ms = self.wall_ms;
         let state = self.state_mut();

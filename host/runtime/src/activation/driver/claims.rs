@@ -1,6 +1,8 @@
 //! Connects a grain's jobs with its activation, for its row and its claims on unique values.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use granary_core::activation::Input;
 use granary_core::api::CallFailure;
@@ -13,7 +15,33 @@ use crate::activation::jobs::row;
 use crate::activation::jobs::upgrade::UpgradeOutcome;
 use crate::activation::resident_instance::ResidentInstance;
 
+/// How often a drain looks at an activation.
+const DRAIN_POLL: Duration = Duration::from_millis(1);
+
 impl Driver {
+    /// The position of the commit that has all rows which were admitted so far, unless it is durable.
+    pub(in crate::activation) async fn row_in_flight(&self) -> Option<Lsn> {
+        while self.grain.has_admitted_row.load(Ordering::SeqCst) {
+            tokio::time::sleep(DRAIN_POLL).await;
+        }
+        Some(self.horizon()).filter(|place| self.is_in_flight(*place))
+    }
+
+    /// Waits until a commit is durable, or the activation has ended.
+    pub(in crate::activation) async fn drain(&self, place: Lsn) {
+        while self.is_in_flight(place) {
+            tokio::time::sleep(DRAIN_POLL).await;
+        }
+    }
+
+    fn is_in_flight(&self, place: Lsn) -> bool {
+        let has_ended = self
+            .replicas()
+            .map(|it| it.status())
+            .is_some_and(|it| it.is_over || it.is_gone);
+        !has_ended && place > self.grain.commits.durable(&self.grain.parts)
+    }
+
     /// Adds the row of an upgrade's new memory. The upgrade fails if there can be none.
     pub(super) async fn with_row(&self, outcome: UpgradeOutcome) -> (UpgradeOutcome, Option<Row>) {
         let UpgradeOutcome::Done(mut resident, delta) = outcome else {

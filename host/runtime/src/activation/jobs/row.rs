@@ -2,6 +2,7 @@
 //!
 //! **Not here:** when a commit carries the row (the machine), and indexing it (`granary_storage`).
 
+mod admission;
 mod claims;
 mod functions;
 mod trial;
@@ -16,6 +17,7 @@ use granary_core::system::{ROW_LIMIT, Row, TurnEffects, UniqueValue};
 use granary_protocol::rows::layout::{Index, IndexId, Members};
 use granary_schema::description::{Contract, RowContract};
 
+use self::admission::admit;
 pub(super) use self::claims::Claimer;
 pub(super) use self::functions::{ROWS_TYPE, function};
 pub use self::trial::{TriedValues, WantedValue, wanted_values};
@@ -38,13 +40,11 @@ pub(super) async fn after_turn(
     let old = effects.committed_row().cloned();
     let result = async {
         let row = evaluate(&grain.parts, (&grain.name, id), resident, old.as_deref()).await?;
-        // The current revision's indexes count, whichever one the grain runs.
-        let values = new_values(&grain.revisions.current().contract, old.as_deref(), row.as_ref(), &[]);
-        claimer.claim(grain, values).await.map(|()| row)
+        admit(grain, claimer, (old.as_deref(), row), false).await
     };
     match result.await {
         Ok(row) => {
-            effects.row = row.map(|row| with_chosen(grain, row).into());
+            effects.row = row.map(Into::into);
             Ok(())
         }
         Err(failure) => {
@@ -68,30 +68,12 @@ pub(in crate::activation) async fn of_new_memory(
     is_upgrade: bool,
 ) -> Result<Option<Row>, CallFailure> {
     let row = evaluate(&grain.parts, (&grain.name, RequestId([0; 16])), resident, None).await?;
-    let exempt = match row.as_ref().is_some_and(|row| is_upgrade && row.json.is_some()) {
-        true => joined_indexes(grain, old).await?,
-        false => Vec::new(),
-    };
     let claimer = Claimer {
         deadline: grain.parts.clock.time().plus_nanos(CLAIM_TIMEOUT.as_nanos() as u64),
         waiting: &[],
         names_holder: true,
     };
-    let values = new_values(&grain.revisions.current().contract, old, row.as_ref(), &exempt);
-    claimer.claim(grain, values).await?;
-    Ok(row.map(|row| with_chosen(grain, row)))
-}
-
-/// The new unique indexes that an upgrade brings a grain into. It claims nothing there, because its values are not new
-/// to the application: if two grains have the same one, the index's check lists them. After that check every grain claims.
-async fn joined_indexes(grain: &Grain, old: Option<&Row>) -> Result<Vec<IndexId>, CallFailure> {
-    let (current, mut joined) = (grain.revisions.current(), Vec::new());
-    for index in unique_indexes_without(&current.contract, old) {
-        let (finder, kind) = (grain.parts.row_finder()?, grain.name.kind.clone());
-        let is_checked = finder.is_checked(kind, index.clone(), CLAIM_TIMEOUT).await?;
-        joined.extend((!is_checked).then_some(index.id));
-    }
-    Ok(joined)
+    admit(grain, claimer, (old, row), is_upgrade).await
 }
 
 /// The unique indexes for which a row of an earlier revision lacks the fields.
@@ -103,12 +85,6 @@ fn unique_indexes_without<'a>(contract: &'a Contract, old: Option<&Row>) -> Vec<
     };
     let indexes = contract.row.iter().flat_map(|row| &row.indexes);
     indexes.filter(|index| index.is_unique && !was_in(index)).collect()
-}
-
-fn with_chosen(grain: &Grain, row: Row) -> Row {
-    // Without replicas, whatever is durable is final.
-    let chosen = grain.commits.replicas().map_or(u64::MAX, |it| it.status().committed.0);
-    Row { chosen, ..row }
 }
 
 /// Calls the row method, if the revision has one, and checks its result unless that equals the `known` row.
@@ -205,8 +181,7 @@ fn new_values(contract: &Contract, old: Option<&Row>, new: Option<&Row>, exempt:
     let before = old_json.and_then(Members::of);
     let mut values = Vec::new();
     for index in indexes.filter(|index| !exempt.contains(&index.id)) {
-        let had = Vec::from_iter(before.iter().flat_map(|row| index.unique_values(row)));
-        values.extend(index.unique_values(&after).filter(|value| !had.contains(value)));
+        values.extend(index.new_values(before.as_ref(), &after));
     }
     values.sort_unstable();
     values.dedup();

@@ -1,6 +1,7 @@
 //! Which commits have a unique index checked again.
 
 use granary_core::commit::Delta;
+use granary_protocol::rows::check::CheckUpdate;
 use granary_protocol::rows::layout::Members;
 
 use super::*;
@@ -14,13 +15,13 @@ fn unique() -> Index {
 }
 
 impl World {
-    /// Its new unique index has passed its check.
+    /// The check of its new unique index has begun.
     fn checked(dir: &Path) -> World {
         let world = World::new(dir);
         world.define(&[]);
         world.define_unique();
-        assert!(!world.marks().is_empty());
-        world.cover(&world.marks());
+        assert!(world.is_marked());
+        world.begin(1);
         world
     }
 
@@ -33,15 +34,15 @@ impl World {
         self.storage.rows().define(&kind(), Some(Arc::new(layout))).unwrap();
     }
 
-    fn marks(&self) -> Vec<u64> {
+    fn is_marked(&self) -> bool {
         self.work();
         let status = self.storage.rows().status(&kind()).unwrap().unwrap();
-        status.indexes[&unique().id].0.unclaimed.clone()
+        status.indexes[&unique().id].0.check.is_marked
     }
 
-    fn cover(&self, marks: &[u64]) {
-        let rows = self.storage.rows();
-        rows.set_checked(&kind(), unique().id, Revision(2), marks).unwrap();
+    fn begin(&self, number: u64) {
+        let begin = CheckUpdate::Begin { number, fence: 7 };
+        self.storage.rows().update_check(&kind(), unique().id, begin).unwrap();
     }
 
     /// Commits a row that has one value and wants another, or copies such a state of a module.
@@ -52,6 +53,7 @@ impl World {
             id: self.version,
             shape: 1,
             chosen: 0,
+            table_version: None,
             json: Some(json(held).into()),
             wanted: unique().unique_values(&Members::of(&json(wanted)).unwrap()).collect(),
         };
@@ -83,25 +85,26 @@ fn claimed_values_and_their_copies_need_no_check() {
     }
     world.hold("b", ("3", "null"), Some(CURRENT));
     world.hold("b", ("3", "null"), None);
-    assert_eq!(world.marks(), [0; 0]);
+    world.hold("stuck", ("4", "null"), Some(EARLIER));
+    assert!(!world.is_marked());
 }
 
 #[test]
 fn a_value_without_a_claim_needs_a_check_that_begins_after_it() {
-    for copy_of in [None, Some(EARLIER)] {
-        let dir = tempfile::tempdir().unwrap();
-        let mut world = World::checked(dir.path());
-        world.hold("a", ("1", "null"), copy_of);
-        let at_the_start = world.marks();
-        assert_eq!(at_the_start.len(), 1);
-        world.hold("b", ("1", "null"), copy_of);
-        world.work();
-        world.cover(&at_the_start);
-        let world = world.restart(dir.path(), || ());
-        assert_eq!(world.marks().len(), 1);
-        world.cover(&world.marks());
-        assert_eq!(world.marks(), [0; 0]);
-    }
+    let dir = tempfile::tempdir().unwrap();
+    let mut world = World::checked(dir.path());
+    world.hold("a", ("1", "null"), None);
+    assert!(world.is_marked());
+    world.begin(2);
+    world.hold("b", ("1", "null"), None);
+    world.work();
+    world.begin(2);
+    let world = world.restart(dir.path(), || ());
+    assert!(world.is_marked());
+    world.begin(3);
+    let world = world.restart(dir.path(), || ());
+    assert_eq!(world.storage.rows().fences(), [(kind(), 7)].into());
+    assert!(!world.is_marked());
 }
 
 #[test]
@@ -110,9 +113,9 @@ fn a_row_that_comes_back_needs_a_check_but_a_new_replica_does_not() {
     let mut world = World::new(dir.path());
     world.hold("a", ("1", "null"), Some(CURRENT));
     world.define_unique();
-    assert_eq!(world.marks(), [0; 0]);
+    assert!(!world.is_marked());
     world.storage.rows().define(&kind(), None).unwrap();
     let world = world.restart(dir.path(), || ());
     world.define_unique();
-    assert_eq!(world.marks().len(), 1);
+    assert!(world.is_marked());
 }

@@ -83,7 +83,7 @@ impl Claimer<'_> {
         })
     }
 
-    fn time_left(&self, grain: &Grain) -> Duration {
+    pub(super) fn time_left(&self, grain: &Grain) -> Duration {
         Duration::from_nanos(self.deadline.nanos_since(grain.parts.clock.time()))
     }
 
@@ -166,7 +166,7 @@ pub(super) fn duplicate(contract: &Contract, value: &[u8], holder: Option<GrainN
 }
 
 /// Deliveries count any other code as a fault of the grain, and would give up after a few attempts.
-fn transient(failure: CallFailure) -> CallFailure {
+pub(super) fn transient(failure: CallFailure) -> CallFailure {
     match failure.code {
         Code::Duplicate => failure,
         _ => CallFailure::before(

@@ -1,0 +1,87 @@
+//! Makes a row ready for its commit, under the unique indexes that the type has at that moment.
+//!
+//! **Not here:** the claims themselves (`claims`), and refusing a row that comes too late (`granary_protocol::rows::check`).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::system::Row;
+use granary_protocol::rows::layout::IndexId;
+use granary_schema::description::Contract;
+
+use super::claims::{Claimer, index_of, transient};
+use super::{CLAIM_TIMEOUT, new_values, unique_indexes_without};
+use crate::activation::grain::Grain;
+
+/// How long a turn waits for its host to switch to the revision that makes one of its values unique.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
+const SWITCH_POLL: Duration = Duration::from_millis(5);
+
+/// Claims the values that `new` has and the committed row lacks.
+pub(super) async fn admit(
+    grain: &Grain,
+    claimer: Claimer<'_>,
+    (old, new): (Option<&Row>, Option<Row>),
+    is_upgrade: bool,
+) -> Result<Option<Row>, CallFailure> {
+    let Some(mut row) = new else { return Ok(None) };
+    let is_changed = row.json.is_some() && row.json.as_ref() != old.and_then(|it| it.json.as_ref());
+    while is_changed && row.table_version.is_none() {
+        let followed = grain.revisions.version();
+        let constraints = grain.parts.modules.constraints(&grain.revisions).await;
+        let constraints = constraints.map_err(transient)?;
+        if let Some(awaited) = &constraints.awaited {
+            let known = Vec::from_iter(constraints.current.indexes().map(|(_, index)| index.id));
+            if let Some(value) = new_values(awaited, old, Some(&row), &known).first() {
+                await_switch(grain, claimer, followed, index_of(awaited, value).0).await?;
+                continue;
+            }
+        }
+        let exempt = match is_upgrade {
+            true => joined_indexes(grain, &constraints.current, old).await?,
+            false => Vec::new(),
+        };
+        let values = new_values(&constraints.current, old, Some(&row), &exempt);
+        claimer.claim(grain, values).await?;
+        // A deploy may have added an index meanwhile. Either this sees it, or the drain of its check sees the flag.
+        grain.has_admitted_row.store(true, Ordering::SeqCst);
+        let (version, current) = grain.revisions.current_with_version();
+        if version == followed && Arc::ptr_eq(&current.contract, &constraints.current) {
+            row.table_version = Some(constraints.table_version);
+        }
+    }
+    // Without replicas, whatever is durable is final.
+    row.chosen = grain.commits.replicas().map_or(u64::MAX, |it| it.status().committed.0);
+    Ok(Some(row))
+}
+
+/// A host cannot look for rivals in an index that it does not have yet.
+async fn await_switch(grain: &Grain, claimer: Claimer<'_>, followed: u64, index: &str) -> Result<(), CallFailure> {
+    let until = Instant::now() + claimer.time_left(grain).min(SWITCH_TIMEOUT);
+    while grain.revisions.version() == followed {
+        let failure = grain.parts.modules.switch_failure(&grain.revisions);
+        if failure.is_some() || Instant::now() >= until {
+            let detail = format!(
+                "the grain's host does not run the revision with the unique index `{index}` yet ({})",
+                failure.map_or("it is compiling".to_owned(), |it| it.detail)
+            );
+            return Err(transient(CallFailure::before(Code::Overloaded, detail)));
+        }
+        tokio::time::sleep(SWITCH_POLL).await;
+    }
+    Ok(())
+}
+
+/// The new unique indexes that an upgrade brings a grain into. It claims nothing there, because its values are not new
+/// to the application: if two grains have the same one, the index's check lists them. Once that has begun, all claim.
+async fn joined_indexes(grain: &Grain, current: &Contract, old: Option<&Row>) -> Result<Vec<IndexId>, CallFailure> {
+    let mut joined = Vec::new();
+    for index in unique_indexes_without(current, old) {
+        let (finder, kind) = (grain.parts.row_finder()?, grain.name.kind.clone());
+        let is_closed = finder.has_check_begun(kind, index.clone(), CLAIM_TIMEOUT).await?;
+        joined.extend((!is_closed).then_some(index.id));
+    }
+    Ok(joined)
+}

@@ -1,0 +1,60 @@
+//! The unique indexes that a new row has to respect. They are the cluster's, even on a host that lags behind a deploy.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_core::api::CallFailure;
+use granary_schema::description::Contract;
+
+use super::following::ASK_AGAIN;
+use super::{Modules, TypeRevisions};
+
+/// How long a turn waits for a peer's description of the next revision.
+const DESCRIPTION_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A type's contracts as of one version of the table of revisions.
+pub(crate) struct Constraints {
+    /// Of the revision that is current on this host, whichever one the grain runs.
+    pub(crate) current: Arc<Contract>,
+    /// Of the revision that is current in the cluster, if that is another one.
+    pub(crate) awaited: Option<Arc<Contract>>,
+    /// See [`Row::table_version`](granary_core::system::Row::table_version).
+    pub(crate) table_version: u64,
+}
+
+impl Modules {
+    /// Waits only on a host that has just started, or lags.
+    pub(crate) async fn constraints(&self, revisions: &TypeRevisions) -> Result<Constraints, CallFailure> {
+        let (table_version, current) = revisions.current_with_version();
+        let mut constraints = Constraints {
+            current: current.contract.clone(),
+            awaited: None,
+            table_version,
+        };
+        if self.shared.agreement.get().is_none() || table_version >= self.adopted().max(1) {
+            return Ok(constraints);
+        }
+        Box::pin(self.shared.ask(ASK_AGAIN, |newest| newest.version > 0)).await?;
+        let newest = self.shared.newest();
+        if let Some(next) = newest
+            .table
+            .current(revisions.kind())
+            .filter(|it| it.module != current.module)
+        {
+            let described = tokio::time::timeout(DESCRIPTION_TIMEOUT, self.pending_contract(revisions, next.revision));
+            let Ok(Some(awaited)) = Box::pin(described).await else {
+                // Mostly no host runs the revision yet, so no index of it has a fence. Otherwise that refuses the row.
+                return Ok(constraints);
+            };
+            constraints.awaited = Some(awaited);
+        }
+        constraints.table_version = newest.version;
+        Ok(constraints)
+    }
+
+    /// Why this host has last failed to switch to a type's current revision.
+    pub(crate) fn switch_failure(&self, revisions: &TypeRevisions) -> Option<CallFailure> {
+        let failed = self.shared.failed();
+        failed.get(revisions.kind()).map(|(.., failure)| failure.clone())
+    }
+}
