@@ -8,6 +8,10 @@ use granary_tests::postgres::{self, PASSWORD, Postgres};
 use granary_tests::{Host, Request, built, cli, recovery, wait};
 use serde_json::{Value, json};
 
+/// Makes it look as if the commit with the name of the grain `late` were still under way.
+const HIDE_LATE: &str = "SELECT granary.move_entries(tab, key, entries, entries[1:1]) FROM granary.rows \
+    WHERE key = 'late' FOR UPDATE; UPDATE granary.rows SET entries = entries[1:1] WHERE key = 'late'";
+
 fn start(url: &str) -> Host {
     Host::start_with(&["--storage", url, "--no-balance"])
 }
@@ -243,11 +247,7 @@ fn only_a_value_without_a_claim_has_its_index_checked_again() {
     let members = Members::deployed(&hosts, "member");
     members.set("late", Some("ann"), "red", 1);
     for knows_the_index in [true, false] {
-        // As if the commit with the name were still under way.
-        sql(
-            "SELECT granary.move_entries(tab, key, entries, entries[1:1]) FROM granary.rows WHERE key = 'late' FOR UPDATE; \
-             UPDATE granary.rows SET entries = entries[1:1] WHERE key = 'late'",
-        );
+        sql(HIDE_LATE);
         for (name, score) in [(None, 1), (Some("bob"), 1), (Some("ann"), 1), (Some("ann"), 2)] {
             members.set("other", name, "red", score);
         }
@@ -281,4 +281,28 @@ fn the_database_refuses_a_new_row_from_a_host_that_has_missed_a_unique_index() {
     assert_eq!(members.state("ann")["profile"]["score"], 1);
     hosts[0].deploy("counter");
     assert_eq!(members.call("ann", "add", json!([2])).value(), 3);
+}
+
+#[test]
+fn a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value() {
+    if !postgres::is_there("a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let hosts = [start(&postgres.url(&database))];
+    let members = Members::deployed(&hosts, "member");
+    members.set("late", Some("ann"), "red", 1);
+    postgres.sql(&database, HIDE_LATE);
+    let mut client = hosts[0].client();
+    let reserve = Request::new("POST", "/v1/grains/member/slow/reserve_until").body(r#"["ann", "gate"]"#);
+    client.write(&reserve).unwrap();
+    wait::until_equal("the claim has passed", 1, || {
+        members.call("gate", "add", json!([0])).integer()
+    });
+    members.set("late", Some("ann"), "red", 2);
+    assert_eq!(members.find("by_name", json!({})).value()["complete"], false);
+    members.call("gate", "add", json!([-1])).expect(200);
+    client.read().unwrap().expect(200);
+    members.until_duplicate("by_name", &["late", "slow"]);
 }

@@ -21,7 +21,7 @@ mod status;
 mod unique;
 mod upkeep;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -62,8 +62,7 @@ pub struct RowService {
     topology: Mutex<Option<Arc<Topology>>>,
     installing: tokio::sync::Mutex<Installing>,
     attempts: Attempts,
-    /// What this host's replicas were last told.
-    fences: tokio::sync::Mutex<Option<BTreeMap<GrainType, u64>>>,
+    fences: tokio::sync::Mutex<fences::Fences>,
     reads: Semaphore,
     /// Rings when a type's layout has changed.
     redefined: Notify,

@@ -41,6 +41,7 @@ async fn the_service_rpcs_have_their_released_formats() {
         let enums = query::with_enums(WireSchema::default())
             .with::<Way>()
             .with::<granary_protocol::rows::page::Reason>()
+            .with::<granary_protocol::rows::check::CheckUpdate>()
             .with::<granary_protocol::rows::record::Content>()
             .with::<upgrade::Wish>()
             .with::<Resource>()

@@ -149,7 +149,7 @@ impl Activation {
             SystemWork::Declare(declared) => ledger.declare(declared, exists).map(|is_kept| is_kept.to_bytes()),
             SystemWork::Resume(resume) => ledger.use_url(resume).map(|is_used| is_used.to_bytes()),
             SystemWork::Pull(pull) => Ok(ledger.pull(pull).to_bytes()),
-            SystemWork::Seal => Ok(exists.to_bytes()),
+            SystemWork::Seal => Ok(ledger.touch().to_bytes()),
             // What a turn has left wanted is committed away before the next request begins.
             SystemWork::ListSockets(_)
             | SystemWork::ReadRow(_)
@@ -158,7 +158,7 @@ impl Activation {
             | SystemWork::Inspect(_)
             | SystemWork::ReadTopic(..) => unreachable!("these are always answered at once"),
         };
-        let commits = self.ledger(now).has_edits() || matches!(*work, SystemWork::Seal);
+        let commits = self.ledger(now).has_edits();
         match result {
             Ok(reply) if commits => self.record(now, running, reply, out),
             result => self.reply(now, running, result, RestsOn::State, 0, out),

@@ -82,7 +82,7 @@ pub enum SystemWork {
     ListSockets(Claim),
     /// Replies with a [`RowReply`](super::RowReply).
     ReadRow(Option<Contest>),
-    /// Makes a commit, so that none of an earlier activation can take effect any more. Replies with whether the grain exists.
+    /// Makes a commit, so that none of an earlier activation can take effect any more. Replies with whether the grain has a row.
     Seal,
 }
 

@@ -4,13 +4,14 @@
 //! value can enter it without a claim:
 //!
 //! 1. **Drain.** All members report the same version of the table of revisions, which has the index, and wait until their
-//!    earlier rows are durable. The next step then refuses nothing of theirs.
+//!    earlier rows are durable. The next step then fails none of their calls.
 //! 2. **Begin.** All replicas, or the shared store, raise a *fence* at that version: they refuse a new row whose
 //!    [`table_version`](granary_core::system::Row::table_version) is lower. That stops delayed commits, and hosts that
 //!    have been removed. From here on an upgrade claims its values too.
 //! 3. **Seal.** A row that only a minority has accepted could still win. So all replicas list their entries, and each
 //!    grain with a [disputed](super::page::Page::disputed) one makes a commit.
-//! 4. **Scan** the index for duplicates, and tell the hosts if the check has passed.
+//! 4. **Scan** the index for duplicates. A claim may have passed before another grain took the value without one, so the
+//!    scan waits for the turn of each grain that wants a taken value. Then tell the hosts if the check has passed.
 //!
 //! A deploy may drop the index and another one bring it back, while a host that has missed both still has the old result.
 //! So checks have numbers, a result holds only until a higher check begins, and a host *marks* an index that it has been

@@ -141,6 +141,8 @@ pub struct Page {
     pub wanting: Vec<GrainKey>,
     /// The grains whose row has an entry on some host, but not in a confirmed version.
     pub disputed: Vec<GrainKey>,
+    /// The entries that are wanted or open, so that a running turn may be about to commit them.
+    pub pending: Vec<Entry>,
     /// The entry after which the next page begins; `None` at the end of the range.
     pub bound: Option<Vec<u8>>,
 }
@@ -165,6 +167,7 @@ impl Page {
             open: Vec::new(),
             wanting: Vec::new(),
             disputed: Vec::new(),
+            pending: Vec::new(),
             bound: bound.cloned(),
         };
         let mut lists: Vec<_> = hosts.into_iter().map(|host| host.found.into_iter()).collect();
@@ -207,6 +210,9 @@ impl Page {
         let mut held = group.iter().filter(|it| matches!(it.reason, Reason::Row(_))).peekable();
         if held.peek().is_some() && !held.any(|it| verdict == Verdict::Confirmed(it.stamp.id)) {
             self.disputed.push(key.clone());
+        }
+        if verdict == Verdict::Open || group.iter().any(|it| it.reason == Reason::Wanted) {
+            self.pending.push(group[0].entry.clone());
         }
         let id = match verdict {
             Verdict::Confirmed(id) => id,

@@ -1,16 +1,12 @@
 //! The unique indexes that a new row has to respect. They are the cluster's, even on a host that lags behind a deploy.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use granary_core::api::CallFailure;
+use granary_core::api::{CallFailure, Code};
 use granary_schema::description::Contract;
 
 use super::following::ASK_AGAIN;
 use super::{Modules, TypeRevisions};
-
-/// How long a turn waits for a peer's description of the next revision.
-const DESCRIPTION_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A type's contracts as of one version of the table of revisions.
 pub(crate) struct Constraints {
@@ -24,7 +20,7 @@ pub(crate) struct Constraints {
 
 impl Modules {
     /// Waits only on a host that has just started, or lags.
-    pub(crate) async fn constraints(&self, revisions: &TypeRevisions) -> Result<Constraints, CallFailure> {
+    pub(crate) async fn constraints(&self, revisions: &Arc<TypeRevisions>) -> Result<Constraints, CallFailure> {
         let (table_version, current) = revisions.current_with_version();
         let mut constraints = Constraints {
             current: current.contract.clone(),
@@ -41,10 +37,10 @@ impl Modules {
             .current(revisions.kind())
             .filter(|it| it.module != current.module)
         {
-            let described = tokio::time::timeout(DESCRIPTION_TIMEOUT, self.pending_contract(revisions, next.revision));
-            let Ok(Some(awaited)) = Box::pin(described).await else {
-                // Mostly no host runs the revision yet, so no index of it has a fence. Otherwise that refuses the row.
-                return Ok(constraints);
+            let Some(awaited) = Box::pin(self.prompt_contract(revisions, next.revision)).await else {
+                // Mostly no host runs the revision yet, so the old version passes all fences. After a start there is none.
+                let unknown = || CallFailure::before(Code::Overloaded, "the grain's host is catching up with a deploy");
+                return (table_version > 0).then_some(constraints).ok_or_else(unknown);
             };
             constraints.awaited = Some(awaited);
         }

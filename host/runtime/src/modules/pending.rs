@@ -6,6 +6,7 @@
 //! **Not here:** making a revision ready (`following`), converting arguments (`activation::jobs::translate`).
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -17,6 +18,8 @@ use super::{Modules, TypeRevisions};
 
 /// How long to remember that no peer supplied a description, so that a stream of calls does not become one of RPCs.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
+/// How long turns wait for a description that they can do without.
+const PROMPT: Duration = Duration::from_millis(250);
 
 /// When peers were asked for a description, and the result.
 type Fetched = (Instant, Option<Arc<Contract>>);
@@ -25,6 +28,8 @@ type Fetched = (Instant, Option<Arc<Contract>>);
 pub(super) struct Pending {
     /// Locked during a fetch, so that concurrent calls share it.
     contracts: tokio::sync::Mutex<BTreeMap<(GrainType, Revision), Fetched>>,
+    /// Set while a fetch takes longer than [`PROMPT`].
+    is_slow: AtomicBool,
     /// Since when a type's current revision is being made ready. Types are compiled one at a time.
     compiling_since: Mutex<Option<Instant>>,
     /// The types that were deployed when this host started without any.
@@ -94,6 +99,30 @@ impl Modules {
         contracts.retain(|(kind, revision), _| self.revisions(kind).is_ok_and(|of| of.is_pending(*revision)));
         contracts.insert(key, (Instant::now(), contract.clone()));
         contract
+    }
+
+    /// Like [`Modules::pending_contract`], but a silent peer delays only the first callers, and not for long.
+    pub(super) async fn prompt_contract(
+        &self,
+        revisions: &Arc<TypeRevisions>,
+        revision: Revision,
+    ) -> Option<Arc<Contract>> {
+        if self.shared.pending.is_slow.load(Ordering::Relaxed) {
+            return None;
+        }
+        let (modules, revisions) = (self.clone(), revisions.clone());
+        let mut fetch = Box::pin(async move { modules.pending_contract(&revisions, revision).await });
+        if let Ok(contract) = tokio::time::timeout(PROMPT, &mut fetch).await {
+            return contract;
+        }
+        let shared = self.shared.clone();
+        shared.pending.is_slow.store(true, Ordering::Relaxed);
+        tokio::spawn(async move {
+            // Later callers find the result in the cache.
+            fetch.await;
+            shared.pending.is_slow.store(false, Ordering::Relaxed);
+        });
+        None
     }
 
     /// Waits until this host has a revision that others already run.

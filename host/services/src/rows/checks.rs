@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use granary_cluster::{Handler, Rpc};
-use granary_core::api::CallFailure;
-use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
-use granary_core::system::SystemWork;
+use granary_core::id::{GrainType, HostId};
 use granary_protocol::rows::check::{CheckUpdate, Checks};
 use granary_protocol::rows::layout::{Index, IndexId};
 use granary_protocol::rows::page::{Page, Range};
@@ -48,7 +46,7 @@ impl RowService {
             service: self,
             kind,
             index: index.id,
-            needs_fence: !self.is_only_revision(deployment),
+            needs_fence: !self.has_one_revision(kind),
         };
         let known = check.read_states(seen).await?;
         if known.hold() {
@@ -63,7 +61,7 @@ impl RowService {
         if check.needs_fence && self.replicated().is_some() {
             check.seal_disputed().await?;
         }
-        let duplicates = self.duplicates(kind, index).await.map_err(|it| check.failed(&it))?;
+        let duplicates = self.duplicates(kind, index).await?;
         if !duplicates.is_empty() {
             return Err(Doubt::Duplicates(duplicates.into()));
         }
@@ -74,26 +72,17 @@ impl RowService {
         let found = deployment.contract.indexes().find(|(_, it)| it.id == index.id);
         tracing::info!(%kind, index = found.map(|(spec, _)| spec.name.as_str()), "checked a unique index for duplicates");
         let passed = |_, _| update(CheckUpdate::passed(number, fence));
-        let told = self
-            .round((Reach::All, Instant::now() + RPC_TIMEOUT), passed, |()| true)
-            .await;
-        told.map(|_| number).map_err(|it| check.failed(&it))
-    }
-
-    fn is_only_revision(&self, current: &Deployment) -> bool {
-        let modules = &self.host.parts.modules;
-        let first = modules.revisions(&current.kind).map(|it| it.first_since_deletion());
-        first == Ok(current.revision)
-            && (modules.history(&current.kind).iter()).all(|it| it.revision <= current.revision)
+        let deadline = Instant::now() + 2 * RPC_TIMEOUT;
+        self.round((Reach::All, deadline), passed, |()| true).await?;
+        // A mark may have come meanwhile, or the database may have lost the check in a failover.
+        let read = self.index_state(kind, index, Instant::now(), deadline).await?;
+        (read.gaps.is_covered() && read.checks.hold())
+            .then_some(number)
+            .ok_or(Doubt::Unchecked)
     }
 }
 
 impl Check<'_> {
-    fn failed(&self, failure: &CallFailure) -> Doubt {
-        tracing::debug!(kind = %self.kind, %failure, "cannot check a unique index yet");
-        Doubt::Unchecked
-    }
-
     /// A round would not do: that ends once it has a quorum, and on a shared store it asks no other host.
     async fn ask_members<R: Rpc>(&self, request: impl Fn() -> R) -> Result<Vec<(HostId, R::Response)>, Doubt>
     where
@@ -136,21 +125,15 @@ impl Check<'_> {
         loop {
             let page = self.list_all_replicas(&range).await?;
             for keys in page.disputed.chunks(GRAINS_AT_ONCE) {
-                try_join_all(keys.iter().map(|key| self.seal(key))).await?;
+                try_join_all(keys.iter().map(|key| self.service.seal(self.kind, key))).await?;
             }
             let Some(bound) = page.bound else { return Ok(()) };
             range = range.after(&bound);
         }
     }
 
-    async fn seal(&self, key: &GrainKey) -> Result<(), Doubt> {
-        let grain = GrainName::new(self.kind.clone(), key.clone());
-        let sealed = self.service.host.calls.peek::<bool>(&grain, SystemWork::Seal).await;
-        sealed.map(drop).map_err(|it| self.failed(&it))
-    }
-
     async fn list_all_replicas(&self, range: &Range) -> Result<Page, Doubt> {
-        let topology = &self.service.topology().map_err(|it| self.failed(&it))?;
+        let topology = &self.service.topology()?;
         let list = |host: HostId| async move {
             let request = ScanIndex::without_rows(self.kind, self.index, range.clone(), PAGE);
             match self

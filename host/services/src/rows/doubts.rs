@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use granary_core::id::{GrainType, HostId, Revision};
+use granary_core::api::CallFailure;
+use granary_core::id::{GrainKey, GrainType, HostId, Revision};
 use granary_protocol::rows::check::Checks;
 use granary_protocol::rows::layout::{Index, IndexId};
 use granary_protocol::rows::page::PageRow;
@@ -28,8 +29,17 @@ pub(super) enum Doubt {
     Unchecked,
     /// The check needs this host.
     Awaits(HostId),
+    /// The check needs a commit of this grain, which has failed for this reason.
+    Undecided(GrainKey, String),
     /// A row for each value that several grains had at the last check.
     Duplicates(Arc<[PageRow]>),
+}
+
+impl From<CallFailure> for Doubt {
+    fn from(failure: CallFailure) -> Doubt {
+        tracing::debug!(%failure, "cannot check a unique index yet");
+        Doubt::Unchecked
+    }
 }
 
 /// This host's last attempt for each index that has needed a check.

@@ -1,18 +1,22 @@
 //! Finds the values of a unique index that several grains have.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use granary_api::rows::Duplicate;
 use granary_core::api::CallFailure;
-use granary_core::id::GrainType;
+use granary_core::backoff::Backoff;
+use granary_core::id::{GrainKey, GrainName, GrainType};
+use granary_core::system::SystemWork;
 use granary_protocol::rows::layout::{Index, Members};
-use granary_protocol::rows::page::PageRow;
+use granary_protocol::rows::page::{Entry, PageRow};
 use granary_storage::LACKING_KEYS;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use super::RowService;
+use super::doubts::Doubt;
 use super::gaps::{Audience, incomplete};
 use super::unique::reading;
 use crate::local_host::RPC_TIMEOUT;
@@ -21,6 +25,8 @@ use crate::local_host::RPC_TIMEOUT;
 const DUPLICATES: usize = 100;
 /// How many of them are looked up again at a time.
 const LOOKUPS: usize = 8;
+/// The pauses while a grain is too busy to be sealed.
+const SEAL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 impl RowService {
     /// Lists those of a check's duplicates that are still there. Operators delete grains by this list, so it must be fresh.
@@ -42,11 +48,7 @@ impl RowService {
     }
 
     /// A row for each of the first values that several grains have.
-    pub(super) async fn duplicates(
-        self: &Arc<Self>,
-        kind: &GrainType,
-        index: &Index,
-    ) -> Result<Vec<PageRow>, CallFailure> {
+    pub(super) async fn duplicates(self: &Arc<Self>, kind: &GrainType, index: &Index) -> Result<Vec<PageRow>, Doubt> {
         let soon = || Instant::now() + RPC_TIMEOUT;
         let (mut whole, mut last, mut duplicates) =
             (reading(kind, index, &[], soon()), None::<(Vec<u8>, bool)>, Vec::new());
@@ -54,7 +56,11 @@ impl RowService {
             (whole.wait_until, whole.deadline) = (Instant::now(), soon());
             let read = self.page(&whole).await?;
             if !read.gaps.is_empty() {
-                return Err(incomplete(&read.gaps.missing(kind, Audience::Service)));
+                return Err(incomplete(&read.gaps.missing(kind, Audience::Service)).into());
+            }
+            for some in read.page.pending.chunks(LOOKUPS) {
+                let found = try_join_all(some.iter().map(|entry| self.late_duplicate(kind, index, entry))).await?;
+                duplicates.extend(found.into_iter().flatten());
             }
             for row in &read.page.rows {
                 match &mut last {
@@ -69,7 +75,47 @@ impl RowService {
             let Some(bound) = read.page.bound else { break };
             whole.range = whole.range.after(&bound);
         }
+        duplicates.sort_by(|a, b| a.entry.values().cmp(b.entry.values()));
+        duplicates.dedup_by(|a, b| a.entry.values() == b.entry.values());
+        duplicates.truncate(DUPLICATES);
         Ok(duplicates)
+    }
+
+    /// Waits for a grain that may be about to commit a value which another one has. Returns that one's row if it has done so.
+    async fn late_duplicate(
+        self: &Arc<Self>,
+        kind: &GrainType,
+        index: &Index,
+        entry: &Entry,
+    ) -> Result<Option<PageRow>, Doubt> {
+        let read = self
+            .page(&reading(kind, index, entry.values(), Instant::now() + RPC_TIMEOUT))
+            .await?;
+        if !read.gaps.is_empty() {
+            return Err(incomplete(&read.gaps.missing(kind, Audience::Service)).into());
+        }
+        let mut others = read.page.rows.into_iter().filter(|row| row.entry != *entry);
+        let holder = others.next().filter(|row| shown_values(index, row).is_some());
+        let Some((holder, key)) = holder.zip(entry.key()) else {
+            return Ok(None);
+        };
+        self.seal(kind, &key).await?;
+        Ok(self.duplicate(kind, index, &holder).await?.map(|_| holder))
+    }
+
+    /// Waits for a grain's running turn, and decides all its commits that are in doubt.
+    pub(super) async fn seal(&self, kind: &GrainType, key: &GrainKey) -> Result<(), Doubt> {
+        let (grain, mut backoff) = (GrainName::new(kind.clone(), key.clone()), SEAL_BACKOFF);
+        let until = Instant::now() + RPC_TIMEOUT;
+        tracing::debug!(%grain, "sealing a grain for the check of a unique index");
+        loop {
+            match self.host.calls.peek::<bool>(&grain, SystemWork::Seal).await {
+                Ok(_) => return Ok(()),
+                Err(failure) if failure.code.is_retryable() && Instant::now() < until => {}
+                Err(failure) => return Err(Doubt::Undecided(key.clone(), failure.detail)),
+            }
+            tokio::time::sleep(backoff.advance()).await;
+        }
     }
 
     /// Lists the grains that share a row's entry. It looks again, because the value may only have changed hands.

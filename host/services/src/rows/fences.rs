@@ -31,6 +31,14 @@ rpc!(DrainRows => Option<u64>, Services(39, 40), since V7);
 pub(crate) struct UpdateCheck(pub(super) GrainType, pub(super) IndexId, pub(super) CheckUpdate);
 rpc!(UpdateCheck => (Standing, ()), Services(38, 39), since V7);
 
+/// The fences that this host has heard of since it started, even those of indexes that it lacks or has lost.
+#[derive(Debug, Default)]
+pub(super) struct Fences {
+    known: BTreeMap<(GrainType, IndexId), CheckState>,
+    /// What its replicas were last told.
+    applied: BTreeMap<GrainType, u64>,
+}
+
 pub(super) fn register(service: &Arc<RowService>, router: &mut Router) {
     router.add::<DrainRows>(service);
     router.add::<UpdateCheck>(service);
@@ -40,7 +48,8 @@ impl Handler<DrainRows> for RowService {
     async fn handle(self: &Arc<Self>, _: HostId, DrainRows(kind, index): DrainRows) -> RpcResult<DrainRows> {
         let revisions = self.host.parts.modules.revisions(&kind).map_err(RpcError::Refused)?;
         let (version, current) = revisions.current_with_version();
-        if !current.contract.indexes().any(|(_, it)| it.id == index) {
+        let is_starting = version == 0 && self.host.cluster().is_some();
+        if is_starting || !current.contract.indexes().any(|(_, it)| it.id == index) {
             return Ok(None);
         }
         let drained = tokio::time::timeout(RPC_TIMEOUT, self.host.catalog.drain_rows(&kind)).await;
@@ -57,17 +66,15 @@ impl Handler<UpdateCheck> for RowService {
     ) -> RpcResult<UpdateCheck> {
         let refused = |detail| RpcError::Refused(CallFailure::before(Code::Overloaded, detail));
         let parts = &self.host.parts;
-        // The index may have been dropped and added again.
-        if let CheckUpdate::Begin { fence: fence @ 1.., .. } = update
-            && parts.modules.revisions(&kind).map(|it| it.version()) != Ok(fence)
-        {
+        if matches!(update, CheckUpdate::Begin { fence, .. } if !self.is_current(&kind, fence)) {
             return Err(refused("a deploy has overtaken the check"));
         }
         let response = self
             .answer(&kind, move |source, kind| source.update_check(kind, index, update))
             .await?;
         if let Some(cluster) = self.replicated() {
-            self.apply_fences().await;
+            self.apply_fences(Some(((kind, index), CheckState::default().after(update))))
+                .await;
             // The check reads only durable rows, and has to see all that were accepted before the fence.
             if matches!(update, CheckUpdate::Begin { fence: 1.., .. })
                 && !(cluster.unserved(RPC_TIMEOUT).await.is_some()
@@ -90,15 +97,42 @@ impl RowService {
         self.host.cluster().map(|it| it.members()).unwrap_or_default()
     }
 
-    /// Passes the stored fences on to this host's replicas.
-    async fn apply_fences(&self) {
-        let mut applied = self.fences.lock().await;
-        let mut fences = self.host.parts.read(|storage| storage.rows().fences()).await;
-        // `granary recover` can take the table of revisions back, and then no row would pass.
-        let newest = self.host.parts.modules.adopted();
-        fences.retain(|_, fence| newest == 0 || *fence <= newest);
-        if let Some(cluster) = self.host.cluster().filter(|_| applied.as_ref() != Some(&fences)) {
-            cluster.set_row_fences(applied.insert(fences).clone());
+    /// Passes the fences on to this host's replicas and turns.
+    async fn apply_fences(&self, news: Option<((GrainType, IndexId), CheckState)>) {
+        let (Fences { known, applied }, modules) = (&mut *self.fences.lock().await, &self.host.parts.modules);
+        for (index, state) in self.check_states().await.into_iter().chain(news) {
+            let known = known.entry(index).or_default();
+            *known = known.after(CheckUpdate::Learn(state));
+        }
+        let (newest, mut fences) = (modules.adopted(), BTreeMap::new());
+        for ((kind, _), state) in known.iter() {
+            let fence = fences.entry(kind.clone()).or_default();
+            // `granary recover` can take the table of revisions back, and then no row would pass.
+            if newest == 0 || state.fence <= newest {
+                *fence = state.fence.max(*fence);
+            }
+        }
+        for (kind, fence) in &fences {
+            modules.revisions(kind).iter().for_each(|it| it.set_row_fence(*fence));
+        }
+        if let Some(cluster) = self.host.cluster().filter(|_| *applied != fences) {
+            cluster.set_row_fences(fences.clone());
+            *applied = fences;
+        }
+    }
+
+    /// Whether a type has had no other revision since it was created, as far as this host knows.
+    pub(super) fn has_one_revision(&self, kind: &GrainType) -> bool {
+        let modules = &self.host.parts.modules;
+        let first = modules.revisions(kind).map(|it| it.first_since_deletion());
+        matches!(&modules.history(kind)[..], [only] if Ok(only.revision) == first)
+    }
+
+    /// Whether a check with this fence may begin. If a deploy has overtaken it, the index may have been dropped and added again.
+    fn is_current(&self, kind: &GrainType, fence: u64) -> bool {
+        match fence {
+            0 => self.host.cluster().is_none() || self.has_one_revision(kind),
+            _ => self.host.parts.modules.revisions(kind).map(|it| it.version()) == Ok(fence),
         }
     }
 
@@ -109,7 +143,7 @@ impl RowService {
         loop {
             let redefined = self.redefined.notified();
             if self.replicated().is_some() && self.host.parts.storage.rows().is_in_use() {
-                self.apply_fences().await;
+                self.apply_fences(None).await;
                 let (states, (alive, _)) = (self.check_states().await, self.host.peers());
                 shared.retain(|index, state| states.get(index) == Some(state) && alive == peers);
                 peers = alive;
@@ -127,12 +161,12 @@ impl RowService {
         self.host.parts.read(|storage| storage.rows().checks()).await
     }
 
-    /// Returns whether all of `peers` have responded. One that gets the index later asks by itself.
+    /// Returns whether all of `peers` have responded. One that lacks the index keeps only the fence, and asks for the rest
+    /// when it gets the index.
     async fn share(self: &Arc<Self>, of: &(GrainType, IndexId), peers: &BTreeSet<HostId>) -> bool {
         let request = |_| ScanIndex::without_rows(&of.0, of.1, no_entries(), 1);
         let (responses, mut silent) = self.host.gather(self, request, RPC_TIMEOUT).await;
-        let indexes = responses.into_iter().map(|(_, (_, it))| it.index);
-        let states = Vec::from_iter(indexes.filter(|it| it.is_defined).map(|it| it.check));
+        let states = Vec::from_iter(responses.into_iter().map(|(_, (_, it))| it.index.check));
         let Some(own) = self.check_states().await.remove(of) else {
             return true;
         };

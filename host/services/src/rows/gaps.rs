@@ -87,12 +87,13 @@ impl Audience {
     pub(super) fn duplicates(self, kind: &GrainType, doubt: &Doubt) -> Missing {
         let what = match doubt {
             Doubt::Duplicates(_) => "some grains had the same value before the unique index applied to them",
-            Doubt::Unchecked | Doubt::Awaits(_) => "the index has not been checked for duplicates yet",
+            _ => "the index has not been checked for duplicates yet",
         };
         let advice = match doubt {
             Doubt::Awaits(host) => Some(format!(
                 "the check waits for host {host}, which is down or does not run this revision yet; check `granary status`"
             )),
+            Doubt::Undecided(key, why) => Some(format!("the check waits for the grain `{key}`: {why}")),
             _ => self.see_indexes(kind),
         };
         self.tell("duplicates", what, advice.as_deref(), [])

@@ -131,6 +131,17 @@ impl Member {
         Ok(renamed.map_or_else(|error| error.code().to_owned(), |()| "ok".to_owned()))
     }
 
+    /// Claims a name, adds 1 to the score of `gate`, and takes the name once that score is 0 again.
+    pub fn reserve_until(&mut self, ctx: &Context, name: String, gate: String) -> Result<(), CallError> {
+        ctx.claim::<Self>().by_name(&name)?;
+        ctx.grain::<Self>(&gate).add(1)?;
+        while ctx.grain::<Self>(&gate).add(0)? != 0 {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+        self.rename(Some(name));
+        Ok(())
+    }
+
     /// Deletes this member.
     pub fn leave(&mut self, ctx: &Context) -> Result<(), EffectError> {
         ctx.delete_self()

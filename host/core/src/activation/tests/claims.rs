@@ -5,6 +5,9 @@
 use super::*;
 use crate::system::{Claims, Contest, Encoding, Row, RowReply, Stance, SystemState, SystemWork, UniqueValue};
 
+/// The token of a request for a seal.
+const SEAL: u64 = 99;
+
 /// One grain with a log, which a new activation can take over.
 struct Grain {
     machine: Activation,
@@ -77,6 +80,7 @@ impl Grain {
                 Output::Run(request) => self.log.push(format!("run {}", request.token.0)),
                 Output::Upgrade => self.log.push("upgrade".into()),
                 Output::Commit(order) => self.commit(&order),
+                Output::Answer { token, .. } if token.0 == SEAL => self.log.push("sealed".into()),
                 // Tokens from 100 on are those of requests for the row.
                 Output::Answer { token, reply, .. } if token.0 >= 100 => {
                     assert_eq!(reply.rests_on, RestsOn::State, "a quorum has to confirm it");
@@ -344,7 +348,7 @@ fn a_seal_commits_and_no_fence_takes_a_repeated_row_for_a_new_one() {
     let version = |grain: &Grain| grain.stored.system.row().unwrap().table_version;
     assert_eq!(version(&grain), Some(1));
     grain.restart();
-    grain.send(2, Work::System(SystemWork::Seal.into()));
+    grain.send(SEAL, Work::System(SystemWork::Seal.into()));
     grain.expect(&["SystemOnly: old"]);
     assert_eq!(version(&grain), None);
     grain.call(3);
@@ -352,4 +356,16 @@ fn a_seal_commits_and_no_fence_takes_a_repeated_row_for_a_new_one() {
     grain.call(4);
     grain.want(&["a"]);
     assert_eq!(version(&grain), None);
+}
+
+#[test]
+fn the_seal_of_an_absent_grain_is_durable_before_its_reply_and_leaves_nothing() {
+    for durability in [Durability::Committed, Durability::Relaxed] {
+        let mut grain = Grain::new(durability);
+        grain.send(SEAL, Work::System(SystemWork::Seal.into()));
+        grain.expect(&["Vacancy"]);
+        grain.sync();
+        grain.input(Input::Evict);
+        grain.expect(&["sealed", "Deletion"]);
+    }
 }

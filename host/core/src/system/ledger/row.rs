@@ -40,6 +40,14 @@ impl Ledger {
         self.edit(Edit::Row(Some(Arc::new(row))));
     }
 
+    /// Has a commit made that changes nothing. Returns whether the grain has a row.
+    pub(crate) fn touch(&mut self) -> bool {
+        // With an edit, the reply waits for the commit, and a vacancy is deleted once it is durable.
+        let counters = self.state_mut().counters;
+        self.edit(Edit::Counters(counters));
+        self.row().is_some()
+    }
+
     /// Completes the row's part of a commit between turns, or at the end of one.
     ///
     /// An activation's first commit repeats the row. Replicas then know it under the same ballot as the grain's last

@@ -32,10 +32,15 @@ pub(super) async fn admit(
         let followed = grain.revisions.version();
         let constraints = grain.parts.modules.constraints(&grain.revisions).await;
         let constraints = constraints.map_err(transient)?;
+        if constraints.table_version < grain.revisions.row_fence() {
+            await_switch(grain, claimer, followed, "the current revision").await?;
+            continue;
+        }
         if let Some(awaited) = &constraints.awaited {
             let known = Vec::from_iter(constraints.current.indexes().map(|(_, index)| index.id));
             if let Some(value) = new_values(awaited, old, Some(&row), &known).first() {
-                await_switch(grain, claimer, followed, index_of(awaited, value).0).await?;
+                let what = format!("the revision with the unique index `{}`", index_of(awaited, value).0);
+                await_switch(grain, claimer, followed, &what).await?;
                 continue;
             }
         }
@@ -58,13 +63,13 @@ pub(super) async fn admit(
 }
 
 /// A host cannot look for rivals in an index that it does not have yet.
-async fn await_switch(grain: &Grain, claimer: Claimer<'_>, followed: u64, index: &str) -> Result<(), CallFailure> {
+async fn await_switch(grain: &Grain, claimer: Claimer<'_>, followed: u64, what: &str) -> Result<(), CallFailure> {
     let until = Instant::now() + claimer.time_left(grain).min(SWITCH_TIMEOUT);
     while grain.revisions.version() == followed {
         let failure = grain.parts.modules.switch_failure(&grain.revisions);
         if failure.is_some() || Instant::now() >= until {
             let detail = format!(
-                "the grain's host does not run the revision with the unique index `{index}` yet ({})",
+                "the grain's host does not run {what} yet ({})",
                 failure.map_or("it is compiling".to_owned(), |it| it.detail)
             );
             return Err(transient(CallFailure::before(Code::Overloaded, detail)));
