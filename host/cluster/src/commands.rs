@@ -183,6 +183,8 @@ pub(super) struct Counts {
     pub(super) served: Mutex<(ConfigNumber, SlotSet)>,
     /// See `Handle::last_seal`.
     pub(super) last_seal: Arc<AtomicU64>,
+    /// See `Handle::last_join`.
+    pub(super) last_join: AtomicU64,
     /// Hosts that have shown another configuration under the number that goes with each.
     pub(super) conflicting: Mutex<Vec<(ConfigNumber, HostId)>>,
     /// Whether the journal's file is damaged, and must be written again from memory.

@@ -381,14 +381,7 @@ impl ClusterTask {
                 }
             }
             Output::Route(output) => self.route(output),
-            Output::Configured(config) => {
-                tracing::info!(
-                    n = config.n.0,
-                    hosts = config.members.len(),
-                    "applied a cluster configuration"
-                );
-                *self.config.lock().expect("no panic under this lock") = Some(config);
-            }
+            Output::Configured(config) => self.configure(config),
             Output::Lagging(slots) => *self.counts.lagging.lock().expect("no panic under this lock") = slots,
             Output::Served(n, slots) => *self.counts.served.lock().expect("no panic under this lock") = (n, slots),
             Output::Unsound { from } => {
@@ -407,6 +400,19 @@ impl ClusterTask {
             }
         }
         None
+    }
+
+    fn configure(&self, config: Arc<Config>) {
+        let (n, me) = (config.n.0, self.storage.host());
+        tracing::info!(n, hosts = config.members.len(), "applied a cluster configuration");
+        let mut current = self.config.lock().expect("no panic under this lock");
+        if current
+            .as_ref()
+            .is_some_and(|old| old.member(me).is_none() || old.n.0 + 1 < n)
+        {
+            self.counts.last_join.store(n, Ordering::SeqCst);
+        }
+        *current = Some(config);
     }
 
     fn opened(&mut self, token: Token, opened: Result<machine::Opened, machine::OpenError>) -> Option<Input> {

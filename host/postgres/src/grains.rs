@@ -97,16 +97,25 @@ impl Session<'_> {
         fence: &[(&(dyn ToSql + Sync), Type)],
         edits: &Edits,
     ) -> Result<Vec<Row>, Error> {
-        let versions: [(&(dyn ToSql + Sync), Type); 1] = [(&edits.table_versions, Type::INT8_ARRAY)];
-        let more = || [fence, &edits.arguments(), &versions].concat();
+        let with_rows = |is_fenced: bool| async move {
+            let versions = if is_fenced { &edits.table_versions[..] } else { &[] };
+            let versions: [(&(dyn ToSql + Sync), Type); 1] = [(&versions, Type::INT8_ARRAY)];
+            heads
+                .query(
+                    self.client,
+                    APPEND_ROWS,
+                    &[fence, &edits.arguments(), &versions].concat(),
+                )
+                .await
+        };
         if !edits.is_empty() && self.indexes.probe(self.client).await? {
-            return heads.query(self.client, APPEND_ROWS, &more()).await;
+            return with_rows(true).await;
         }
         let accepted = heads.query(self.client, APPEND, fence).await?;
         // Tables that are created later will be loaded from the grains. If they have appeared just now, their load may
-        // have missed this append, so it is repeated with its rows.
+        // have missed this append, so it is repeated with its rows. It is too late to refuse those.
         if !edits.is_empty() && self.indexes.probe(self.client).await? {
-            heads.query(self.client, APPEND_ROWS, &more()).await?;
+            with_rows(false).await?;
         }
         Ok(accepted)
     }

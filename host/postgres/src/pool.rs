@@ -39,7 +39,7 @@ pub struct Stats {
     pub appends: AtomicU64,
     /// Commits that they stored.
     pub commits: AtomicU64,
-    /// Appends that the fence rejected.
+    /// Appends that were rejected for their ballot, or for a row from before a unique index.
     pub fenced: AtomicU64,
     /// Images written.
     pub compactions: AtomicU64,

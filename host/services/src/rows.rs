@@ -14,6 +14,7 @@ mod fences;
 mod filling;
 mod fuzzing;
 mod gaps;
+mod known_fences;
 mod lookup;
 mod pages;
 mod replicas;
@@ -62,7 +63,7 @@ pub struct RowService {
     topology: Mutex<Option<Arc<Topology>>>,
     installing: tokio::sync::Mutex<Installing>,
     attempts: Attempts,
-    fences: tokio::sync::Mutex<fences::Fences>,
+    fences: Mutex<known_fences::KnownFences>,
     reads: Semaphore,
     /// Rings when a type's layout has changed.
     redefined: Notify,
@@ -78,7 +79,7 @@ impl RowService {
             topology: Mutex::default(),
             installing: tokio::sync::Mutex::default(),
             attempts: Attempts::default(),
-            fences: tokio::sync::Mutex::default(),
+            fences: Mutex::default(),
             reads: Semaphore::new(READS),
             redefined: Notify::new(),
             queued: Arc::default(),

@@ -170,6 +170,10 @@ impl Consensus for Revisions {
         self.cluster.format_level()
     }
 
+    fn last_join(&self) -> u64 {
+        self.cluster.shared_store().map_or(self.cluster.last_join().0, |_| 0)
+    }
+
     fn publish<'a>(&'a self, module: &'a [u8]) -> ConsensusFuture<'a, Result<(), CallFailure>> {
         Box::pin(async move {
             // Otherwise the other hosts fetch the module from this one.

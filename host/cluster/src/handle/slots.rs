@@ -48,6 +48,11 @@ impl Handle {
         ConfigNumber(self.counts.last_seal.load(Ordering::SeqCst))
     }
 
+    /// The last configuration before which this process may not have been a member; 0 if there is none.
+    pub fn last_join(&self) -> ConfigNumber {
+        ConfigNumber(self.counts.last_join.load(Ordering::SeqCst))
+    }
+
     /// Has this host's replicas refuse the new rows of each type that are below its fence.
     pub fn set_row_fences(&self, fences: BTreeMap<GrainType, u64>) {
         self.tell(Input::RowFences(fences));

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use granary_core::api::{CallFailure, Code};
 use granary_schema::description::Contract;
 
-use super::following::ASK_AGAIN;
 use super::{Modules, TypeRevisions};
 
 /// A type's contracts as of one version of the table of revisions.
@@ -19,28 +18,29 @@ pub(crate) struct Constraints {
 }
 
 impl Modules {
-    /// Waits only on a host that has just started, or lags.
+    /// Waits only on a host that has just started or joined, or lags.
     pub(crate) async fn constraints(&self, revisions: &Arc<TypeRevisions>) -> Result<Constraints, CallFailure> {
+        // Checks do not wait for a host that is no member, and its own replicas do not have their fences yet.
+        let at_join = self.shared.version_at_join().await?;
         let (table_version, current) = revisions.current_with_version();
         let mut constraints = Constraints {
             current: current.contract.clone(),
             awaited: None,
             table_version,
         };
-        if self.shared.agreement.get().is_none() || table_version >= self.adopted().max(1) {
+        let newest = self.shared.newest();
+        if table_version >= newest.version {
             return Ok(constraints);
         }
-        Box::pin(self.shared.ask(ASK_AGAIN, |newest| newest.version > 0)).await?;
-        let newest = self.shared.newest();
         if let Some(next) = newest
             .table
             .current(revisions.kind())
             .filter(|it| it.module != current.module)
         {
             let Some(awaited) = Box::pin(self.prompt_contract(revisions, next.revision)).await else {
-                // Mostly no host runs the revision yet, so the old version passes all fences. After a start there is none.
+                // Mostly no host runs the revision yet, and no check of its indexes can begin without this one.
                 let unknown = || CallFailure::before(Code::Overloaded, "the grain's host is catching up with a deploy");
-                return (table_version > 0).then_some(constraints).ok_or_else(unknown);
+                return (table_version >= at_join).then_some(constraints).ok_or_else(unknown);
             };
             constraints.awaited = Some(awaited);
         }

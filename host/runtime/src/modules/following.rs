@@ -15,6 +15,7 @@
 //! **Not here:** how the table changes (`agreed`), how hosts ask each other (`host/revisions.rs`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -28,7 +29,7 @@ use super::{Deployment, Modules, Shared, TypeRevisions, deployment, tombstone};
 
 /// The pause between questions about unknown types. A deploy tells all hosts, so only one that is cut off meanwhile
 /// doesn't know. The same pause follows a failed try to make a type ready here.
-pub(super) const ASK_AGAIN: Duration = Duration::from_millis(500);
+const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// How far this host has followed the table of revisions that its cluster has agreed on.
 #[derive(Default)]
@@ -37,6 +38,8 @@ pub(super) struct Following {
     newest: Mutex<Arc<Agreed>>,
     /// When the other hosts were last asked for a call, and the outcome.
     asked: tokio::sync::Mutex<Option<(Instant, Result<(), CallFailure>)>>,
+    /// The last [join](Consensus::last_join) after which the table was read, and the version that it had.
+    joined: (AtomicU64, AtomicU64),
     /// Held while revisions are written as the table says.
     writing: tokio::sync::Mutex<()>,
     /// Types that could not be made ready: for which version, when, and why.
@@ -196,7 +199,7 @@ impl Shared {
 
     /// Asks the other hosts what is agreed on, unless this host knows enough or has asked less than `again` ago. A host
     /// alone has nobody to ask.
-    pub(super) async fn ask(&self, again: Duration, is_enough: impl Fn(&Agreed) -> bool) -> Result<(), CallFailure> {
+    async fn ask(&self, again: Duration, is_enough: impl Fn(&Agreed) -> bool) -> Result<(), CallFailure> {
         let Some(by) = self.agreement.get() else { return Ok(()) };
         if is_enough(&self.newest()) {
             return Ok(());
@@ -211,9 +214,33 @@ impl Shared {
         {
             return answer.clone();
         }
+        let (join, (read_after, version)) = (by.last_join(), &self.following.joined);
         let answer = by.read().await.map(|agreed| self.hear(agreed));
+        if answer.is_ok() && read_after.load(Ordering::SeqCst) < join {
+            version.store(self.newest().version, Ordering::SeqCst);
+            read_after.store(join, Ordering::SeqCst);
+        }
         *asked = Some((Instant::now(), answer.clone()));
         answer
+    }
+
+    /// Reads the table, unless that has happened since this host started or last joined. Returns a version from which on
+    /// it has been a member, or 0 on a standalone host.
+    pub(super) async fn version_at_join(&self) -> Result<u64, CallFailure> {
+        let Some(by) = self.agreement.get() else { return Ok(0) };
+        let (read_after, version) = &self.following.joined;
+        let is_read = |newest: &Agreed| newest.version > 0 && read_after.load(Ordering::SeqCst) >= by.last_join();
+        while !is_read(&self.newest()) {
+            Box::pin(self.ask(ASK_AGAIN, is_read)).await?;
+            match self.newest() {
+                // The cluster has just been founded.
+                newest if newest.version == 0 => return Ok(0),
+                // That was the result of a read just before the join.
+                newest if !is_read(&newest) => tokio::time::sleep(ASK_AGAIN / 10).await,
+                _ => {}
+            }
+        }
+        Ok(version.load(Ordering::SeqCst).max(1))
     }
 
     /// Follows the other hosts when somebody has a newer revision of a type than this host knows. Until then no grain

@@ -28,6 +28,8 @@ type Fetched = (Instant, Option<Arc<Contract>>);
 pub(super) struct Pending {
     /// Locked during a fetch, so that concurrent calls share it.
     contracts: tokio::sync::Mutex<BTreeMap<(GrainType, Revision), Fetched>>,
+    /// The last result of [`Modules::prompt_contract`] for each type, which takes no wait for another type's fetch.
+    described: Mutex<BTreeMap<GrainType, (Revision, Arc<Contract>)>>,
     /// Set while a fetch takes longer than [`PROMPT`].
     is_slow: AtomicBool,
     /// Since when a type's current revision is being made ready. Types are compiled one at a time.
@@ -101,18 +103,24 @@ impl Modules {
         contract
     }
 
-    /// Like [`Modules::pending_contract`], but a silent peer delays only the first callers, and not for long.
+    /// Like [`Modules::pending_contract`], but waits only for the first [`PROMPT`] of each fetch.
     pub(super) async fn prompt_contract(
         &self,
         revisions: &Arc<TypeRevisions>,
         revision: Revision,
     ) -> Option<Arc<Contract>> {
+        let described = || self.shared.pending.described.lock().expect("no panic under this lock");
+        let kind = revisions.kind();
+        if let Some((_, contract)) = described().get(kind).filter(|(it, _)| *it == revision) {
+            return Some(contract.clone());
+        }
         if self.shared.pending.is_slow.load(Ordering::Relaxed) {
             return None;
         }
         let (modules, revisions) = (self.clone(), revisions.clone());
         let mut fetch = Box::pin(async move { modules.pending_contract(&revisions, revision).await });
         if let Ok(contract) = tokio::time::timeout(PROMPT, &mut fetch).await {
+            described().extend(contract.clone().map(|it| (kind.clone(), (revision, it))));
             return contract;
         }
         let shared = self.shared.clone();

@@ -81,6 +81,11 @@ pub trait Consensus: Send + Sync {
     /// The cluster's format level.
     fn format_level(&self) -> FormatLevel;
 
+    /// Rises whenever this host may get replicas after a time in which it was no member.
+    fn last_join(&self) -> u64 {
+        0
+    }
+
     /// Makes a module available to hosts that will ask for it, before any revision names it.
     fn publish<'a>(&'a self, _module: &'a [u8]) -> ConsensusFuture<'a, Result<(), CallFailure>> {
         Box::pin(std::future::ready(Ok(())))

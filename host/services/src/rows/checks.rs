@@ -67,7 +67,8 @@ impl RowService {
         }
         // A host that has joined meanwhile has had no fence.
         if let Some(host) = self.members().difference(&members).next().filter(|_| check.needs_fence) {
-            return Err(Doubt::Awaits(*host));
+            tracing::debug!(%kind, %host, "a host has joined during the check of a unique index");
+            return Err(Doubt::Unchecked);
         }
         let found = deployment.contract.indexes().find(|(_, it)| it.id == index.id);
         tracing::info!(%kind, index = found.map(|(spec, _)| spec.name.as_str()), "checked a unique index for duplicates");

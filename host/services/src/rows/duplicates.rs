@@ -1,5 +1,6 @@
 //! Finds the values of a unique index that several grains have.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::system::SystemWork;
 use granary_protocol::rows::layout::{Index, Members};
-use granary_protocol::rows::page::{Entry, PageRow};
+use granary_protocol::rows::page::{Entry, Page, PageRow, Range};
 use granary_storage::LACKING_KEYS;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
@@ -25,6 +26,8 @@ use crate::local_host::RPC_TIMEOUT;
 const DUPLICATES: usize = 100;
 /// How many of them are looked up again at a time.
 const LOOKUPS: usize = 8;
+/// How often a check reads a page that has gaps.
+const PAGE_TRIES: usize = 2;
 /// The pauses while a grain is too busy to be sealed.
 const SEAL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
@@ -49,58 +52,75 @@ impl RowService {
 
     /// A row for each of the first values that several grains have.
     pub(super) async fn duplicates(self: &Arc<Self>, kind: &GrainType, index: &Index) -> Result<Vec<PageRow>, Doubt> {
-        let soon = || Instant::now() + RPC_TIMEOUT;
-        let (mut whole, mut last, mut duplicates) =
-            (reading(kind, index, &[], soon()), None::<(Vec<u8>, bool)>, Vec::new());
+        let (mut range, mut last, mut duplicates) = (Range::prefix(&[]), None::<Entry>, BTreeMap::new());
         while duplicates.len() < DUPLICATES {
-            (whole.wait_until, whole.deadline) = (Instant::now(), soon());
-            let read = self.page(&whole).await?;
-            if !read.gaps.is_empty() {
-                return Err(incomplete(&read.gaps.missing(kind, Audience::Service)).into());
+            let page = self.whole_page(kind, index, &range).await?;
+            // The values that need a second look, each with the grains that may be about to commit it.
+            let mut suspects: BTreeMap<&[u8], Vec<GrainKey>> = BTreeMap::new();
+            for entry in &page.pending {
+                suspects.entry(entry.values()).or_default().extend(entry.key());
             }
-            for some in read.page.pending.chunks(LOOKUPS) {
-                let found = try_join_all(some.iter().map(|entry| self.late_duplicate(kind, index, entry))).await?;
-                duplicates.extend(found.into_iter().flatten());
-            }
-            for row in &read.page.rows {
-                match &mut last {
-                    Some((values, is_seen)) if values == row.entry.values() => {
-                        if !std::mem::replace(is_seen, true) && duplicates.len() < DUPLICATES {
-                            duplicates.extend(self.duplicate(kind, index, row).await?.map(|_| row.clone()));
-                        }
+            for rows in page.rows.chunk_by(|a, b| a.entry.values() == b.entry.values()) {
+                let values = rows[0].entry.values();
+                if rows.len() > 1 || last.as_ref().is_some_and(|last| last.values() == values) {
+                    match shown_values(index, &rows[0]) {
+                        Some(_) => _ = suspects.entry(values).or_default(),
+                        None => _ = suspects.remove(values),
                     }
-                    _ => last = Some((row.entry.values().to_vec(), false)),
                 }
             }
-            let Some(bound) = read.page.bound else { break };
-            whole.range = whole.range.after(&bound);
+            suspects.retain(|values, _| !duplicates.contains_key(*values));
+            for some in Vec::from_iter(suspects).chunks(LOOKUPS) {
+                if duplicates.len() < DUPLICATES {
+                    let looks = Vec::from_iter(some.iter().map(|it| self.shared_row(kind, index, it.0, &it.1)));
+                    let found = try_join_all(looks).await?.into_iter().flatten();
+                    duplicates.extend(found.map(|row| (row.entry.values().to_vec(), row)));
+                }
+            }
+            last = page.rows.last().map(|row| row.entry.clone()).or(last);
+            let Some(bound) = page.bound else { break };
+            range = range.after(&bound);
         }
-        duplicates.sort_by(|a, b| a.entry.values().cmp(b.entry.values()));
-        duplicates.dedup_by(|a, b| a.entry.values() == b.entry.values());
-        duplicates.truncate(DUPLICATES);
-        Ok(duplicates)
+        Ok(duplicates.into_values().take(DUPLICATES).collect())
     }
 
-    /// Waits for a grain that may be about to commit a value which another one has. Returns that one's row if it has done so.
-    async fn late_duplicate(
+    /// One of the rows with these values, if there are several once the turns of the `pending` grains have ended.
+    async fn shared_row(
         self: &Arc<Self>,
         kind: &GrainType,
         index: &Index,
-        entry: &Entry,
+        values: &[u8],
+        pending: &[GrainKey],
     ) -> Result<Option<PageRow>, Doubt> {
-        let read = self
-            .page(&reading(kind, index, entry.values(), Instant::now() + RPC_TIMEOUT))
-            .await?;
-        if !read.gaps.is_empty() {
-            return Err(incomplete(&read.gaps.missing(kind, Audience::Service)).into());
-        }
-        let mut others = read.page.rows.into_iter().filter(|row| row.entry != *entry);
-        let holder = others.next().filter(|row| shown_values(index, row).is_some());
-        let Some((holder, key)) = holder.zip(entry.key()) else {
+        let range = Range::prefix(values);
+        let mut rows = self.whole_page(kind, index, &range).await?.rows;
+        let Some(holder) = rows.first().filter(|row| shown_values(index, row).is_some()) else {
             return Ok(None);
         };
-        self.seal(kind, &key).await?;
-        Ok(self.duplicate(kind, index, &holder).await?.map(|_| holder))
+        let rivals = Vec::from_iter(pending.iter().filter(|key| holder.entry.key().as_ref() != Some(*key)));
+        if rows.len() == 1 && !rivals.is_empty() {
+            for key in rivals {
+                self.seal(kind, key).await?;
+            }
+            rows = self.whole_page(kind, index, &range).await?.rows;
+        }
+        Ok(rows.into_iter().nth(1))
+    }
+
+    /// A page without gaps. A transient gap must not cost the whole check.
+    async fn whole_page(self: &Arc<Self>, kind: &GrainType, index: &Index, range: &Range) -> Result<Page, CallFailure> {
+        let mut tries = 1..PAGE_TRIES;
+        loop {
+            let mut reading = reading(kind, index, &[], Instant::now() + RPC_TIMEOUT);
+            reading.range = range.clone();
+            let read = self.page(&reading).await?;
+            if read.gaps.is_empty() {
+                return Ok(read.page);
+            }
+            tries
+                .next()
+                .ok_or_else(|| incomplete(&read.gaps.missing(kind, Audience::Service)))?;
+        }
     }
 
     /// Waits for a grain's running turn, and decides all its commits that are in doubt.

@@ -15,6 +15,7 @@ use granary_protocol::rows::quorums::Standing;
 use serde::{Deserialize, Serialize};
 
 use super::RowService;
+use super::known_fences::KnownFences;
 use super::pages::no_entries;
 use super::replicas::ScanIndex;
 use crate::local_host::RPC_TIMEOUT;
@@ -30,14 +31,6 @@ rpc!(DrainRows => Option<u64>, Services(39, 40), since V7);
 #[derive(Serialize, Deserialize)]
 pub(crate) struct UpdateCheck(pub(super) GrainType, pub(super) IndexId, pub(super) CheckUpdate);
 rpc!(UpdateCheck => (Standing, ()), Services(38, 39), since V7);
-
-/// The fences that this host has heard of since it started, even those of indexes that it lacks or has lost.
-#[derive(Debug, Default)]
-pub(super) struct Fences {
-    known: BTreeMap<(GrainType, IndexId), CheckState>,
-    /// What its replicas were last told.
-    applied: BTreeMap<GrainType, u64>,
-}
 
 pub(super) fn register(service: &Arc<RowService>, router: &mut Router) {
     router.add::<DrainRows>(service);
@@ -73,8 +66,7 @@ impl Handler<UpdateCheck> for RowService {
             .answer(&kind, move |source, kind| source.update_check(kind, index, update))
             .await?;
         if let Some(cluster) = self.replicated() {
-            self.apply_fences(Some(((kind, index), CheckState::default().after(update))))
-                .await;
+            self.apply_fences(|known| known.note(&kind, update));
             // The check reads only durable rows, and has to see all that were accepted before the fence.
             if matches!(update, CheckUpdate::Begin { fence: 1.., .. })
                 && !(cluster.unserved(RPC_TIMEOUT).await.is_some()
@@ -97,27 +89,33 @@ impl RowService {
         self.host.cluster().map(|it| it.members()).unwrap_or_default()
     }
 
-    /// Passes the fences on to this host's replicas and turns.
-    async fn apply_fences(&self, news: Option<((GrainType, IndexId), CheckState)>) {
-        let (Fences { known, applied }, modules) = (&mut *self.fences.lock().await, &self.host.parts.modules);
-        for (index, state) in self.check_states().await.into_iter().chain(news) {
-            let known = known.entry(index).or_default();
-            *known = known.after(CheckUpdate::Learn(state));
-        }
-        let (newest, mut fences) = (modules.adopted(), BTreeMap::new());
-        for ((kind, _), state) in known.iter() {
-            let fence = fences.entry(kind.clone()).or_default();
-            // `granary recover` can take the table of revisions back, and then no row would pass.
-            if newest == 0 || state.fence <= newest {
-                *fence = state.fence.max(*fence);
-            }
-        }
+    /// Changes the fences, and passes them on to this host's replicas and turns.
+    fn apply_fences(&self, change: impl FnOnce(&mut KnownFences)) {
+        let mut known = self.fences.lock().expect("no panic under this lock");
+        change(&mut known);
+        let fences = known.by_type();
         for (kind, fence) in &fences {
-            modules.revisions(kind).iter().for_each(|it| it.set_row_fence(*fence));
+            (self.host.parts.modules.revisions(kind).iter()).for_each(|it| it.set_row_fence(*fence));
         }
-        if let Some(cluster) = self.host.cluster().filter(|_| *applied != fences) {
-            cluster.set_row_fences(fences.clone());
-            *applied = fences;
+        self.host.cluster().inspect(|cluster| cluster.set_row_fences(fences));
+    }
+
+    /// Applies the stored fences. One above this host's table means that the host is behind, or that `granary recover` has
+    /// taken the table back.
+    async fn verify_fences(&self, states: &BTreeMap<(GrainType, IndexId), CheckState>) {
+        let (modules, mut before) = (&self.host.parts.modules, KnownFences::default());
+        self.apply_fences(|known| {
+            states
+                .iter()
+                .for_each(|((kind, _), state)| known.note(kind, CheckUpdate::Learn(*state)));
+            known.prune(modules.adopted());
+            before.clone_from(known);
+        });
+        if before.by_type().values().any(|fence| *fence > modules.adopted()) {
+            match modules.agreed_revisions(true).await {
+                Ok(_) => self.apply_fences(|known| known.void_above(modules.adopted(), &before)),
+                Err(failure) => tracing::debug!(%failure, "cannot compare the fences with the table of revisions yet"),
+            }
         }
     }
 
@@ -143,8 +141,8 @@ impl RowService {
         loop {
             let redefined = self.redefined.notified();
             if self.replicated().is_some() && self.host.parts.storage.rows().is_in_use() {
-                self.apply_fences(None).await;
                 let (states, (alive, _)) = (self.check_states().await, self.host.peers());
+                self.verify_fences(&states).await;
                 shared.retain(|index, state| states.get(index) == Some(state) && alive == peers);
                 peers = alive;
                 for (index, state) in states {

@@ -91,7 +91,7 @@ impl Audience {
         };
         let advice = match doubt {
             Doubt::Awaits(host) => Some(format!(
-                "the check waits for host {host}, which is down or does not run this revision yet; check `granary status`"
+                "the check waits for host {host}, which is down, busy or still following a deploy; check `granary status`"
             )),
             Doubt::Undecided(key, why) => Some(format!("the check waits for the grain `{key}`: {why}")),
             _ => self.see_indexes(kind),

@@ -51,10 +51,12 @@ pub(super) async fn admit(
         let values = new_values(&constraints.current, old, Some(&row), &exempt);
         claimer.claim(grain, values).await?;
         // A deploy may have added an index meanwhile. Either this sees it, or the drain of its check sees the flag.
-        grain.has_admitted_row.store(true, Ordering::SeqCst);
+        let had_row = grain.has_admitted_row.swap(true, Ordering::SeqCst);
         let (version, current) = grain.revisions.current_with_version();
         if version == followed && Arc::ptr_eq(&current.contract, &constraints.current) {
             row.table_version = Some(constraints.table_version);
+        } else {
+            grain.has_admitted_row.store(had_row, Ordering::SeqCst);
         }
     }
     // Without replicas, whatever is durable is final.
@@ -65,12 +67,13 @@ pub(super) async fn admit(
 /// A host cannot look for rivals in an index that it does not have yet.
 async fn await_switch(grain: &Grain, claimer: Claimer<'_>, followed: u64, what: &str) -> Result<(), CallFailure> {
     let until = Instant::now() + claimer.time_left(grain).min(SWITCH_TIMEOUT);
-    while grain.revisions.version() == followed {
+    let fence = grain.revisions.row_fence();
+    while (grain.revisions.version(), grain.revisions.row_fence()) == (followed, fence) {
         let failure = grain.parts.modules.switch_failure(&grain.revisions);
         if failure.is_some() || Instant::now() >= until {
             let detail = format!(
                 "the grain's host does not run {what} yet ({})",
-                failure.map_or("it is compiling".to_owned(), |it| it.detail)
+                failure.map_or("it is catching up".to_owned(), |it| it.detail)
             );
             return Err(transient(CallFailure::before(Code::Overloaded, detail)));
         }
