@@ -72,9 +72,17 @@ impl Rollout {
     }
 }
 
+/// The view also lists hosts that were drained or removed, and are gone.
+fn members(view: &HostStatus) -> impl Iterator<Item = &Member> {
+    view.members.iter().filter(|member| {
+        let status = member.status.as_ref();
+        status.is_none_or(|it| it.in_configuration || !matches!(&*it.state, "left" | "down"))
+    })
+}
+
 /// The hosts in the order in which they restart: the one that is asked comes last.
 fn in_turn(view: &HostStatus) -> Vec<String> {
-    let mut hosts: Vec<String> = view.members.iter().map(|member| member.host.clone()).collect();
+    let mut hosts: Vec<String> = members(view).map(|member| member.host.clone()).collect();
     hosts.sort_by_key(|host| *host == view.host);
     hosts
 }
@@ -130,7 +138,7 @@ fn lacks(view: &HostStatus) -> Option<String> {
             .as_ref()
             .is_some_and(|it| it.state == "alive" && it.in_configuration)
     };
-    if let Some(Member { host, .. }) = view.members.iter().find(|member| !is_there(member)) {
+    if let Some(Member { host, .. }) = members(view).find(|member| !is_there(member)) {
         return Some(format!("host {host} is unavailable; see `granary status`"));
     }
     let lacking = cluster.slots_degraded.filter(|slots| *slots > 0)?;
@@ -153,6 +161,8 @@ mod tests {
                 { "host": "aa", "state": "alive", "in_configuration": true },
                 { "host": "bb", "state": "alive", "in_configuration": true },
                 { "host": "cc", "state": "alive", "in_configuration": true },
+                { "host": "drained", "state": "left", "in_configuration": false },
+                { "host": "removed", "state": "down", "in_configuration": false },
             ],
         });
         assert_eq!(in_turn(&parsed(view.clone())), ["bb", "cc", "aa"]);
