@@ -2,6 +2,8 @@
 
 mod embedded;
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use granary_tests::indexes::model::Model;
 use granary_tests::indexes::users::{self, Access};
 use granary_tests::indexes::{EVICTING, Members, deploys, feed, lists, lookups, unique};
@@ -138,7 +140,7 @@ fn a_host_that_cannot_run_a_unique_index_adds_no_duplicate_to_it() {
         assert_ne!(reply.status, 200);
         reply
             .text()
-            .contains("does not run the revision with the unique index `by_note`")
+            .contains("does not run the revision with the unique index")
             .then_some(())
     });
     let others = Members::on(&cluster.hosts[..lagging], "member");
@@ -167,4 +169,45 @@ fn a_unique_index_is_not_checked_again_for_a_new_host_or_another_revision() {
     members.until_complete();
     cluster.hosts.iter_mut().for_each(Host::kill);
     assert_eq!(checks(&cluster), before);
+}
+
+#[test]
+fn a_new_unique_index_is_checked_without_a_lookup_and_waits_for_the_turns_before_it() {
+    let hosts = [Host::start()];
+    let (members, mut client) = (Members::on(&hosts, "member"), hosts[0].client());
+    members.deploy("member", "").expect(201);
+    wait::until("the check is logged", || hosts[0].log().find("checked a unique index"));
+    members.set("a", Some("Zed"), "red", 1);
+    let reserve = Request::new("POST", "/v1/grains/member/b/reserve_until").body(r#"["Zoe", "gate"]"#);
+    client.write(&reserve).unwrap();
+    wait::until_equal("the turn runs", 1, || members.call("gate", "add", json!([0])).integer());
+    members.deploy_second();
+    assert_eq!(members.find("by_initial", json!({})).value()["complete"], false);
+    members.call("gate", "add", json!([-1])).expect(200);
+    client.read().unwrap().expect(200);
+    members.until_duplicate("by_initial", &["a", "b"]);
+}
+
+#[test]
+fn a_claim_does_not_wait_for_an_index_that_is_dropped() {
+    let cluster = Cluster::start(3);
+    let members = Members::deployed(&cluster.hosts, "member");
+    members.deploy_second();
+    members.until_complete();
+    let is_dropped = &AtomicBool::new(false);
+    let write = |writer: usize| {
+        let mut client = cluster.hosts[writer % 3].client();
+        for number in (0..10_000).take_while(|_| !is_dropped.load(Ordering::Relaxed)) {
+            let profile = json!([null, "red", 1, [], format!("{writer}-{number}")]);
+            client
+                .call(&format!("member/{writer}/set"), &profile.to_string())
+                .expect(200);
+        }
+    };
+    std::thread::scope(|scope| {
+        (0..12).for_each(|writer| drop(scope.spawn(move || write(writer))));
+        wait::until_equal("all are writing", 12, || members.keys("by_team", json!({})).len());
+        members.roll_back();
+        is_dropped.store(true, Ordering::Relaxed);
+    });
 }

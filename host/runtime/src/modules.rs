@@ -30,6 +30,7 @@ use granary_storage::{ModuleRecord, Storage, StorageError};
 use granary_wasm::{Engine, Module, ModuleError, Prepared};
 use tokio::sync::{Mutex, OnceCell};
 
+pub(crate) use self::constraints::Constraints;
 pub use self::departures::Departures;
 pub use self::deploys::{Deploy, Fate};
 pub use self::failed_upgrades::{FailedUpgrades, UpgradeFailure, UpgradeProgress, UpgradeStatus};

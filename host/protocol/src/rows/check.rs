@@ -4,7 +4,7 @@
 //! value can enter it without a claim:
 //!
 //! 1. **Drain.** All members report the same version of the table of revisions, which has the index, and wait until their
-//!    earlier rows are durable. The next step then fails none of their calls.
+//!    earlier turns are durable. The next step then fails none of their calls.
 //! 2. **Begin.** All replicas, or the shared store, raise a *fence* at that version: they refuse a new row whose
 //!    [`table_version`](granary_core::system::Row::table_version) is lower. That stops delayed commits, and hosts that
 //!    have been removed. From here on an upgrade claims its values too.

@@ -53,6 +53,8 @@ impl RowService {
             return Ok(known.passed());
         }
         let fence = if check.needs_fence { check.drain().await? } else { 0 };
+        // A drained turn may have added a grain. Its upgrade has to come first, or a duplicate would leave it stuck.
+        self.whole_page(kind, index, &no_entries()).await?;
         let number = known.next_number(fence);
         let update = |update| UpdateCheck(kind.clone(), index.id, update);
         check

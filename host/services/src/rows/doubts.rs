@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_core::api::CallFailure;
+use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainType, HostId, Revision};
 use granary_protocol::rows::check::Checks;
 use granary_protocol::rows::layout::{Index, IndexId};
@@ -16,10 +17,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::RowService;
+use crate::local_host::RPC_TIMEOUT;
 
 /// After a check that has found duplicates, the next one waits this long, or this many times as long as it took.
 const REST: Duration = Duration::from_millis(500);
 const REST_FACTOR: u32 = 10;
+/// How often a host looks for new indexes, and the pauses while it cannot check one.
+const INTERVAL: Duration = Duration::from_secs(1);
+const RETRIES: Backoff = Backoff::new(INTERVAL, Duration::from_secs(60));
 /// For how long after the beginning of a check callers wait for its result.
 pub(super) const CHECK_WAIT: Duration = Duration::from_secs(1);
 
@@ -145,6 +150,53 @@ impl RowService {
             Err(Doubt::Duplicates(_)) => REST.max(began.elapsed() * REST_FACTOR),
             Err(_) => began.elapsed(),
         };
-        progress.send_modify(|it| (it.next, it.outcome) = (Some(Instant::now() + rest), outcome));
+        progress.send_modify(|it| {
+            it.next = Some(Instant::now() + rest);
+            // Operators can go on removing known duplicates while a host is down.
+            if !matches!(
+                (&it.outcome, &outcome),
+                (Err(Doubt::Duplicates(_)), Err(Doubt::Awaits(_)))
+            ) {
+                it.outcome = outcome;
+            }
+        });
+    }
+
+    /// Has one host check each new index, so that its first lookup need not wait, perhaps for a host that is down by then.
+    /// Runs until it is dropped.
+    pub(super) async fn check_new_indexes(self: &Arc<Self>) {
+        // For each index that has no result yet, when it is tried again.
+        let mut plans: HashMap<(GrainType, Revision, IndexId), Option<(Instant, Backoff)>> = HashMap::new();
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let mut old = std::mem::take(&mut plans);
+            for current in self.with_rows() {
+                for (_, index) in current.contract.indexes() {
+                    let key = (current.kind.clone(), current.revision, index.id);
+                    let new = index.is_unique.then(|| (Instant::now() + INTERVAL, RETRIES));
+                    let plan = plans
+                        .entry(key)
+                        .or_insert_with_key(|key| old.remove(key).unwrap_or(new));
+                    let is_first = || self.host.peers().0.first().is_none_or(|peer| self.host.id < *peer);
+                    if let Some((_, mut backoff)) = plan.take_if(|(at, _)| *at <= Instant::now() && is_first())
+                        && let Err(Doubt::Unchecked | Doubt::Awaits(_) | Doubt::Undecided(..)) =
+                            self.check_if_built(&current, index).await
+                    {
+                        *plan = Some((Instant::now() + backoff.advance(), backoff));
+                    }
+                }
+            }
+        }
+    }
+
+    async fn check_if_built(self: &Arc<Self>, current: &Arc<Deployment>, index: &Index) -> Result<(), Doubt> {
+        let now = Instant::now();
+        let read = self.index_state(&current.kind, index, now, now + RPC_TIMEOUT).await?;
+        if !read.gaps.is_empty() {
+            return Err(Doubt::Unchecked);
+        }
+        self.doubt_uniqueness(current, index, read.checks, now + CHECK_WAIT)
+            .await
+            .map_or(Ok(()), Err)
     }
 }

@@ -108,7 +108,12 @@ impl RowService {
     }
 
     /// A page without gaps. A transient gap must not cost the whole check.
-    async fn whole_page(self: &Arc<Self>, kind: &GrainType, index: &Index, range: &Range) -> Result<Page, CallFailure> {
+    pub(super) async fn whole_page(
+        self: &Arc<Self>,
+        kind: &GrainType,
+        index: &Index,
+        range: &Range,
+    ) -> Result<Page, CallFailure> {
         let mut tries = 1..PAGE_TRIES;
         loop {
             let mut reading = reading(kind, index, &[], Instant::now() + RPC_TIMEOUT);

@@ -1,6 +1,8 @@
 //! Looks for the rivals of a claim on a unique value.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType};
@@ -17,6 +19,8 @@ use crate::local_host::RPC_TIMEOUT;
 
 /// Entries that are read at a time.
 const PAGE: usize = 1000;
+/// How often a claim that takes long makes sure that its index still exists.
+const DROP_POLL: Duration = Duration::from_millis(20);
 
 impl RowService {
     /// See [`RowFinder::rival`](granary_runtime::activation::RowFinder::rival).
@@ -26,16 +30,32 @@ impl RowService {
         value: UniqueValue,
         deadline: Instant,
     ) -> Result<Option<Rival>, CallFailure> {
-        let (kind, current) = (
-            &claimant.kind,
-            self.host.parts.modules.revisions(&claimant.kind)?.current(),
-        );
-        let found = IndexId::of(&value).and_then(|(id, values)| {
-            let index = current.contract.indexes().find(|(_, index)| index.id == id)?.1;
-            Some((index, values))
-        });
-        // A deploy has dropped the index meanwhile.
-        let Some((index, values)) = found else { return Ok(None) };
+        let revisions = self.host.parts.modules.revisions(&claimant.kind)?;
+        let find = || {
+            let ((id, values), current) = (IndexId::of(&value)?, revisions.current());
+            let (_, index) = current.contract.indexes().find(|(_, index)| index.id == id)?;
+            Some((index.clone(), values))
+        };
+        // A deploy may drop the index at any time. The search would take that for one which is still being built.
+        let Some((index, values)) = find() else { return Ok(None) };
+        let mut search = pin!(self.search(claimant, &index, values, deadline));
+        loop {
+            match tokio::time::timeout(DROP_POLL, &mut search).await {
+                Err(_) | Ok(Err(_)) if find().is_none() => return Ok(None),
+                Err(_) => {}
+                Ok(found) => return found,
+            }
+        }
+    }
+
+    async fn search(
+        self: &Arc<Self>,
+        claimant: &GrainName,
+        index: &Index,
+        values: &[u8],
+        deadline: Instant,
+    ) -> Result<Option<Rival>, CallFailure> {
+        let (kind, value) = (&claimant.kind, index.id.unique_value(values));
         let (mut reading, mut busy) = (reading(kind, index, values, deadline), None);
         reading.waits_for_grains = false;
         loop {

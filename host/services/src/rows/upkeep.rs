@@ -43,10 +43,16 @@ struct Settling {
 impl RowService {
     /// Runs until the task is dropped.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.build(), self.settle(), self.refresh(), self.share_checks());
+        tokio::join!(
+            self.build(),
+            self.settle(),
+            self.refresh(),
+            self.share_checks(),
+            self.check_new_indexes()
+        );
     }
 
-    fn with_rows(&self) -> Vec<Arc<Deployment>> {
+    pub(super) fn with_rows(&self) -> Vec<Arc<Deployment>> {
         let all = self.host.parts.modules.all().into_iter();
         all.filter(|current| current.contract.row.is_some()).collect()
     }

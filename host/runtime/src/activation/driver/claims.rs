@@ -21,7 +21,7 @@ const DRAIN_POLL: Duration = Duration::from_millis(1);
 impl Driver {
     /// The position of the commit that has all rows which were admitted so far, unless it is durable.
     pub(in crate::activation) async fn row_in_flight(&self) -> Option<Lsn> {
-        while self.grain.has_admitted_row.load(Ordering::SeqCst) {
+        while self.grain.has_admitted_row.load(Ordering::SeqCst) || self.runs_earlier_revision() {
             tokio::time::sleep(DRAIN_POLL).await;
         }
         Some(self.horizon()).filter(|place| self.is_in_flight(*place))
@@ -32,6 +32,14 @@ impl Driver {
         while self.is_in_flight(place) {
             tokio::time::sleep(DRAIN_POLL).await;
         }
+    }
+
+    /// Such a turn may give the grain its first row, which lacks the fields of a new index until the upgrade after it.
+    fn runs_earlier_revision(&self) -> bool {
+        let state = self.lock();
+        let has_row = state.machine.row().is_some_and(|row| row.json.is_some());
+        let context = state.commit_context.as_ref().filter(|_| state.is_running && !has_row);
+        context.is_some_and(|it| self.revisions().is_leaving(self.id(), it.deployment.revision))
     }
 
     fn is_in_flight(&self, place: Lsn) -> bool {

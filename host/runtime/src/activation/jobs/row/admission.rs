@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::system::Row;
-use granary_protocol::rows::layout::IndexId;
+use granary_protocol::rows::layout::{IndexId, Members};
 use granary_schema::description::Contract;
 
-use super::claims::{Claimer, index_of, transient};
+use super::claims::{Claimer, transient};
 use super::{CLAIM_TIMEOUT, new_values, unique_indexes_without};
 use crate::activation::grain::Grain;
+use crate::modules::Constraints;
 
 /// How long a turn waits for its host to switch to the revision that makes one of its values unique.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,13 +37,10 @@ pub(super) async fn admit(
             await_switch(grain, claimer, followed, "the current revision").await?;
             continue;
         }
-        if let Some(awaited) = &constraints.awaited {
-            let known = Vec::from_iter(constraints.current.indexes().map(|(_, index)| index.id));
-            if let Some(value) = new_values(awaited, old, Some(&row), &known).first() {
-                let what = format!("the revision with the unique index `{}`", index_of(awaited, value).0);
-                await_switch(grain, claimer, followed, &what).await?;
-                continue;
-            }
+        if let Some(index) = awaited_index(&constraints, old, &row) {
+            let what = format!("the revision with the unique index `{index}`");
+            await_switch(grain, claimer, followed, &what).await?;
+            continue;
         }
         let exempt = match is_upgrade {
             true => joined_indexes(grain, &constraints.current, old).await?,
@@ -62,6 +60,22 @@ pub(super) async fn admit(
     // Without replicas, whatever is durable is final.
     row.chosen = grain.commits.replicas().map_or(u64::MAX, |it| it.status().committed.0);
     Ok(Some(row))
+}
+
+/// A unique index that only the cluster's revision has, and that the row would bring a value into: now, or with the upgrade
+/// of a grain that the index has not lacked so far.
+fn awaited_index<'a>(constraints: &'a Constraints, old: Option<&Row>, new: &Row) -> Option<&'a str> {
+    let mut indexes = constraints.awaited.as_ref()?.indexes();
+    let (old, new) = (
+        old.and_then(|it| Members::of(it.json.as_ref()?)),
+        Members::of(new.json.as_ref()?)?,
+    );
+    let found = indexes.find(|(_, index)| {
+        let is_awaited = index.is_unique && !constraints.current.indexes().any(|(_, it)| it.id == index.id);
+        let is_lacking = || old.is_none() && index.values(&new).is_err();
+        is_awaited && (index.new_values(old.as_ref(), &new).next().is_some() || is_lacking())
+    });
+    found.map(|(spec, _)| spec.name.as_str())
 }
 
 /// A host cannot look for rivals in an index that it does not have yet.

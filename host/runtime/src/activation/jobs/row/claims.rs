@@ -118,7 +118,10 @@ impl Claimer<'_> {
             self.waiting
                 .contains(&GrainName::new(grain.name.kind.clone(), key.clone()).id())
         };
+        let contract = &grain.revisions.current().contract;
         let key = match rival {
+            // A deploy has just dropped the index, so the next check finds no rival.
+            _ if index_of(contract, value).0.is_empty() => return Ok(()),
             Rival::Holder(key) => key,
             Rival::Busy(key) if waits_for_this(&key) => key,
             Rival::Busy(key)
@@ -137,7 +140,7 @@ impl Claimer<'_> {
             }
         };
         let holder = self.names_holder.then(|| GrainName::new(grain.name.kind.clone(), key));
-        Err(duplicate(&grain.revisions.current().contract, value, holder))
+        Err(duplicate(contract, value, holder))
     }
 }
 
