@@ -158,8 +158,10 @@ type RowDecorator<Result> = (
  * }
  * ```
  */
-export const row = optional<RowOptions>((options) => ({ kind: 'read', row: options })) as Decorator &
-  (<Result>(options: RowOptions<FieldOf<NoInfer<Result>>>) => RowDecorator<Result>);
+export const row = optional<RowOptions>((options) => ({ kind: 'read', row: options })) as (<Result>(
+  options: RowOptions<FieldOf<NoInfer<Result>>>,
+) => RowDecorator<Result>) &
+  Decorator;
 
 /** Opens the method to end users: to all, or to those who meet a rule. */
 export const users = optional<UserRule>((rule) => ({ users: rule }));
