@@ -93,8 +93,8 @@ pub(crate) fn note_after_deploy(client: &Client, kind: &str) -> Option<String> {
     // The indexes of a new type are incomplete only for the moment that hosts take to create them.
     let summary = incomplete(&status).filter(|_| status.revision > 1 || status.rows > 0)?;
     let why = unchecked(&status)
-        .next()
-        .map(|why| format!("; {why}"))
+        // The part before the colon repeats the summary.
+        .find_map(|why| Some(format!("; {}", why.split_once(": ")?.1)))
         .unwrap_or_default();
     Some(format!(
         "indexes are still incomplete: {summary}{why}; follow them with `granary indexes {kind} --wait`"
