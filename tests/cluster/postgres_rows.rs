@@ -305,4 +305,8 @@ fn a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value() {
     members.call("gate", "add", json!([-1])).expect(200);
     client.read().unwrap().expect(200);
     members.until_duplicate("by_name", &["late", "slow"]);
+
+    // Whatever the checks say, a page that shows a duplicate is not complete.
+    postgres.sql(&database, "UPDATE granary.row_indexes SET passed = begun");
+    assert_eq!(members.find("by_name", json!({})).value()["complete"], false);
 }

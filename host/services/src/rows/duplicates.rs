@@ -144,7 +144,7 @@ impl RowService {
     }
 
     /// Lists the grains that share a row's entry. It looks again, because the value may only have changed hands.
-    async fn duplicate(
+    pub(super) async fn duplicate(
         self: &Arc<Self>,
         kind: &GrainType,
         index: &Index,
@@ -168,6 +168,16 @@ impl RowService {
         let keys = Vec::from_iter(keys.map(|key| key.as_str().to_owned()));
         Ok((keys.len() > 1 || !read.gaps.is_empty()).then_some(Duplicate { values, keys }))
     }
+}
+
+/// The first row of a page whose unique value the next one has too.
+pub(super) fn first_doubled(index: &Index, rows: &[PageRow]) -> Option<PageRow> {
+    let mut groups = index
+        .is_unique
+        .then_some(rows)?
+        .chunk_by(|a, b| a.entry.values() == b.entry.values());
+    let found = groups.find(|rows| rows.len() > 1 && shown_values(index, &rows[0]).is_some());
+    found.map(|rows| rows[0].clone())
 }
 
 /// The JSON of an entry's values, unless one is `null`.

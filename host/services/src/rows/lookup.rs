@@ -15,6 +15,8 @@ use granary_runtime::modules::Deployment;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use super::doubts::Doubt;
+use super::duplicates::first_doubled;
 use super::filling::{Filling, MAX_ROWS};
 use super::gaps::{Audience, incomplete};
 use super::{Gaps, Reading, RowService, cursors};
@@ -171,8 +173,10 @@ impl RowService {
             deadline: now + timeout,
         };
         let (mut filling, mut gaps, mut checks) = (Filling::new(lookup.limit), Gaps::default(), Checks::default());
+        let mut doubled = None;
         loop {
             let mut read = self.page(&reading).await?;
+            doubled = doubled.or_else(|| first_doubled(&lookup.index, &read.page.rows));
             read.page.truncate(filling.room);
             let shown = read.page.rows.into_iter().filter_map(|row| lookup.shown(row));
             filling.add(shown.collect(), read.page.bound);
@@ -193,9 +197,14 @@ impl RowService {
                 return Err(incomplete(&missing));
             }
         } else if lookup.index.is_unique {
-            let doubt = self
+            let mut doubt = self
                 .doubt_uniqueness(&lookup.deployment, &lookup.index, checks, reading.wait_until)
                 .await;
+            // Other hosts may already run a revision without the index.
+            if let Some(row) = doubled.filter(|_| doubt.is_none()) {
+                let found = self.duplicate(kind, &lookup.index, &row).await?;
+                doubt = found.map(|_| Doubt::Duplicates([row].into()));
+            }
             missing.extend(doubt.map(|doubt| audience.duplicates(kind, &doubt)));
         }
         let last = filling.cursor(audience, !gaps.is_empty())?;
