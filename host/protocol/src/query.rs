@@ -46,7 +46,7 @@ pub use self::pace::Pace;
 use self::plan::{Presence, Sight, Way};
 pub use self::reading::{BatchId, Called, Tally};
 use self::reading::{Grain, Reading};
-use crate::configuration::config::{Config, ConfigNumber};
+use crate::configuration::config::{Config, ConfigNumber, SlotReplicas};
 use crate::slot::Slot;
 
 /// How many keys a host lists at a time.
@@ -317,7 +317,9 @@ impl Query {
         self.has_blind_spot |= !lister.knows_departures;
         // Under a later configuration a former replica may drop a slot, after its successor has listed the slot empty.
         self.is_outdated |= match (&self.config, lister.config) {
-            (Some(config), Some((n, moved))) => moved > config.n || (n > config.n && !config.is_settled()),
+            (Some(config), Some((n, moved))) => {
+                moved > config.n || (n > config.n && config.slots.iter().any(SlotReplicas::has_former_replica))
+            }
             (None, Some(_)) => true,
             (_, None) => false,
         };

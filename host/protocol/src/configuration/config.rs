@@ -196,6 +196,12 @@ impl SlotReplicas {
         matches!(self.sources[..], [source] if source.n == self.since)
     }
 
+    /// Whether some host will drop the slot once it is settled.
+    pub fn has_former_replica(&self) -> bool {
+        let mut sources = self.sources.iter().flat_map(|source| source.replicas.hosts());
+        sources.any(|host| self.replicas.position(*host).is_none())
+    }
+
     /// Whether `host` holds the slot or may hold data that others still need. If not, the host may forget the slot.
     pub fn concerns(&self, host: HostId) -> bool {
         let holds = |replicas: &Replicas| replicas.position(host).is_some();

@@ -401,6 +401,24 @@ fn lists_that_may_lack_grains_give_no_share() {
 }
 
 #[test]
+fn the_end_of_a_handover_matters_only_if_a_host_drops_a_slot() {
+    for (hosts, is_complete) in [(3, true), (4, false)] {
+        let mut world = World::new(7, hosts, 100);
+        let (config, old) = (
+            Arc::make_mut(&mut world.config),
+            Replicas::new(&[host(1), host(2)]).unwrap(),
+        );
+        config.n = ConfigNumber(2);
+        for slot in Arc::make_mut(&mut config.slots) {
+            let new = std::mem::replace(&mut slot.replicas, old);
+            *slot = slot.then(config.n, new, true);
+        }
+        world.lister.as_mut().unwrap().config = Some((ConfigNumber(3), ConfigNumber(2)));
+        assert_eq!(world.check(1_000 * MS).completeness.share().is_some(), is_complete);
+    }
+}
+
+#[test]
 fn grains_are_called_when_no_quorum_vouches_for_a_replica() {
     let is_all_called = |change: &dyn Fn(&mut World)| {
         let mut world = World::new(7, 3, 100);
