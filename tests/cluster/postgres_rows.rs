@@ -269,7 +269,7 @@ fn the_database_refuses_a_new_row_from_a_host_that_has_missed_a_unique_index() {
     }
     let postgres = Postgres::start();
     let database = postgres.create();
-    let hosts = [start(&postgres.url(&database))];
+    let mut hosts = [start(&postgres.url(&database))];
     let members = Members::deployed(&hosts, "member");
     members.deploy_second();
     members.until_complete();
@@ -281,6 +281,29 @@ fn the_database_refuses_a_new_row_from_a_host_that_has_missed_a_unique_index() {
     assert_eq!(members.state("ann")["profile"]["score"], 1);
     hosts[0].deploy("counter");
     assert_eq!(members.call("ann", "add", json!([2])).value(), 3);
+
+    // The same for a commit that the creation of the tables and a check overtake.
+    hosts[0].stop();
+    postgres.sql(&database, "ALTER TABLE granary.row_schema RENAME TO hidden");
+    hosts[0].start_again();
+    hosts[0].served("member/ann/touch", "[]");
+    let overtake = "DO $$ BEGIN LOCK granary.grains IN SHARE MODE; \
+        FOR i IN 1 .. 3000 LOOP \
+            EXIT WHEN EXISTS (SELECT FROM pg_locks WHERE relation = 'granary.grains'::regclass AND NOT granted); \
+            PERFORM pg_sleep(0.01); \
+        END LOOP; \
+        ALTER TABLE granary.hidden RENAME TO row_schema; UPDATE granary.row_tables SET fence = fence + 1; END $$";
+    let has_begun = "SELECT to_regclass('granary.hidden') IS NULL \
+        OR EXISTS (SELECT FROM pg_locks WHERE relation = 'granary.grains'::regclass AND mode = 'ShareLock' AND granted)";
+    std::thread::scope(|scope| {
+        scope.spawn(|| postgres.sql(&database, overtake));
+        wait::until_equal("the grains are locked", true, || {
+            postgres.sql(&database, has_begun) == "t"
+        });
+        assert_eq!(hosts[0].client().call("member/ann/add", "[1]").status, 503);
+    });
+    hosts[0].served("member/ann/touch", "[]");
+    assert_eq!(Members::on(&hosts, "member").state("ann")["profile"]["score"], 3);
 }
 
 #[test]

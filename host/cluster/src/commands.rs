@@ -17,7 +17,7 @@ use granary_protocol::routing::{self, ForwardState, RouteRequest};
 use granary_protocol::shared::{Request, Response};
 use granary_protocol::slot::{Slot, SlotSet};
 use granary_storage::Stored;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::transport::quic::Held;
 
@@ -183,8 +183,10 @@ pub(super) struct Counts {
     pub(super) served: Mutex<(ConfigNumber, SlotSet)>,
     /// See `Handle::last_seal`.
     pub(super) last_seal: Arc<AtomicU64>,
-    /// See `Handle::last_join`.
-    pub(super) last_join: AtomicU64,
+    /// See `Handle::last_absence`.
+    pub(super) last_absence: AtomicU64,
+    /// See `Handle::until_revisions_needed`.
+    pub(super) needs_revisions: Notify,
     /// Hosts that have shown another configuration under the number that goes with each.
     pub(super) conflicting: Mutex<Vec<(ConfigNumber, HostId)>>,
     /// Whether the journal's file is damaged, and must be written again from memory.

@@ -1,6 +1,7 @@
 //! The cluster as the rest of the host sees it: requests are commands to the cluster task, answers come back.
 
 mod durability;
+mod fences;
 mod freeze;
 mod health;
 mod seal;
@@ -33,6 +34,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use self::fences::StoredFences;
 pub use self::freeze::Frozen;
 use super::backend::{Backend, Replicated};
 use super::commands::{
@@ -92,6 +94,7 @@ pub struct Handle {
     others: Arc<Mutex<Arc<BTreeSet<HostId>>>>,
     health: Arc<Mutex<HealthReports>>,
     format_level: Arc<AtomicU8>,
+    fences: Arc<OnceLock<StoredFences>>,
     transport: Arc<OnceLock<Arc<dyn Transport>>>,
     /// The network's runtime, which may have other threads than the cluster task.
     net: Arc<OnceLock<tokio::runtime::Handle>>,
@@ -110,6 +113,7 @@ pub fn channel_to_task() -> (Handle, Inbox) {
         others: Arc::default(),
         health: Arc::default(),
         format_level: Arc::new(AtomicU8::new(FormatLevel::FIRST.0)),
+        fences: Arc::default(),
         transport: Arc::default(),
         net: Arc::default(),
         link: None,
@@ -119,7 +123,7 @@ pub fn channel_to_task() -> (Handle, Inbox) {
 
 /// Starts the cluster task.
 pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<JoinHandle<()>, StorageError> {
-    let now = start.clock.time();
+    let (now, fences) = (start.clock.time(), StoredFences::open(start.data.join(FOLDER))?);
     let (backend, founds): (Box<dyn Backend>, _) = match handle.link() {
         Some(link) => {
             let shared = Shared {
@@ -147,7 +151,7 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
     handle.transport.get_or_init(|| transport.clone());
     handle.net.get_or_init(|| wakeups.net().clone());
     let (agreed, counts) = (handle.config.clone(), handle.counts.clone());
-    let fences = storage.rows().fences();
+    let fences = handle.fences.get_or_init(|| fences).get().clone();
     let mut cluster_task = ClusterTask::new(backend, (storage, reader, codec), transport, clock, agreed, counts);
     cluster_task.step(now, Input::Start { founds });
     cluster_task.step(now, Input::RowFences(fences));

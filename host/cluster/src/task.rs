@@ -381,6 +381,11 @@ impl ClusterTask {
                 }
             }
             Output::Route(output) => self.route(output),
+            Output::Absent(n) => self.counts.last_absence.store(n.0, Ordering::SeqCst),
+            Output::NeedTableVersion => self.counts.needs_revisions.notify_one(),
+            Output::LateRow(grain) => {
+                tracing::info!(%grain, "stopped a commit whose row may be older than a unique index");
+            }
             Output::Configured(config) => self.configure(config),
             Output::Lagging(slots) => *self.counts.lagging.lock().expect("no panic under this lock") = slots,
             Output::Served(n, slots) => *self.counts.served.lock().expect("no panic under this lock") = (n, slots),
@@ -403,16 +408,9 @@ impl ClusterTask {
     }
 
     fn configure(&self, config: Arc<Config>) {
-        let (n, me) = (config.n.0, self.storage.host());
-        tracing::info!(n, hosts = config.members.len(), "applied a cluster configuration");
-        let mut current = self.config.lock().expect("no panic under this lock");
-        if current
-            .as_ref()
-            .is_some_and(|old| old.member(me).is_none() || old.n.0 + 1 < n)
-        {
-            self.counts.last_join.store(n, Ordering::SeqCst);
-        }
-        *current = Some(config);
+        let (n, hosts) = (config.n.0, config.members.len());
+        tracing::info!(n, hosts, "applied a cluster configuration");
+        *self.config.lock().expect("no panic under this lock") = Some(config);
     }
 
     fn opened(&mut self, token: Token, opened: Result<machine::Opened, machine::OpenError>) -> Option<Input> {

@@ -235,7 +235,7 @@ async fn write(side: &Side, grain: &GrainName, ear: &Ear, opened: &Opened, count
     for seq in first + 1..=first + count {
         let proposal = commit(grain, opened.ballot, seq, last);
         last = proposal.hash;
-        side.handle.propose(grain.id(), proposal);
+        side.handle.propose(grain.id(), proposal, None);
     }
     ear.wait_for(ActivationEvent::Committed(Seq(first + count))).await;
     last
@@ -284,7 +284,7 @@ async fn a_closed_activation_counts_until_its_last_commit_is_accepted() {
     assert_eq!(sides[0].handle.activations(), 1);
     net.dead.write().unwrap().insert(sides[0].id);
     let handle = &sides[0].handle;
-    handle.propose(grain.id(), commit(&grain, opened.ballot, 1, [0; 16]));
+    handle.propose(grain.id(), commit(&grain, opened.ballot, 1, [0; 16]), None);
     handle.close(grain.id(), None);
     assert!(handle.is_responsive(PATIENCE).await, "it has taken both");
     assert_eq!(handle.activations(), 1, "nobody else has the commit");

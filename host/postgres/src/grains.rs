@@ -24,6 +24,11 @@ const INLINE_BYTES: u64 = 64 << 10;
 const INLINE_TOTAL_BYTES: u64 = 2 << 20;
 
 const APPEND: &str = "SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
+/// Appends nothing if the tables for rows exist. The `DELETE` is there for its lock, which is taken before the statement
+/// runs: the transaction that creates the tables commits either before the test, or after the append.
+const APPEND_BEFORE_ROWS: &str = "WITH locked AS (DELETE FROM granary.grains WHERE false) \
+    SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) \
+    WHERE to_regclass('granary.row_schema') IS NULL";
 const APPEND_ROWS: &str = "SELECT * FROM granary.append_rows($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, \
     $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22)";
 
@@ -97,27 +102,19 @@ impl Session<'_> {
         fence: &[(&(dyn ToSql + Sync), Type)],
         edits: &Edits,
     ) -> Result<Vec<Row>, Error> {
-        let with_rows = |is_fenced: bool| async move {
-            let versions = if is_fenced { &edits.table_versions[..] } else { &[] };
-            let versions: [(&(dyn ToSql + Sync), Type); 1] = [(&versions, Type::INT8_ARRAY)];
-            heads
-                .query(
-                    self.client,
-                    APPEND_ROWS,
-                    &[fence, &edits.arguments(), &versions].concat(),
-                )
-                .await
-        };
-        if !edits.is_empty() && self.indexes.probe(self.client).await? {
-            return with_rows(true).await;
+        if edits.is_empty() {
+            return heads.query(self.client, APPEND, fence).await;
         }
-        let accepted = heads.query(self.client, APPEND, fence).await?;
-        // Tables that are created later will be loaded from the grains. If they have appeared just now, their load may
-        // have missed this append, so it is repeated with its rows. It is too late to refuse those.
-        if !edits.is_empty() && self.indexes.probe(self.client).await? {
-            with_rows(false).await?;
+        // Tables that are created later will be loaded from the grains.
+        if !self.indexes.probe(self.client).await? {
+            let accepted = heads.query(self.client, APPEND_BEFORE_ROWS, fence).await?;
+            if !accepted.is_empty() || !self.indexes.probe(self.client).await? {
+                return Ok(accepted);
+            }
         }
-        Ok(accepted)
+        let versions: [(&(dyn ToSql + Sync), Type); 1] = [(&edits.table_versions, Type::INT8_ARRAY)];
+        let arguments = [fence, &edits.arguments(), &versions].concat();
+        heads.query(self.client, APPEND_ROWS, &arguments).await
     }
 
     async fn acquire(&self, asked: &[Acquire]) -> Result<Vec<Acquired>, Error> {

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::{Duration, Instant};
 
 use granary_core::id::GrainType;
-use granary_protocol::rows::layout::Layout;
+use granary_protocol::rows::layout::{IndexId, Layout};
 use tokio::sync::Notify;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
@@ -58,9 +58,6 @@ struct Definition {
     layout: Option<Arc<Layout>>,
     made: Instant,
     is_announced: bool,
-    /// The indexes that this host has lost since the last announcement, whose checks are void. That it has never had one
-    /// says nothing, because it may lag.
-    dropped: Vec<i64>,
 }
 
 impl Indexes {
@@ -87,20 +84,13 @@ impl Indexes {
     /// Takes effect for this host's commits at once, before it is announced.
     fn define(&self, kind: &GrainType, layout: Option<Arc<Layout>>) {
         let mut definitions = self.definitions.write().expect(UNPOISONED);
-        let mut dropped = Vec::new();
-        if let Some(old) = definitions.get(kind) {
-            if old.layout == layout {
-                return;
-            }
-            let [had, has] = [&old.layout, &layout].map(|it| it.as_deref().map(index_ids).unwrap_or_default());
-            dropped.extend(old.dropped.iter().filter(|_| !old.is_announced));
-            dropped.extend(had.into_iter().filter(|id| !has.contains(id)));
+        if definitions.get(kind).is_some_and(|old| old.layout == layout) {
+            return;
         }
         let definition = Definition {
             layout,
             made: Instant::now(),
             is_announced: false,
-            dropped,
         };
         definitions.insert(kind.clone(), definition);
     }
@@ -114,14 +104,8 @@ impl Indexes {
         let Some(definition) = self.definition(kind).filter(|it| !it.is_announced) else {
             return Ok(());
         };
-        if definition.layout.is_some() {
-            self.install(pool, &mut failure).await?;
-        }
-        if self.is_installed() && !definition.dropped.is_empty() {
-            let arguments = vec![argument(kind.to_string(), Type::TEXT), ids(definition.dropped.clone())];
-            request(pool, "SELECT granary.forget_checks($1, $2)", arguments).await?;
-        }
         if let Some(layout) = &definition.layout {
+            self.install(pool, &mut failure).await?;
             let mut arguments = table_of(kind, layout);
             arguments.push(ids(index_ids(layout)));
             request(pool, "SELECT granary.use_rows($1, $2, $3, false)", arguments).await?;
@@ -130,6 +114,22 @@ impl Indexes {
         let mut definitions = self.definitions.write().expect(UNPOISONED);
         if let Some(current) = definitions.get_mut(kind).filter(|it| it.made == definition.made) {
             current.is_announced = true;
+        }
+        Ok(())
+    }
+
+    /// Forgets an index's checks with a number below `first`, even if the type has no row on this host.
+    async fn void_checks(
+        self: &Arc<Self>,
+        pool: &Arc<Pool>,
+        kind: &GrainType,
+        index: IndexId,
+        first: u64,
+    ) -> Result<(), Error> {
+        if self.probe_in(pool).await? {
+            let [index, first] = [index.0, first].map(|it| number(it.cast_signed()));
+            let arguments = vec![argument(kind.to_string(), Type::TEXT), index, first];
+            request(pool, "SELECT granary.void_checks($1, $2, $3)", arguments).await?;
         }
         Ok(())
     }

@@ -36,6 +36,7 @@ use granary_core::time::Time;
 use self::activations::{Activations, Effects};
 pub use self::event::{ActivationEvent, Checked, ClusterRecord, Edited, Input, OpenError, Opened, Output, PeerMessage};
 use self::fences::Fences;
+pub use self::fences::{RowFences, new_row_version};
 use self::garbage::Rounds;
 use self::persistence::{Files, Persistence};
 pub use self::protocols::Settings;
@@ -111,9 +112,19 @@ impl Cluster {
             Input::Seen(change) => self.inputs.push_back(protocols::Input::Seen(change)),
             Input::Load(load_report) => self.inputs.push_back(protocols::Input::Load(load_report)),
             Input::FormatLevel(level) => self.inputs.push_back(protocols::Input::FormatLevel(level)),
-            Input::RowFences(by_type) => self.fences.by_type = by_type,
+            Input::RowFences(by_type) => {
+                self.fences.by_type.clone_from(&by_type);
+                self.inputs.push_back(protocols::Input::RowFences(by_type));
+            }
+            Input::TableVersion { after, version } => {
+                self.inputs.push_back(protocols::Input::TableVersion { after, version });
+            }
             Input::Open { token, name } => self.open(now, token, name.id(), files, out),
-            Input::Propose { grain, proposal } => self.activations(out, |lives, to| lives.propose(grain, proposal, to)),
+            Input::Propose {
+                grain,
+                proposal,
+                new_row,
+            } => self.activations(out, |lives, to| lives.propose(grain, proposal, new_row, to)),
             Input::Read { token, grain, by, sees } => {
                 self.activations(out, |lives, to| lives.read(token, grain, (by, sees), to));
             }
@@ -192,7 +203,7 @@ impl Cluster {
     }
 
     fn received(&mut self, from: HostId, checked: Checked, out: &mut Vec<Output>) {
-        if let Some(message) = self.fences.refusal(&checked) {
+        if let Some(message) = self.fences.refusal(&checked, out) {
             return out.push(Output::Send { to: from, message });
         }
         let message = checked.into_message();
@@ -253,6 +264,9 @@ impl Cluster {
             }
             Said::Lagging(slots) => out.push(Output::Lagging(slots)),
             Said::Served(n, slots) => out.push(Output::Served(n, slots)),
+            Said::Absent(n) => out.push(Output::Absent(n)),
+            Said::NeedTableVersion => out.push(Output::NeedTableVersion),
+            Said::LateRow(grain) => out.push(Output::LateRow(grain)),
             Said::Configured(config) => out.push(Output::Configured(config)),
             Said::Outdated { grain, .. } => self.activations(out, |lives, to| lives.drop_it(grain, to)),
             Said::Forked { n, host, is_odd } => out.push(Output::Forked { n, host, is_odd }),

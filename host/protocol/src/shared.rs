@@ -91,7 +91,7 @@ impl SharedCluster {
     pub fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) {
         match input {
             Input::Open { token, name } => self.own(now, out, |own, to| own.open(token, name, to)),
-            Input::Propose { grain, proposal } => self.ownership.propose(grain, proposal),
+            Input::Propose { grain, proposal, .. } => self.ownership.propose(grain, proposal),
             Input::Read { token, grain, by, sees } => self.ownership.read(token, grain, Some((by, sees)), out),
             Input::Close { grain, .. } => self.own(now, out, |own, to| own.close(grain, to)),
             Input::Route(input) => self.route(now, input, None, out),

@@ -21,7 +21,7 @@ mod undeployed;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, OnceLock, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, RwLock, RwLockWriteGuard, Weak};
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
@@ -31,6 +31,7 @@ use granary_wasm::{Engine, Module, ModuleError, Prepared};
 use tokio::sync::{Mutex, OnceCell};
 
 pub(crate) use self::constraints::Constraints;
+pub use self::constraints::IndexChecks;
 pub use self::departures::Departures;
 pub use self::deploys::{Deploy, Fate};
 pub use self::failed_upgrades::{FailedUpgrades, UpgradeFailure, UpgradeProgress, UpgradeStatus};
@@ -112,6 +113,7 @@ struct Shared {
     /// How far this host has followed its cluster's agreement.
     following: Following,
     pending: Pending,
+    index_checks: OnceLock<Weak<dyn IndexChecks>>,
 }
 
 /// A type whose current module is damaged or gone. The other types are served.
@@ -151,6 +153,7 @@ impl Modules {
             agreement: OnceLock::new(),
             following: Following::default(),
             pending: Pending::default(),
+            index_checks: OnceLock::new(),
         };
         let modules = Modules {
             shared: Arc::new(shared),

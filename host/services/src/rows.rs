@@ -14,7 +14,6 @@ mod fences;
 mod filling;
 mod fuzzing;
 mod gaps;
-mod known_fences;
 mod lookup;
 mod pages;
 mod replicas;
@@ -63,7 +62,6 @@ pub struct RowService {
     topology: Mutex<Option<Arc<Topology>>>,
     installing: tokio::sync::Mutex<Installing>,
     attempts: Attempts,
-    fences: Mutex<known_fences::KnownFences>,
     reads: Semaphore,
     /// Rings when a type's layout has changed.
     redefined: Notify,
@@ -79,13 +77,13 @@ impl RowService {
             topology: Mutex::default(),
             installing: tokio::sync::Mutex::default(),
             attempts: Attempts::default(),
-            fences: Mutex::default(),
             reads: Semaphore::new(READS),
             redefined: Notify::new(),
             queued: Arc::default(),
         });
         let (queued, finder): (_, Weak<RowService>) = (service.queued.clone(), Arc::downgrade(&service));
         host.parts.storage.rows().listen(move || queued.notify_waiters());
+        host.parts.modules.set_index_checks(finder.clone());
         host.parts.row_finder.get_or_init(|| finder);
         service
     }

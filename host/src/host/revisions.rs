@@ -101,7 +101,8 @@ impl Revisions {
 
     /// Changes the table, unless too few hosts answer in time.
     async fn edit_within(&self, patience: Duration, change: TableEdit) -> Option<(u64, Vec<u8>)> {
-        self.table.edit(patience, move |bytes| changed(bytes, &change)).await
+        let edit = self.table.edit(patience, move |bytes| changed(bytes, &change));
+        self.cluster.observe_revisions(edit).await
     }
 
     /// The revisions to keep on a shared store, where hosts have only caches: the newest, and those that grains are on.
@@ -170,8 +171,8 @@ impl Consensus for Revisions {
         self.cluster.format_level()
     }
 
-    fn last_join(&self) -> u64 {
-        self.cluster.shared_store().map_or(self.cluster.last_join().0, |_| 0)
+    fn last_absence(&self) -> u64 {
+        self.cluster.last_absence().0
     }
 
     fn publish<'a>(&'a self, module: &'a [u8]) -> ConsensusFuture<'a, Result<(), CallFailure>> {
@@ -268,7 +269,7 @@ impl Follower {
             tokio::time::sleep(CATCH_UP).await;
         }
         // Older revisions may take long to get here, and newer ones don't wait for them.
-        tokio::join!(self.keep_up(), self.gather());
+        tokio::join!(self.keep_up(), self.gather(), self.read_for_commits());
     }
 
     /// Reads the agreed table, and follows it. Returns false if it could not be read.
@@ -333,6 +334,21 @@ impl Follower {
             let (members, poll) = (self.revisions.cluster.members(), PollTable(self.revisions.newest().0));
             if let Some(Some((version, table))) = self.revisions.table.poll(&members, &poll, FETCH_TIMEOUT).await {
                 self.revisions.hear(version, table);
+            }
+        }
+    }
+
+    /// Reads the table whenever commits wait for that, because this host may have been out of the cluster.
+    async fn read_for_commits(&self) {
+        loop {
+            self.revisions.cluster.until_revisions_needed().await;
+            while self
+                .revisions
+                .edit_within(READ_TIMEOUT, Arc::new(|_| None))
+                .await
+                .is_none()
+            {
+                tracing::warn!("changes of rows are waiting for a quorum of the revision table");
             }
         }
     }

@@ -142,16 +142,6 @@ impl LocalRows {
         all
     }
 
-    /// The highest fence of each type with a unique index.
-    pub fn fences(&self) -> BTreeMap<GrainType, u64> {
-        let mut fences = BTreeMap::new();
-        for ((kind, _), check) in self.checks() {
-            let fence = fences.entry(kind).or_default();
-            *fence = check.fence.max(*fence);
-        }
-        fences
-    }
-
     fn layout(&self, kind: &GrainType) -> Option<Arc<Layout>> {
         let layouts = self.is_in_use.load(Ordering::SeqCst).then(|| self.layouts.read());
         layouts?.expect(UNPOISONED).get(kind).cloned()

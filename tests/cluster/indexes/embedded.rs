@@ -3,7 +3,7 @@
 use granary_tests::indexes::feed::Table;
 use granary_tests::indexes::{Members, items, keys, texts};
 use granary_tests::query::ask;
-use granary_tests::{Cluster, Request, wait};
+use granary_tests::{Cluster, Host, Request, wait};
 use serde_json::json;
 
 use super::{noted, remove, until_awaited};
@@ -95,13 +95,18 @@ fn strand_a_commit(cluster: &Cluster, at: usize) -> String {
 
 #[test]
 fn a_commit_from_before_a_unique_index_does_not_take_effect_after_its_check() {
-    let cluster = Cluster::start_apart(4);
+    let mut cluster = Cluster::start_apart(4);
     let (id, late) = (cluster.id(3), strand_a_commit(&cluster, 3));
     let others = Members::on(&cluster.hosts[..3], "member");
     remove(&cluster, &id);
     others.deploy_second();
     others.try_set("first", &noted()).expect(200);
     others.until_complete();
+    cluster.hosts[..3].iter_mut().for_each(Host::kill);
+    for host in &mut cluster.hosts[..3] {
+        std::fs::remove_dir_all(host.data().join("rows")).unwrap();
+        host.start_again();
+    }
 
     cluster.network.as_ref().unwrap().heal();
     cluster.settle();
@@ -110,6 +115,25 @@ fn a_commit_from_before_a_unique_index_does_not_take_effect_after_its_check() {
     assert!(members.state(&late)["profile"].is_null());
     members.until_complete();
     assert_eq!(members.keys("by_note", json!({"equals": ["same"]})), ["first"]);
+}
+
+#[test]
+fn a_removed_host_finishes_its_commit_only_if_nothing_was_deployed_meanwhile() {
+    for is_deployed in [false, true] {
+        let cluster = Cluster::start_apart(3);
+        let (id, late) = (cluster.id(2), strand_a_commit(&cluster, 2));
+        remove(&cluster, &id);
+        // No replica has a fence, like one that has joined after a check.
+        if is_deployed {
+            cluster.hosts[0].deploy("counter");
+        }
+        cluster.network.as_ref().unwrap().heal();
+        cluster.settle();
+        let members = Members::on(&cluster.hosts, "member");
+        members.call(&late, "touch", json!([])).expect(200);
+        assert_eq!(members.state(&late)["profile"].is_null(), is_deployed);
+        members.set(&late, Some("ann"), "blue", 2);
+    }
 }
 
 #[test]

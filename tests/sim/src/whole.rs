@@ -337,7 +337,8 @@ impl Whole {
                 self.traffic.event(self.now);
                 self.hold(|world| world.history.configured(&config));
             }
-            Output::Served(..) | Output::Repair { .. } => {}
+            Output::Served(..) | Output::Repair { .. } | Output::Absent(_) => {}
+            Output::NeedTableVersion | Output::LateRow(_) => unreachable!("these grains have no rows"),
             Output::Lagging(slots) => self.hosts[at].reports_lag = !slots.is_empty(),
             Output::Unsound { from } => {
                 self.hold(|_| Err(format!("peers send what they say: {from:?} has sent something else")));

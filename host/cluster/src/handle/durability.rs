@@ -52,9 +52,13 @@ impl Handle {
         }
     }
 
-    /// Proposes a commit of an activation here.
-    pub fn propose(&self, grain: GrainId, proposal: Proposal) {
-        let proposal = Input::Propose { grain, proposal };
+    /// Proposes a commit of an activation here, with its [`new_row_version`](granary_protocol::cluster::new_row_version).
+    pub fn propose(&self, grain: GrainId, proposal: Proposal, new_row: Option<u64>) {
+        let proposal = Input::Propose {
+            grain,
+            proposal,
+            new_row,
+        };
         let Some(link) = self.link() else {
             return self.tell(proposal);
         };

@@ -1,10 +1,10 @@
 //! Which slots can be served, and the removal of hosts that are down.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use granary_core::id::{GrainId, GrainType, HostId};
+use granary_core::id::{GrainId, HostId};
 use granary_protocol::availability::{Availability, slots_without_replica};
 use granary_protocol::cluster::Input;
 use granary_protocol::configuration::config::{Config, ConfigNumber};
@@ -46,16 +46,6 @@ impl Handle {
     /// has learnt the configuration, and other replicas then commit without it.
     pub fn last_seal(&self) -> ConfigNumber {
         ConfigNumber(self.counts.last_seal.load(Ordering::SeqCst))
-    }
-
-    /// The last configuration before which this process may not have been a member; 0 if there is none.
-    pub fn last_join(&self) -> ConfigNumber {
-        ConfigNumber(self.counts.last_join.load(Ordering::SeqCst))
-    }
-
-    /// Has this host's replicas refuse the new rows of each type that are below its fence.
-    pub fn set_row_fences(&self, fences: BTreeMap<GrainType, u64>) {
-        self.tell(Input::RowFences(fences));
     }
 
     /// Removes a host that is down. With `is_lost`, slots that need its disk continue without it.

@@ -45,6 +45,7 @@ impl ClusterMember {
         }
         let repaired = |name: &str| damage.file_repaired(&format!("cluster/{name}"));
         self.quic.verify_files()?.into_iter().for_each(repaired);
+        self.handle.verify_fences()?.into_iter().for_each(repaired);
         if self.members.get().is_some() && journal::is_damaged(&self.folder) && self.rewrite_journal(is_wanted)? {
             repaired(journal::NAME);
         }

@@ -43,7 +43,7 @@ mod known;
 mod lane;
 mod link;
 mod message;
-mod mirror;
+pub(crate) mod mirror;
 mod names;
 mod peer_connection;
 mod peers;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use granary_core::id::{GrainKey, GrainType};
-use granary_protocol::rows::check::{CheckState, CheckUpdate};
+use granary_protocol::rows::check::{CheckState, CheckUpdate, first_number};
 use granary_protocol::rows::feed::{Changed, Position};
 use granary_protocol::rows::layout::{IndexId, Layout};
 use granary_protocol::rows::page::{Entry, Found, HostPage, Reason};
@@ -156,6 +156,12 @@ impl RowSource for Postgres {
                 "SELECT granary.begin_check($1, $2, $3, $4, $5)",
                 vec![index.0, number, fence],
             ),
+            CheckUpdate::Void(version) => {
+                let void = self
+                    .indexes
+                    .void_checks(&self.pool, kind, index, first_number(version + 1));
+                return Ok(self.block_on(void)?);
+            }
             // All hosts read the same state, so only a result can be news.
             CheckUpdate::Learn(state) => ("SELECT granary.pass_check($1, $2, $3, $4)", vec![index.0, state.passed]),
         };
@@ -205,7 +211,7 @@ fn index_state(row: &Row) -> Result<IndexState, Error> {
     let lacking: Vec<&[u8]> = row.get("o_lacking");
     let keys = lacking.iter().take(LACKING_KEYS).map(|key| rows::key(key));
     let check = row.get::<_, Option<Vec<i64>>>("o_check").unwrap_or_default();
-    let [begun, passed, fence] = <[i64; 3]>::try_from(check).unwrap_or_default().map(i64::cast_unsigned);
+    let [begun, passed, first] = <[i64; 3]>::try_from(check).unwrap_or_default().map(i64::cast_unsigned);
     Ok(IndexState {
         is_defined: true,
         is_built: row.get("o_is_built"),
@@ -214,7 +220,7 @@ fn index_state(row: &Row) -> Result<IndexState, Error> {
         check: CheckState {
             begun,
             passed,
-            fence,
+            first,
             is_marked: row.get("o_is_marked"),
         },
     })

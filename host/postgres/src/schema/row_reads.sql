@@ -38,7 +38,8 @@ BEGIN
             AND (p_index = 0 OR NOT EXISTS (SELECT FROM granary.index_sets(t.id) s WHERE p_index <> ALL (s))),
         granary.lacking(t.id, 0, p_lacking_limit)
             || CASE WHEN p_index <> 0 THEN granary.lacking(t.id, p_index, p_lacking_limit) END,
-        (SELECT ARRAY[i.begun, i.passed, t.fence] FROM granary.row_indexes i WHERE i.tab = t.id AND i.id = p_index),
+        (SELECT ARRAY[i.begun, i.passed, i.first_check] FROM granary.row_indexes i
+            WHERE i.tab = t.id AND i.id = p_index),
         EXISTS (SELECT FROM granary.row_unclaimed u WHERE u.tab = t.id AND u.id = p_index)
     FROM granary.row_tables t WHERE t.kind = p_kind AND t.since = p_since;
 END $$;

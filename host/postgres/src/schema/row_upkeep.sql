@@ -8,12 +8,14 @@ CREATE FUNCTION granary.is_unused(used_at timestamptz) RETURNS boolean LANGUAGE 
 AS $$ SELECT used_at < now() - interval '20 s' $$;
 
 -- Without its index, turns no longer claim a value, so an earlier check for duplicates says nothing.
-CREATE FUNCTION granary.forget_checks(p_kind text, p_dropped bigint[]) RETURNS void LANGUAGE plpgsql {index_plans} AS $$
+CREATE FUNCTION granary.void_checks(p_kind text, p_index bigint, p_first bigint)
+RETURNS void LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     own bigint;
 BEGIN
     SELECT id INTO own FROM granary.row_tables WHERE kind = p_kind FOR UPDATE;
-    UPDATE granary.row_indexes SET begun = 0, passed = 0 WHERE tab = own AND id = ANY (p_dropped) AND begun > 0;
+    UPDATE granary.row_indexes SET begun = 0, passed = 0, first_check = greatest(first_check, p_first)
+    WHERE tab = own AND id = p_index AND begun < p_first;
 END $$;
 
 -- Raises the table's fence, and removes an index's marks if the check is a new one.

@@ -42,6 +42,8 @@ CREATE TABLE granary.row_indexes (
     -- The highest check for duplicates that has begun, and the highest that has found none.
     begun bigint NOT NULL DEFAULT 0,
     passed bigint NOT NULL DEFAULT 0,
+    -- A check with a lower number is from before the index was last dropped.
+    first_check bigint NOT NULL DEFAULT 0,
     PRIMARY KEY (tab, id)
 );
 

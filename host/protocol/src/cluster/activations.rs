@@ -169,8 +169,10 @@ impl Activations {
         }
     }
 
-    pub(super) fn propose(&mut self, grain: GrainId, proposal: Proposal, to: &mut Effects<'_>) {
+    pub(super) fn propose(&mut self, grain: GrainId, proposal: Proposal, new_row: Option<u64>, to: &mut Effects<'_>) {
         if self.is_active(grain) {
+            to.inputs
+                .extend(new_row.map(|version| protocols::Input::NewRow { grain, version }));
             to.proposer(grain, proposer::Input::Propose(proposal));
         }
     }

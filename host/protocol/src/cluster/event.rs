@@ -1,12 +1,12 @@
 //! Inputs and outputs of a host's cluster machine: its only contact with the world.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use granary_core::id::{Ballot, GrainId, GrainName, GrainType, HostId, Lsn, Seq};
 use granary_core::message::Token;
 use serde::{Deserialize, Serialize};
 
+use super::RowFences;
 use crate::configuration::config::{Config, ConfigNumber, Member};
 use crate::configuration::event as chain;
 use crate::configuration::event::Share;
@@ -115,7 +115,14 @@ pub enum Input {
     /// The cluster is at this format level.
     FormatLevel(FormatLevel),
     /// Replaces the [fences](crate::rows::check) of all types.
-    RowFences(BTreeMap<GrainType, u64>),
+    RowFences(RowFences),
+    /// A quorum has returned this version of the table of revisions.
+    TableVersion {
+        /// The last [`Output::Absent`] before the read began.
+        after: ConfigNumber,
+        /// The version.
+        version: u64,
+    },
     /// Open an activation of a grain; answered by [`Output::Opened`]. An earlier activation of the grain on this host
     /// is dropped.
     Open {
@@ -130,6 +137,8 @@ pub enum Input {
         grain: GrainId,
         /// The commit.
         proposal: Proposal,
+        /// Its [`new_row_version`](super::new_row_version).
+        new_row: Option<u64>,
     },
     /// Have a quorum confirm that this host's activation knows all commits of its grain; answered by
     /// [`Output::Confirmed`].
@@ -232,6 +241,12 @@ pub enum Output {
     },
     /// Routing's decision about a request; never `Directory`.
     Route(routing::Output),
+    /// This host may not have been a member in or before this configuration.
+    Absent(ConfigNumber),
+    /// Commits wait for [`Input::TableVersion`].
+    NeedTableVersion,
+    /// A commit was stopped, because its row may be older than a unique index.
+    LateRow(GrainId),
     /// This configuration is in force, durably.
     Configured(Arc<Config>),
     /// These slots of this configuration are known to be served by a quorum of their replicas, although the

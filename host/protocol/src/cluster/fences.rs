@@ -2,24 +2,38 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{Ballot, GrainId, GrainType};
 
-use super::event::{Checked, PeerMessage};
+use super::event::{Checked, Output, PeerMessage};
 use crate::replication::messages::{Message, NackReason, ReplicaRequest, ReplicaResponse};
 
 /// Refused activations that are remembered. Each ends as soon as it hears of the refusal.
 const REFUSED: usize = 16 << 10;
 
+/// For each type, the version of the table of revisions below which new rows are refused.
+pub type RowFences = BTreeMap<GrainType, u64>;
+
+/// The [`table_version`](granary_core::system::Row::table_version) of a commit's row, unless that is a copy or repeated.
+pub fn new_row_version(commit: &Commit) -> Option<u64> {
+    let is_copy = matches!(commit.change, CommitChange::Whole { .. });
+    commit.system.row()??.table_version.filter(|_| !is_copy)
+}
+
+pub(super) fn is_below(fences: &RowFences, kind: &GrainType, version: u64) -> bool {
+    fences.get(kind).is_some_and(|fence| version < *fence)
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Fences {
-    pub(super) by_type: BTreeMap<GrainType, u64>,
+    pub(super) by_type: RowFences,
     /// These could otherwise send the same row again as part of a whole state, where it looks like any old one.
     refused: BTreeSet<(GrainId, Ballot)>,
 }
 
 impl Fences {
     /// The response to a message that no replica may see.
-    pub(super) fn refusal(&mut self, checked: &Checked) -> Option<PeerMessage> {
+    pub(super) fn refusal(&mut self, checked: &Checked, out: &mut Vec<Output>) -> Option<PeerMessage> {
         let PeerMessage::Replication(Message::Ask {
             n,
             ask: ReplicaRequest::Accept { grain, ballot, .. },
@@ -27,12 +41,12 @@ impl Fences {
         else {
             return None;
         };
-        let is_behind = |(kind, version): &(GrainType, u64)| self.by_type.get(kind).is_some_and(|it| version < it);
+        let is_behind = |(kind, version): &(GrainType, u64)| is_below(&self.by_type, kind, *version);
         if checked.new_row.as_ref().is_some_and(is_behind) {
             if self.refused.len() >= REFUSED {
                 self.refused.clear();
             }
-            self.refused.insert((grain, ballot));
+            out.extend(self.refused.insert((grain, ballot)).then_some(Output::LateRow(grain)));
         }
         self.refused.contains(&(grain, ballot)).then(|| {
             // The proposer gives up if that leaves it without a quorum, and otherwise ends gracefully.
@@ -45,7 +59,7 @@ impl Fences {
 
 #[cfg(test)]
 mod tests {
-    use granary_core::commit::{Commit, CommitChange, Delta, NOTHING};
+    use granary_core::commit::{Delta, NOTHING};
     use granary_core::id::{GrainKey, GrainName, Seq};
     use granary_core::system::{Edit, EffectsChange, Row};
 
@@ -102,7 +116,11 @@ mod tests {
             (accept("t", 1, Some(4), true), true, "the same as a whole state"),
             (accept("t", 2, Some(5), false), false, "the next activation"),
         ] {
-            assert_eq!(fences.refusal(&message).is_some(), is_refused, "{what}");
+            assert_eq!(
+                fences.refusal(&message, &mut Vec::new()).is_some(),
+                is_refused,
+                "{what}"
+            );
         }
     }
 }

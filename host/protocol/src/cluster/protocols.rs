@@ -20,6 +20,7 @@
 //! **Not here:** membership itself (it probes on a thread of its own), activations' lives
 //! ([`activations`](super::activations)), what goes into which file ([`persistence`](super::persistence)).
 
+mod absence;
 mod event;
 mod eviction;
 mod reads;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::time::Time;
 
+use self::absence::Absence;
 pub use self::event::{Input, Output};
 use self::shares::Shares;
 use self::write_tickets::{Owner, WriteTickets};
@@ -121,6 +123,7 @@ pub struct Protocols {
     epochs: Epochs,
     routing: Routing,
     config: Option<Arc<Config>>,
+    absence: Absence,
     /// Grains that are being activated, with the hash of their stored state.
     activating: BTreeMap<GrainId, Option<CommitHash>>,
     tickets: WriteTickets,
@@ -156,6 +159,7 @@ impl Protocols {
             epochs: Epochs::new(incarnation, settings.proposer.retry_nanos, settings.rules),
             routing: Routing::new(me, settings.routing, settings.seed),
             config: None,
+            absence: Absence::NONE,
             activating: BTreeMap::new(),
             tickets: WriteTickets::default(),
             lost: BTreeSet::new(),
@@ -233,6 +237,9 @@ impl Protocols {
                 input: proposer::Input::Read { ticket, sees },
             } => self.read(now, grain, (ticket, sees), out),
             Input::Grain { grain, input } => self.proposer(now, grain, input, out),
+            Input::NewRow { grain, version } => self.new_row(now, grain, version, out),
+            Input::TableVersion { after, version } => self.table_version(now, after, version, out),
+            Input::RowFences(fences) => self.row_fences(now, &fences, out),
             Input::Route(input) => self.route(now, input, out),
             Input::Collect(turn) => self.collect(now, &turn, out),
             Input::Wake => self.wake(now, out),
@@ -443,6 +450,7 @@ impl Protocols {
 
     /// Puts a configuration in force: tells this host's replicas and proposers of each slot.
     fn configured(&mut self, now: Time, config: Config, out: &mut Vec<Output>) {
+        self.note_absence(&config, out);
         let config = Arc::new(config);
         self.config = Some(config.clone());
         self.forget_shares(now, &config, out);
@@ -498,6 +506,7 @@ impl Protocols {
     ) {
         for (grain, output) in said.drain(..) {
             match output {
+                proposer::Output::Send { message, .. } if self.absence.holds_back(&message) => continue,
                 proposer::Output::Send { to, message } => {
                     self.send(to, PeerMessage::Replication(message), out);
                     continue;
@@ -535,6 +544,7 @@ impl Protocols {
     /// Notes that a grain isn't active here, or no longer.
     fn end(&mut self, now: Time, grain: GrainId, out: &mut Vec<Output>) {
         self.activating.remove(&grain);
+        self.absence.forget(grain);
         let never = Ballot {
             counter: 0,
             host: self.me,

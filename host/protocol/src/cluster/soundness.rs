@@ -5,6 +5,7 @@ use granary_core::commit::{Commit, CommitChange, NOTHING};
 use granary_core::id::{Ballot, GrainId};
 
 use super::event::{Checked, PeerMessage};
+use super::fences::new_row_version;
 use super::persistence::is_table;
 use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, GrainState, Handover, Message, Payload, ReplicaRequest, ReplicaResponse};
@@ -14,9 +15,7 @@ impl Checked {
     pub fn new(message: PeerMessage) -> Checked {
         let mut new_row = None;
         let is_sound = verify(&message, &mut |commit| {
-            let is_copy = matches!(commit.change, CommitChange::Whole { .. });
-            let version = commit.system.row().flatten().and_then(|row| row.table_version);
-            new_row = version.filter(|_| !is_copy).map(|it| (commit.grain.kind, it));
+            new_row = new_row_version(&commit).map(|it| (commit.grain.kind, it));
         });
         let message = is_sound.then_some(message);
         Checked { message, new_row }

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! Cold -> Preparing -> (WritingBack) -> Active -> Draining -> Released
-//!   any of them -> Fenced, once higher promises keep it from a quorum
+//!   any of them -> Fenced, once higher promises keep it from a quorum, or it gives up
 //! ```
 //!
 //! A proposer asks the slot's replicas for promises, and learns the grain's last state from them. From then on it has
 //! commit after commit accepted under its ballot, without waiting in between. An Accept without a response is sent
-//! again, the same one, for ever. A commit's outcome may be unknown for long, but a number is never used twice
+//! again, the same one, to the end. A commit's outcome may be unknown for long, but a number is never used twice
 //! (**invariant 8** rests on that).
 //!
 //! A ballot belongs to a grain, not to a configuration. When the slot gets other replicas, the activation goes on with
@@ -179,6 +179,7 @@ impl Proposer {
                 Phase::Draining(_) if self.committed >= self.window.last().seq => self.let_go(to, out),
                 Phase::Draining(_) | Phase::Released | Phase::Fenced => {}
             },
+            Input::GiveUp => self.give_up(out),
             Input::Seal => self.seal(now, out),
             Input::Vouch if self.is_preparing() => self.awaits_own = true,
             Input::Vouch => self.vouch(now, self.me, out),
@@ -267,6 +268,11 @@ impl Proposer {
     /// A quorum has all commits up to this one.
     pub fn committed(&self) -> Seq {
         self.committed
+    }
+
+    /// The commits that no quorum is known to have.
+    pub fn in_flight(&self) -> impl Iterator<Item = &Proposal> {
+        self.window.from(self.committed.next(), usize::MAX)
     }
 
     /// Commits that are kept for replicas that lack them.
@@ -365,6 +371,10 @@ impl Proposer {
                     self.rejected(from, by, out);
                 }
             }
+            // The others form no quorum, and this replica would accept the next activation.
+            NackReason::BelowFloor(_) if is_current && self.rejected_by.contains(&from) && self.is_stalled(now) => {
+                self.give_up(out);
+            }
             NackReason::BelowFloor(by) if is_current && !is_preparing => self.rejected(from, by, out),
             NackReason::Sealed(n) if n > self.set.n => out.push(Output::Behind(n)),
             // After other refusals the replica is asked again in time.
@@ -383,6 +393,16 @@ impl Proposer {
         } else if is_news {
             out.push(Output::Rejected);
         }
+    }
+
+    fn is_stalled(&self, now: Time) -> bool {
+        let sent = self.window.first_sent(self.committed.next());
+        sent.is_some_and(|at| now >= Time(at).plus_nanos(self.limits.lease_nanos))
+    }
+
+    fn give_up(&mut self, out: &mut Vec<Output>) {
+        self.send_releases(None, out);
+        self.fenced(self.ballot, out);
     }
 
     fn fenced(&mut self, by: Ballot, out: &mut Vec<Output>) {

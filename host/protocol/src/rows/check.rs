@@ -7,16 +7,17 @@
 //!    earlier turns are durable. The next step then fails none of their calls.
 //! 2. **Begin.** All replicas, or the shared store, raise a *fence* at that version: they refuse a new row whose
 //!    [`table_version`](granary_core::system::Row::table_version) is lower. That stops delayed commits, and hosts that
-//!    have been removed. From here on an upgrade claims its values too.
+//!    have been removed. Later replicas need no fence, because a host that learns of them stops its own old rows
+//!    (`cluster/protocols/absence.rs`). From here on an upgrade claims its values too.
 //! 3. **Seal.** A row that only a minority has accepted could still win. So all replicas list their entries, and each
 //!    grain with a [disputed](super::page::Page::disputed) one makes a commit.
 //! 4. **Scan** the index for duplicates. A claim may have passed before another grain took the value without one, so the
 //!    scan waits for the turn of each grain that wants a taken value. Then tell the hosts if the check has passed.
 //!
 //! A deploy may drop the index and another one bring it back, while a host that has missed both still has the old result.
-//! So checks have numbers, a result holds only until a higher check begins, and a host *marks* an index that it has been
-//! without. It also marks one that a value enters without a claim. Hosts [share](Checks::to_share) all this, so that it
-//! outlasts them.
+//! So checks have numbers, and a result holds only until a higher check begins. Before a deploy adds an index, a quorum
+//! [voids](CheckUpdate::Void) its earlier results. A host also *marks* an index that it has been without, and one that a
+//! value enters without a claim. Hosts [share](Checks::to_share) all this, so that it outlasts them.
 
 #[cfg(test)]
 mod model;
@@ -35,8 +36,8 @@ pub struct CheckState {
     pub begun: u64,
     /// The highest one that has found no duplicates.
     pub passed: u64,
-    /// The fence of the check `begun`.
-    pub fence: u64,
+    /// Checks with a lower number are [void](CheckUpdate::Void).
+    pub first: u64,
     /// Whether the index may have unclaimed values that only a higher check than `begun` is sure to see.
     pub is_marked: bool,
 }
@@ -53,16 +54,17 @@ pub enum CheckUpdate {
     },
     /// A result, or what other hosts know.
     Learn(CheckState),
+    /// The type lacks the index in this version of the table of revisions, so only a check of a later one counts.
+    Void(u64),
 }
 
 impl CheckUpdate {
     /// The update after a check without duplicates.
-    pub fn passed(number: u64, fence: u64) -> CheckUpdate {
+    pub fn passed(number: u64) -> CheckUpdate {
         CheckUpdate::Learn(CheckState {
             begun: number,
             passed: number,
-            fence,
-            is_marked: false,
+            ..CheckState::default()
         })
     }
 }
@@ -72,10 +74,11 @@ impl CheckState {
     #[must_use]
     pub fn after(mut self, update: CheckUpdate) -> CheckState {
         match update {
-            CheckUpdate::Begin { number, fence } => {
+            CheckUpdate::Begin { number, .. } => {
                 self.is_marked &= number <= self.begun;
-                (self.begun, self.fence) = (self.begun, self.fence).max((number, fence));
+                self.begun = self.begun.max(number);
             }
+            CheckUpdate::Void(version) => self.first = self.first.max(first_number(version + 1)),
             CheckUpdate::Learn(other) => {
                 self.take_highest(other);
                 // Once a check has begun, its number carries the doubt. A late mark would only undo its result.
@@ -86,8 +89,9 @@ impl CheckState {
     }
 
     fn take_highest(&mut self, other: CheckState) {
-        (self.begun, self.fence) = (self.begun, self.fence).max((other.begun, other.fence));
+        self.begun = self.begun.max(other.begun);
         self.passed = self.passed.max(other.passed);
+        self.first = self.first.max(other.first);
     }
 }
 
@@ -129,12 +133,13 @@ impl Checks {
 
     /// Whether the index has no duplicates, and can get none.
     pub fn hold(&self) -> bool {
-        self.has_begun() && self.passed() == self.highest.begun && !self.highest.is_marked
+        let is_last = self.has_begun() && self.passed() == self.highest.begun;
+        is_last && self.passed() >= self.highest.first && !self.highest.is_marked
     }
 
     /// The lowest check that has to pass, unless the last one holds.
     pub fn needed(&self) -> u64 {
-        self.unmarks.max(self.passed() + 1)
+        self.unmarks.max(self.passed() + 1).max(self.highest.first)
     }
 
     /// The number for a check under this version of the table of revisions. Without a mark it is that of a check which may
@@ -157,8 +162,9 @@ impl Checks {
     }
 }
 
-/// Hosts forget the numbers of a dropped index, so each version has higher ones than all before it.
-fn first_number(version: u64) -> u64 {
+/// The lowest number of a check under this version of the table of revisions. Hosts forget the numbers of a dropped index,
+/// so each version has higher ones than all before it.
+pub fn first_number(version: u64) -> u64 {
     match Rule::VersionedChecks.holds() {
         true => version << ATTEMPT_BITS,
         false => 0,

@@ -29,6 +29,12 @@ pub(super) enum Rule {
     /// Replicas refuse new rows below their fence.
     #[cfg(test)]
     Fence,
+    /// A host that learns of a later replica gives up the rows that a check has not waited for.
+    #[cfg(test)]
+    Absence,
+    /// A deploy voids the checks of an index before it adds it.
+    #[cfg(test)]
+    VoidFirst,
     /// A check seals the grains with a row that only a minority has.
     #[cfg(test)]
     SealDisputed,

@@ -86,26 +86,29 @@ pub(super) fn check_format_level(level: FormatLevel, module: &Deployment) -> Res
 
 impl Shared {
     /// Has the hosts agree on `edits`, under the lock on deploys. Returns the revisions that they have led to, or `None`
-    /// if another change of one of the types came first.
+    /// if another change of one of the types came first. A deploy that was rolled back counts too, because it may have
+    /// had an index checked: it has taken a revision number that was `unused`.
     pub(super) async fn edit_agreed(
         self: &Arc<Self>,
         by: &Arc<dyn Consensus>,
         edits: Vec<TypeEdit>,
+        unused: Vec<(GrainType, Revision)>,
     ) -> Result<Option<Vec<ModuleRecord>>, CallFailure> {
         let mut forgotten = Vec::new();
         for edit in edits.iter().filter(|edit| matches!(edit.to, EditTarget::Module(_))) {
             forgotten.push((edit.kind.clone(), self.forgotten(by, &edit.kind).await));
         }
+        let is_overtaken = move |table: &Table| unused.iter().any(|(kind, next)| table.has_revision(kind, *next));
         // Repeated only if a deploy of other types has taken the time.
         for _ in 0..DEPLOY_TRIES {
             let newest = self.newest();
             let at_ms = newest.table.next_time(clock::wall_millis());
-            if newest.table.edited(&edits, at_ms).is_none() {
+            if newest.table.edited(&edits, at_ms).is_none() || is_overtaken(&newest.table) {
                 break;
             }
-            let (asked, forgotten) = (edits.clone(), forgotten.clone());
+            let (asked, forgotten, is_overtaken) = (edits.clone(), forgotten.clone(), is_overtaken.clone());
             let change = move |table: &Table| {
-                let next = table.edited(&asked, at_ms)?;
+                let next = table.edited(&asked, at_ms).filter(|_| !is_overtaken(table))?;
                 Some(
                     forgotten
                         .iter()

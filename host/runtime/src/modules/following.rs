@@ -38,8 +38,8 @@ pub(super) struct Following {
     newest: Mutex<Arc<Agreed>>,
     /// When the other hosts were last asked for a call, and the outcome.
     asked: tokio::sync::Mutex<Option<(Instant, Result<(), CallFailure>)>>,
-    /// The last [join](Consensus::last_join) after which the table was read, and the version that it had.
-    joined: (AtomicU64, AtomicU64),
+    /// The last [absence](Consensus::last_absence) after which the table was read, and the version that it had.
+    returned: (AtomicU64, AtomicU64),
     /// Held while revisions are written as the table says.
     writing: tokio::sync::Mutex<()>,
     /// Types that could not be made ready: for which version, when, and why.
@@ -214,33 +214,40 @@ impl Shared {
         {
             return answer.clone();
         }
-        let (join, (read_after, version)) = (by.last_join(), &self.following.joined);
+        let (absence, (read_after, version)) = (by.last_absence(), &self.following.returned);
         let answer = by.read().await.map(|agreed| self.hear(agreed));
-        if answer.is_ok() && read_after.load(Ordering::SeqCst) < join {
+        if answer.is_ok() && read_after.load(Ordering::SeqCst) < absence {
             version.store(self.newest().version, Ordering::SeqCst);
-            read_after.store(join, Ordering::SeqCst);
+            read_after.store(absence, Ordering::SeqCst);
         }
         *asked = Some((Instant::now(), answer.clone()));
         answer
     }
 
-    /// Reads the table, unless that has happened since this host started or last joined. Returns a version from which on
-    /// it has been a member, or 0 on a standalone host.
-    pub(super) async fn version_at_join(&self) -> Result<u64, CallFailure> {
-        let Some(by) = self.agreement.get() else { return Ok(0) };
-        let (read_after, version) = &self.following.joined;
-        let is_read = |newest: &Agreed| newest.version > 0 && read_after.load(Ordering::SeqCst) >= by.last_join();
-        while !is_read(&self.newest()) {
+    /// Reads the table, unless that has happened since this host started or was last absent. Returns the newest table, and
+    /// the lowest version that a new row may have; 0 on a standalone host.
+    pub(super) async fn newest_since_absence(&self) -> Result<(Arc<Agreed>, u64), CallFailure> {
+        let Some(by) = self.agreement.get() else {
+            return Ok((self.newest(), 0));
+        };
+        let (read_after, version) = &self.following.returned;
+        let least = || version.load(Ordering::SeqCst).max(1);
+        let is_read =
+            |newest: &Agreed| read_after.load(Ordering::SeqCst) >= by.last_absence() && newest.version >= least();
+        let mut newest = self.newest();
+        while !is_read(&newest) {
             Box::pin(self.ask(ASK_AGAIN, is_read)).await?;
-            match self.newest() {
+            newest = self.newest();
+            if newest.version == 0 {
                 // The cluster has just been founded.
-                newest if newest.version == 0 => return Ok(0),
-                // That was the result of a read just before the join.
-                newest if !is_read(&newest) => tokio::time::sleep(ASK_AGAIN / 10).await,
-                _ => {}
+                return Ok((newest, 0));
+            }
+            if !is_read(&newest) {
+                // That was the result of a read just before the absence.
+                tokio::time::sleep(ASK_AGAIN / 10).await;
             }
         }
-        Ok(version.load(Ordering::SeqCst).max(1))
+        Ok((newest, least()))
     }
 
     /// Follows the other hosts when somebody has a newer revision of a type than this host knows. Until then no grain

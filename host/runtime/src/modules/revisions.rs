@@ -37,8 +37,6 @@ pub struct TypeRevisions {
     wanted: AtomicU64,
     /// The time of the revision that is current in the cluster but not here yet; 0 if there is none.
     awaited_ms: AtomicU64,
-    /// The version below which this host's replicas refuse new rows.
-    row_fence: AtomicU64,
     records: Mutex<Vec<ModuleRecord>>,
     older: tokio::sync::Mutex<Older>,
     failed_upgrades: FailedUpgrades,
@@ -129,7 +127,6 @@ impl TypeRevisions {
             version: AtomicU64::default(),
             wanted: AtomicU64::default(),
             awaited_ms: AtomicU64::default(),
-            row_fence: AtomicU64::default(),
             failed_upgrades: FailedUpgrades::new(current.revision),
             held_back: FailedUpgrades::new(current.revision),
             current: RwLock::new(current),
@@ -232,15 +229,6 @@ impl TypeRevisions {
     /// The agreed table's version that the type has followed.
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
-    }
-
-    /// Has this host's turns keep to a [fence](granary_protocol::rows::check), which its replicas apply only to peers.
-    pub fn set_row_fence(&self, version: u64) {
-        self.row_fence.store(version, Ordering::Release);
-    }
-
-    pub(crate) fn row_fence(&self) -> u64 {
-        self.row_fence.load(Ordering::Acquire)
     }
 
     /// Grains that could not be upgraded to the current revision.

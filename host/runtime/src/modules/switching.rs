@@ -224,13 +224,18 @@ impl Shared {
         {
             self.put_module(module).await?;
         }
+        let unused = |switch: &Switch| Some((switch.to.kind.clone(), self.revisions(&switch.to.kind)?.next()));
+        let unused = switches.iter().filter_map(unused).collect();
+        for switch in switches {
+            self.void_earlier_checks(&switch.to).await?;
+        }
         let edits: Vec<TypeEdit> = switches.iter().map(|switch| switch.edit.clone()).collect();
         let deployments = |records: Vec<ModuleRecord>| -> Vec<_> {
             let made = switches.iter().zip(&records);
             made.map(|(switch, record)| switch.to.as_revision(record)).collect()
         };
         if let Some(by) = self.agreement.get() {
-            return Ok(self.edit_agreed(by, edits).await?.map(deployments));
+            return Ok(self.edit_agreed(by, edits, unused).await?.map(deployments));
         }
         let table = self.stored_table()?;
         let at_ms = table.next_time(clock::wall_millis());

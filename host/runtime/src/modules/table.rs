@@ -81,8 +81,8 @@ pub trait Consensus: Send + Sync {
     /// The cluster's format level.
     fn format_level(&self) -> FormatLevel;
 
-    /// Rises whenever this host may get replicas after a time in which it was no member.
-    fn last_join(&self) -> u64 {
+    /// Rises whenever this host learns of a time in which it may not have been a member.
+    fn last_absence(&self) -> u64 {
         0
     }
 

@@ -7,7 +7,7 @@ use std::fmt;
 
 use granary_core::identity::User;
 use granary_protocol::rows::key::Kind;
-use granary_protocol::rows::layout::{Field, Index};
+use granary_protocol::rows::layout::{Field, Index, IndexId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -89,6 +89,11 @@ impl Contract {
     /// Finds an index by name.
     pub fn index(&self, name: &str) -> Option<(&IndexSpec, &Index)> {
         self.indexes().find(|(spec, _)| spec.name == name)
+    }
+
+    /// Finds an index by its ID, which several names may share.
+    pub fn index_by_id(&self, id: IndexId) -> Option<(&IndexSpec, &Index)> {
+        self.indexes().find(|(_, index)| index.id == id)
     }
 }
 

@@ -3,15 +3,17 @@
 //! **Not here:** when one runs (`doubts`), each host's part (`fences`), and the scan (`duplicates`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use granary_cluster::{Handler, Rpc};
+use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, HostId};
 use granary_protocol::rows::check::{CheckUpdate, Checks};
 use granary_protocol::rows::layout::{Index, IndexId};
 use granary_protocol::rows::page::{Page, Range};
 use granary_protocol::rows::quorums::Quorums;
-use granary_runtime::modules::Deployment;
+use granary_runtime::modules::{ConsensusFuture, Deployment, IndexChecks};
 use tokio::time::Instant;
 
 use super::RowService;
@@ -23,6 +25,8 @@ use crate::local_host::RPC_TIMEOUT;
 
 /// Entries that each replica lists at a time.
 const PAGE: usize = 1000;
+/// The pause between rounds that a handover or a restart has left short of a quorum.
+const VOID_RETRY: Duration = Duration::from_millis(250);
 
 /// One attempt to check an index.
 struct Check<'a> {
@@ -72,9 +76,9 @@ impl RowService {
             tracing::debug!(%kind, %host, "a host has joined during the check of a unique index");
             return Err(Doubt::Unchecked);
         }
-        let found = deployment.contract.indexes().find(|(_, it)| it.id == index.id);
+        let found = deployment.contract.index_by_id(index.id);
         tracing::info!(%kind, index = found.map(|(spec, _)| spec.name.as_str()), "checked a unique index for duplicates");
-        let passed = |_, _| update(CheckUpdate::passed(number, fence));
+        let passed = |_, _| update(CheckUpdate::passed(number));
         let deadline = Instant::now() + 2 * RPC_TIMEOUT;
         self.round((Reach::All, deadline), passed, |()| true).await?;
         // A mark may have come meanwhile, or the database may have lost the check in a failover.
@@ -82,6 +86,34 @@ impl RowService {
         (read.gaps.is_covered() && read.checks.hold())
             .then_some(number)
             .ok_or(Doubt::Unchecked)
+    }
+}
+
+impl IndexChecks for RowService {
+    /// A host that already runs the current revision drops the index when it reads the request, and marks it on its return.
+    fn void(
+        self: Arc<Self>,
+        kind: GrainType,
+        index: IndexId,
+        version: u64,
+    ) -> ConsensusFuture<'static, Result<(), CallFailure>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + 2 * RPC_TIMEOUT;
+            loop {
+                let request = |_, _| UpdateCheck(kind.clone(), index, CheckUpdate::Void(version));
+                let round = self.round((Reach::All, deadline), request, |()| true).await?;
+                if round.quorums().covers_all() {
+                    return Ok(());
+                }
+                if Instant::now() + RPC_TIMEOUT >= deadline {
+                    let cause = round.error.unwrap_or_else(|| "too few replicas are ready".to_owned());
+                    let detail =
+                        format!("not all of its rows can be reached ({cause}); see `granary status`, and retry");
+                    return Err(CallFailure::before(Code::NoQuorum, detail));
+                }
+                tokio::time::sleep(VOID_RETRY).await;
+            }
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Each host's part in the checks of unique indexes: it drains its rows, keeps the fences, and shares what it knows.
+//! Each host's part in the checks of unique indexes: it drains its rows, raises its fences, and shares what it knows.
 //!
 //! The rules are in [`granary_protocol::rows::check`].
 
@@ -15,7 +15,6 @@ use granary_protocol::rows::quorums::Standing;
 use serde::{Deserialize, Serialize};
 
 use super::RowService;
-use super::known_fences::KnownFences;
 use super::pages::no_entries;
 use super::replicas::ScanIndex;
 use crate::local_host::RPC_TIMEOUT;
@@ -42,7 +41,7 @@ impl Handler<DrainRows> for RowService {
         let revisions = self.host.parts.modules.revisions(&kind).map_err(RpcError::Refused)?;
         let (version, current) = revisions.current_with_version();
         let is_starting = version == 0 && self.host.cluster().is_some();
-        if is_starting || !current.contract.indexes().any(|(_, it)| it.id == index) {
+        if is_starting || current.contract.index_by_id(index).is_none() {
             return Ok(None);
         }
         let drained = tokio::time::timeout(RPC_TIMEOUT, self.host.catalog.drain_rows(&kind)).await;
@@ -65,12 +64,14 @@ impl Handler<UpdateCheck> for RowService {
         let response = self
             .answer(&kind, move |source, kind| source.update_check(kind, index, update))
             .await?;
-        if let Some(cluster) = self.replicated() {
-            self.apply_fences(|known| known.note(&kind, update));
+        if let (Some(cluster), CheckUpdate::Begin { fence: fence @ 1.., .. }) = (self.replicated(), update) {
+            cluster.raise_row_fence(kind, fence).await.map_err(|error| {
+                tracing::error!(%error, "cannot store the fence of a unique index");
+                refused("cannot store the fence; see the host's log")
+            })?;
             // The check reads only durable rows, and has to see all that were accepted before the fence.
-            if matches!(update, CheckUpdate::Begin { fence: 1.., .. })
-                && !(cluster.unserved(RPC_TIMEOUT).await.is_some()
-                    && parts.read(|it| it.wait_for(it.rows().last_queued())).await)
+            if !(cluster.unserved(RPC_TIMEOUT).await.is_some()
+                && parts.read(|it| it.wait_for(it.rows().last_queued())).await)
             {
                 return Err(refused("the cluster task or the log is not responding"));
             }
@@ -87,36 +88,6 @@ impl RowService {
 
     pub(super) fn members(&self) -> BTreeSet<HostId> {
         self.host.cluster().map(|it| it.members()).unwrap_or_default()
-    }
-
-    /// Changes the fences, and passes them on to this host's replicas and turns.
-    fn apply_fences(&self, change: impl FnOnce(&mut KnownFences)) {
-        let mut known = self.fences.lock().expect("no panic under this lock");
-        change(&mut known);
-        let fences = known.by_type();
-        for (kind, fence) in &fences {
-            (self.host.parts.modules.revisions(kind).iter()).for_each(|it| it.set_row_fence(*fence));
-        }
-        self.host.cluster().inspect(|cluster| cluster.set_row_fences(fences));
-    }
-
-    /// Applies the stored fences. One above this host's table means that the host is behind, or that `granary recover` has
-    /// taken the table back.
-    async fn verify_fences(&self, states: &BTreeMap<(GrainType, IndexId), CheckState>) {
-        let (modules, mut before) = (&self.host.parts.modules, KnownFences::default());
-        self.apply_fences(|known| {
-            states
-                .iter()
-                .for_each(|((kind, _), state)| known.note(kind, CheckUpdate::Learn(*state)));
-            known.prune(modules.adopted());
-            before.clone_from(known);
-        });
-        if before.by_type().values().any(|fence| *fence > modules.adopted()) {
-            match modules.agreed_revisions(true).await {
-                Ok(_) => self.apply_fences(|known| known.void_above(modules.adopted(), &before)),
-                Err(failure) => tracing::debug!(%failure, "cannot compare the fences with the table of revisions yet"),
-            }
-        }
     }
 
     /// Whether a type has had no other revision since it was created, as far as this host knows.
@@ -142,7 +113,6 @@ impl RowService {
             let redefined = self.redefined.notified();
             if self.replicated().is_some() && self.host.parts.storage.rows().is_in_use() {
                 let (states, (alive, _)) = (self.check_states().await, self.host.peers());
-                self.verify_fences(&states).await;
                 shared.retain(|index, state| states.get(index) == Some(state) && alive == peers);
                 peers = alive;
                 for (index, state) in states {
@@ -159,8 +129,7 @@ impl RowService {
         self.host.parts.read(|storage| storage.rows().checks()).await
     }
 
-    /// Returns whether all of `peers` have responded. One that lacks the index keeps only the fence, and asks for the rest
-    /// when it gets the index.
+    /// Returns whether all of `peers` have responded. One that lacks the index asks when it gets it.
     async fn share(self: &Arc<Self>, of: &(GrainType, IndexId), peers: &BTreeSet<HostId>) -> bool {
         let request = |_| ScanIndex::without_rows(&of.0, of.1, no_entries(), 1);
         let (responses, mut silent) = self.host.gather(self, request, RPC_TIMEOUT).await;

@@ -33,7 +33,7 @@ impl RowService {
         let revisions = self.host.parts.modules.revisions(&claimant.kind)?;
         let find = || {
             let ((id, values), current) = (IndexId::of(&value)?, revisions.current());
-            let (_, index) = current.contract.indexes().find(|(_, index)| index.id == id)?;
+            let (_, index) = current.contract.index_by_id(id)?;
             Some((index.clone(), values))
         };
         // A deploy may drop the index at any time. The search would take that for one which is still being built.

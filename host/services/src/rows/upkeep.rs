@@ -176,7 +176,7 @@ impl RowService {
                 has_more |= next.is_some();
                 *after = next;
             }
-            let has_index = |it: &Deployment, id| it.contract.indexes().any(|(_, index)| index.id == id);
+            let has_index = |it: &Deployment, id| it.contract.index_by_id(id).is_some();
             self.attempts
                 .retain(|kind, id| all.iter().any(|it| it.kind == *kind && has_index(it, id)));
             if !has_more {

@@ -35,7 +35,7 @@ pub(super) const ROWS_DIR: &str = "rows";
 const CURRENT: &str = "current";
 const SYNCS: &str = "syncs";
 /// A tree of another format is not migrated, but rebuilt.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 /// With the memtables, this is all the memory that the tree takes, however many rows it has.
 const CACHE_BYTES: u64 = 32 << 20;
 const MEMTABLE_BYTES: u64 = 16 << 20;

@@ -118,7 +118,14 @@ impl Whole {
         life.last = (proposal.seq, hash);
         life.moment = Some(hash);
         life.proposed.push_back((proposal.seq, hash, request));
-        self.step(at, Input::Propose { grain, proposal });
+        self.step(
+            at,
+            Input::Propose {
+                grain,
+                proposal,
+                new_row: None,
+            },
+        );
     }
 
     fn confirm(&mut self, at: usize, grain: GrainId, request: u64) {

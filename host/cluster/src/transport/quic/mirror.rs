@@ -1,4 +1,4 @@
-//! Keeps a second copy, with a checksum, of the two files without which a host cannot speak to its cluster.
+//! Keeps a second copy, with a checksum, of the small files that a host cannot rebuild.
 //!
 //! The files themselves have no checksum, and earlier releases change them without their mirrors.
 
@@ -19,7 +19,7 @@ fn mirrored(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Writes a file and its mirror.
-pub(super) fn keep<T: Serialize>(folder: &Path, name: &str, value: &T) -> Result<(), AuthorityError> {
+pub(crate) fn keep<T: Serialize>(folder: &Path, name: &str, value: &T) -> Result<(), AuthorityError> {
     files::keep(folder, name, value)?;
     let name = mirror_name(name);
     let kept = keep_bytes(folder, &name, &mirrored(&wire::encode(value)));
@@ -28,7 +28,7 @@ pub(super) fn keep<T: Serialize>(folder: &Path, name: &str, value: &T) -> Result
 
 /// Reads a file, or its mirror if the file is damaged. `replaces` tells whether the first value is a sound successor of
 /// the second. A file that an operator has deleted stays deleted.
-pub(super) fn read<T: DeserializeOwned>(
+pub(crate) fn read<T: DeserializeOwned>(
     folder: &Path,
     name: &str,
     replaces: impl Fn(&T, &T) -> bool,
@@ -43,7 +43,7 @@ pub(super) fn read<T: DeserializeOwned>(
 }
 
 /// Writes a file and its mirror again unless both have `value`. Returns whether one of them was damaged.
-pub(super) fn verify<T: Serialize>(folder: &Path, name: &str, value: &T) -> Result<bool, AuthorityError> {
+pub(crate) fn verify<T: Serialize>(folder: &Path, name: &str, value: &T) -> Result<bool, AuthorityError> {
     let (bytes, read) = (wire::encode(value), |name: &str| std::fs::read(folder.join(name)).ok());
     let (is_intact, mirror) = (read(name).is_some_and(|found| found == bytes), read(&mirror_name(name)));
     if is_intact && mirror == Some(mirrored(&bytes)) {

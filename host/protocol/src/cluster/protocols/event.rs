@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use granary_core::id::{Ballot, GrainId, HostId};
 
+use crate::cluster::RowFences;
 use crate::cluster::event::{ClusterRecord, PeerMessage};
 use crate::cluster::garbage::Turn;
 use crate::configuration::config::{Config, ConfigNumber, Member};
@@ -75,6 +76,22 @@ pub enum Input {
         /// The proposer's input.
         input: proposer::Input,
     },
+    /// An activation's next commit has a new row.
+    NewRow {
+        /// The activation's grain.
+        grain: GrainId,
+        /// See [`new_row_version`](crate::cluster::new_row_version).
+        version: u64,
+    },
+    /// A quorum has returned this version of the table of revisions.
+    TableVersion {
+        /// The last [`Output::Absent`] before the read began.
+        after: ConfigNumber,
+        /// The version.
+        version: u64,
+    },
+    /// This host's fences have changed.
+    RowFences(RowFences),
     /// An input for routing.
     Route(routing::Input),
     /// Look through these slots for leftovers of grains that are gone.
@@ -123,6 +140,12 @@ pub enum Output {
     Served(ConfigNumber, SlotSet),
     /// These are now the slots in which some replica may lack committed states.
     Lagging(SlotSet),
+    /// This host may not have been a member in or before this configuration.
+    Absent(ConfigNumber),
+    /// Commits wait for [`Input::TableVersion`].
+    NeedTableVersion,
+    /// A commit was stopped, because its row may be older than a unique index.
+    LateRow(GrainId),
     /// This configuration is in force, durably.
     Configured(Arc<Config>),
     /// A higher ballot seems to have outdated an activation here.

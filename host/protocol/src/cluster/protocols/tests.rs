@@ -1,5 +1,7 @@
 //! Three hosts that hear each other at once, with disks that are durable at once, unless a test says otherwise.
 
+mod absence;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use granary_core::id::{GrainKey, GrainName, GrainType, Seq};

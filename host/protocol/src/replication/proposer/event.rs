@@ -89,6 +89,8 @@ pub enum Input {
         /// The grain's next host.
         to: Option<HostId>,
     },
+    /// End at once, and leave the commits in flight in doubt.
+    GiveUp,
     /// The deadline has passed.
     Wake,
 }

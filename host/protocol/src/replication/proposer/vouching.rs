@@ -21,8 +21,7 @@ impl Proposer {
             .filter(|host| !self.window.progress(**host).has_diverged);
         if may_follow.count() < self.set.quorum() {
             // The copies may have replaced this activation's state on every replica, so it could never commit again.
-            self.send_releases(None, out);
-            return self.fenced(self.ballot, out);
+            return self.give_up(out);
         }
         // A straggler's state is read from a replica that has acknowledged it.
         self.seal(now, out);

@@ -96,6 +96,11 @@ impl Window {
             progress.wants_image = false;
         }
         progress.transfer.take_if(|(large, _)| *large <= seq);
+        self.first_sent(seq)
+    }
+
+    /// The stamp of a commit's first sending, if the window holds it.
+    pub(super) fn first_sent(&self, seq: Seq) -> Option<u64> {
         self.entry(seq).map(|entry| entry.stamp)
     }
 

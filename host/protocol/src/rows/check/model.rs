@@ -3,7 +3,7 @@
 //! Every write by a host without the index counts as a duplicate. Once a lookup has called the index complete, there must
 //! be none until it is dropped. Checks overlap, messages come late, and hosts are down, lag or are replaced.
 //!
-//! It assumes that live hosts see each deploy before the next, and share their states before and after a replacement.
+//! It assumes that live hosts catch up and share their states before and after a replacement.
 
 use granary_core::rng::Rng;
 
@@ -17,6 +17,9 @@ struct Host {
     version: u64,
     /// `None` without the index.
     state: Option<CheckState>,
+    fence: u64,
+    /// The highest fence of the time before it joined. Only the senders of commits keep to that.
+    missed_fence: u64,
 }
 
 #[derive(Default)]
@@ -77,13 +80,29 @@ impl World {
         host.version = version;
     }
 
-    fn deploy(&mut self, has_index: bool) {
+    /// Each live host may be too slow to see a deploy before the next one, except the host that makes that.
+    fn deploy(&mut self, by: usize, has_index: bool) {
+        self.follow(by);
+        if has_index && self.hosts[by].state.is_none() && Rule::VoidFirst.holds() {
+            let void = CheckUpdate::Void(self.version());
+            let slow = self.pick(HOSTS);
+            let slow = self.down.unwrap_or(slow);
+            (0..HOSTS).filter(|at| *at != slow).for_each(|at| self.update(at, void));
+            self.in_flight.push((slow, void));
+        }
         self.table.push(has_index);
         self.is_complete &= has_index;
-        self.live().into_iter().for_each(|at| self.follow(at));
+        let is_prompt = self.pick(2) == 0;
+        self.live()
+            .into_iter()
+            .filter(|at| is_prompt || *at == by)
+            .for_each(|at| self.follow(at));
     }
 
     fn update(&mut self, at: usize, update: CheckUpdate) {
+        if let CheckUpdate::Begin { fence, .. } = update {
+            self.hosts[at].fence = fence;
+        }
         self.hosts[at].state = self.hosts[at].state.map(|state| state.after(update));
     }
 
@@ -91,6 +110,7 @@ impl World {
         let Host {
             version,
             state: Some(own),
+            ..
         } = self.hosts[at]
         else {
             return;
@@ -107,7 +127,11 @@ impl World {
         self.live().into_iter().for_each(|at| self.follow(at));
         self.live().into_iter().for_each(|at| self.share(at));
         // The handover copies the rows. A host that joins while the index is dropped sees it come back.
-        self.hosts[at] = Host::default();
+        let missed_fence = self.hosts.iter().map(|it| it.fence.max(it.missed_fence)).max().unwrap();
+        self.hosts[at] = Host {
+            missed_fence,
+            ..Host::default()
+        };
         self.follow(at);
         self.share(at);
         self.checks.clear();
@@ -119,9 +143,11 @@ impl World {
         let Some(write) = self.writes.get_mut(which).filter(|it| !it.accepted[at]) else {
             return;
         };
-        write.accepted[at] = match &mut self.hosts[at].state {
+        let host = &mut self.hosts[at];
+        write.accepted[at] = match &mut host.state {
             _ if is_copy => live.iter().any(|from| write.accepted[*from]),
-            Some(state) if write.table_version < state.fence && Rule::Fence.holds() => false,
+            _ if write.table_version < host.fence && Rule::Fence.holds() => false,
+            _ if write.table_version < host.missed_fence && Rule::Absence.holds() => false,
             state => {
                 state.iter_mut().for_each(|it| it.is_marked = true);
                 true
@@ -158,7 +184,7 @@ impl World {
             _ => {
                 return self
                     .in_flight
-                    .extend(live.iter().map(|at| (*at, CheckUpdate::passed(number, fence))));
+                    .extend(live.iter().map(|at| (*at, CheckUpdate::passed(number))));
             }
         }
         self.checks.push(Check {
@@ -187,8 +213,8 @@ impl World {
         let live = self.live();
         let at = live[self.pick(live.len())];
         match self.pick(100) {
-            0 => self.deploy(false),
-            1..=3 => self.deploy(true),
+            0 => self.deploy(at, false),
+            1..=3 => self.deploy(at, true),
             4..=6 => self.down = self.down.xor(Some(at)),
             7..=9 => self.follow(at),
             10 | 11 => self.replace(at),
@@ -237,7 +263,8 @@ fn run(seed: u64) -> Result<usize, usize> {
     }
     // Without further faults and duplicates, one check is enough.
     (world.down, world.writes, world.checks) = (None, Vec::new(), Vec::new());
-    world.deploy(true);
+    world.deploy(0, true);
+    (0..HOSTS).for_each(|at| world.follow(at));
     while !world.in_flight.is_empty() {
         world.deliver();
     }
@@ -264,6 +291,8 @@ fn each_broken_rule_is_found() {
     for rule in [
         AllMembers,
         Fence,
+        Absence,
+        VoidFirst,
         SealDisputed,
         MarkReturned,
         SharedMarks,

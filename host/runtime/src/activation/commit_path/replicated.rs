@@ -10,6 +10,7 @@ use granary_cluster::{ActivationEvent, ActivationListener, Handle, OpenError};
 use granary_core::api::{CallFailure, Committed};
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Seq};
+use granary_protocol::cluster::new_row_version;
 use granary_protocol::replication::messages::{Payload, Proposal};
 use granary_storage::{Appended, StorageError, Stored};
 use tokio::sync::watch;
@@ -207,7 +208,7 @@ impl Replicas {
             deletes: matches!(commit.change, CommitChange::Delete),
             payload: Payload::Delta(bytes.into()),
         };
-        self.cluster.propose(self.grain, proposal);
+        self.cluster.propose(self.grain, proposal, new_row_version(commit));
         appended
     }
 

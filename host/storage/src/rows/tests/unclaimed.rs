@@ -103,7 +103,6 @@ fn a_value_without_a_claim_needs_a_check_that_begins_after_it() {
     assert!(world.is_marked());
     world.begin(3);
     let world = world.restart(dir.path(), || ());
-    assert_eq!(world.storage.rows().fences(), [(kind(), 7)].into());
     assert!(!world.is_marked());
 }
 

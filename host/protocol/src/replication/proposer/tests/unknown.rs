@@ -26,3 +26,18 @@ fn a_replica_that_never_promised_fences_nobody_and_counts_in_its_own_configurati
     assert!(world.proposer.is_active());
     assert_eq!(world.proposer.highest_counter(), 9, "the next one asks above it");
 }
+
+#[test]
+fn an_activation_ends_if_one_replica_refuses_it_and_another_stays_silent() {
+    let (mut world, floor) = (World::active(), NackReason::BelowFloor(ballot(1)));
+    world.propose(1, 0, 1);
+    world.ack(1, 1, 1, &[]);
+    world.nack(3, floor, &["rejected"]);
+    world.nack(3, floor, &[]);
+    world.now = world.now.plus_nanos(2 * Limits::default().lease_nanos);
+    world.nack(
+        3,
+        floor,
+        &["1 <- release", "2 <- release", "3 <- release", "fenced by 1"],
+    );
+}

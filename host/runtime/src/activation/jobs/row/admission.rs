@@ -33,13 +33,8 @@ pub(super) async fn admit(
         let followed = grain.revisions.version();
         let constraints = grain.parts.modules.constraints(&grain.revisions).await;
         let constraints = constraints.map_err(transient)?;
-        if constraints.table_version < grain.revisions.row_fence() {
-            await_switch(grain, claimer, followed, "the current revision").await?;
-            continue;
-        }
         if let Some(index) = awaited_index(&constraints, old, &row) {
-            let what = format!("the revision with the unique index `{index}`");
-            await_switch(grain, claimer, followed, &what).await?;
+            await_switch(grain, claimer, followed, index).await?;
             continue;
         }
         let exempt = match is_upgrade {
@@ -71,7 +66,7 @@ fn awaited_index<'a>(constraints: &'a Constraints, old: Option<&Row>, new: &Row)
         Members::of(new.json.as_ref()?)?,
     );
     let found = indexes.find(|(_, index)| {
-        let is_awaited = index.is_unique && !constraints.current.indexes().any(|(_, it)| it.id == index.id);
+        let is_awaited = index.is_unique && constraints.current.index_by_id(index.id).is_none();
         let is_lacking = || old.is_none() && index.values(&new).is_err();
         is_awaited && (index.new_values(old.as_ref(), &new).next().is_some() || is_lacking())
     });
@@ -79,14 +74,13 @@ fn awaited_index<'a>(constraints: &'a Constraints, old: Option<&Row>, new: &Row)
 }
 
 /// A host cannot look for rivals in an index that it does not have yet.
-async fn await_switch(grain: &Grain, claimer: Claimer<'_>, followed: u64, what: &str) -> Result<(), CallFailure> {
+async fn await_switch(grain: &Grain, claimer: Claimer<'_>, followed: u64, index: &str) -> Result<(), CallFailure> {
     let until = Instant::now() + claimer.time_left(grain).min(SWITCH_TIMEOUT);
-    let fence = grain.revisions.row_fence();
-    while (grain.revisions.version(), grain.revisions.row_fence()) == (followed, fence) {
+    while grain.revisions.version() == followed {
         let failure = grain.parts.modules.switch_failure(&grain.revisions);
         if failure.is_some() || Instant::now() >= until {
             let detail = format!(
-                "the grain's host does not run {what} yet ({})",
+                "the grain's host does not run the revision with the unique index `{index}` yet ({})",
                 failure.map_or("it is catching up".to_owned(), |it| it.detail)
             );
             return Err(transient(CallFailure::before(Code::Overloaded, detail)));

@@ -146,8 +146,7 @@ impl Claimer<'_> {
 
 /// The name of a value's index, and its fields as part of a message.
 pub(super) fn index_of<'a>(contract: &'a Contract, value: &[u8]) -> (&'a str, String) {
-    let id = IndexId::of(value).map(|(id, _)| id);
-    let index = contract.indexes().find(|(_, index)| Some(index.id) == id);
+    let index = IndexId::of(value).and_then(|(id, _)| contract.index_by_id(id));
     index.map_or(("", String::new()), |(it, _)| (&it.name, it.fields.join("` and `")))
 }
 
