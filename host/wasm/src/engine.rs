@@ -165,6 +165,8 @@ impl Engine {
         checked: CheckedModule,
         code: Option<Vec<u8>>,
     ) -> Result<Prepared, ModuleError> {
+        // Another caller may have compiled it while this one waited for its turn.
+        let code = code.or_else(|| Some(self.kept(&hash, &checked.wasm)?.machine_code));
         let is_cached = code.is_some();
         let compile = || {
             // A host without a cache, as after a restore, does this for every type before it serves.
