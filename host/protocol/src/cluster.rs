@@ -34,9 +34,11 @@ use granary_core::message::Token;
 use granary_core::time::Time;
 
 use self::activations::{Activations, Effects};
-pub use self::event::{ActivationEvent, Checked, ClusterRecord, Edited, Input, OpenError, Opened, Output, PeerMessage};
+pub use self::event::{
+    ActivationEvent, Checked, ClusterRecord, Edited, Input, OpenError, Opened, Output, PeerMessage, RowFences,
+};
 use self::fences::Fences;
-pub use self::fences::{RowFences, new_row_version};
+pub use self::fences::new_row_version;
 use self::garbage::Rounds;
 use self::persistence::{Files, Persistence};
 pub use self::protocols::Settings;

@@ -1,12 +1,12 @@
 //! Inputs and outputs of a host's cluster machine: its only contact with the world.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use granary_core::id::{Ballot, GrainId, GrainName, GrainType, HostId, Lsn, Seq};
 use granary_core::message::Token;
 use serde::{Deserialize, Serialize};
 
-use super::RowFences;
 use crate::configuration::config::{Config, ConfigNumber, Member};
 use crate::configuration::event as chain;
 use crate::configuration::event::Share;
@@ -55,6 +55,9 @@ pub struct Checked {
     /// For a commit with a new row, its type and its [`table_version`](granary_core::system::Row::table_version).
     pub(super) new_row: Option<(GrainType, u64)>,
 }
+
+/// For each type, the version of the table of revisions below which new rows are refused.
+pub type RowFences = BTreeMap<GrainType, u64>;
 
 /// An event for the cluster machine. The driver draws each [`Token`], which names a later answer.
 #[derive(Clone, Debug, PartialEq)]

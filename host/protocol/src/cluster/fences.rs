@@ -1,18 +1,15 @@
 //! Refuses the rows of hosts that do not know a unique index yet. The rules are in [`check`](crate::rows::check).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{Ballot, GrainId, GrainType};
 
-use super::event::{Checked, Output, PeerMessage};
+use super::event::{Checked, Output, PeerMessage, RowFences};
 use crate::replication::messages::{Message, NackReason, ReplicaRequest, ReplicaResponse};
 
 /// Refused activations that are remembered. Each ends as soon as it hears of the refusal.
 const REFUSED: usize = 16 << 10;
-
-/// For each type, the version of the table of revisions below which new rows are refused.
-pub type RowFences = BTreeMap<GrainType, u64>;
 
 /// The [`table_version`](granary_core::system::Row::table_version) of a commit's row, unless that is a copy or repeated.
 pub fn new_row_version(commit: &Commit) -> Option<u64> {

@@ -11,7 +11,7 @@ use granary_core::id::{GrainId, GrainType};
 use granary_core::time::Time;
 
 use super::{Output, Protocols};
-use crate::cluster::fences::{self, RowFences};
+use crate::cluster::{RowFences, fences};
 use crate::configuration::config::{Config, ConfigNumber};
 use crate::replication::messages::{Message, Payload, ReplicaRequest};
 use crate::replication::proposer::{self, Proposer};

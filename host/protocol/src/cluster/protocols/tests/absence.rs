@@ -51,28 +51,22 @@ impl World {
     /// Pauses host 3 until the others have removed it. Returns the last configuration that shows it its absence.
     fn remove_and_readmit(&mut self, misses_removal: bool) -> ConfigNumber {
         let paused = self.hosts.remove(&host(3)).unwrap();
-        let others = Vec::from_iter(self.hosts.keys().map(|host| host.0[0]));
+        let (absent, is_lost) = (host(3), false);
         let is_member = |world: &World| {
-            world.hosts[&host(1)]
-                .machine
-                .config()
-                .unwrap()
-                .member(host(3))
-                .is_some()
+            let config = world.hosts[&host(1)].machine.config().unwrap();
+            config.member(absent).is_some()
         };
-        for other in &others {
-            self.see(*other, 3, MemberStatus::Down);
-            self.step(
-                host(*other),
-                Input::Evict {
-                    host: host(3),
-                    is_lost: false,
-                },
-            );
+        for other in [1, 2] {
+            self.see(other, 3, MemberStatus::Down);
+            self.step(host(other), Input::Evict { host: absent, is_lost });
         }
         self.run(10_000);
         assert!(!is_member(self));
-        others.iter().for_each(|other| self.see(*other, 3, MemberStatus::Alive));
+        for other in [1, 2] {
+            self.see(other, 3, MemberStatus::Alive);
+            let share = PeerMessage::Share(Share::of(&member(3)));
+            self.mail.push_back((absent, host(other), share));
+        }
         self.run(if misses_removal { 20_000 } else { 0 });
         assert_eq!(is_member(self), misses_removal);
         self.hosts.insert(host(3), paused);
