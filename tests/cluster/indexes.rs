@@ -124,6 +124,11 @@ fn a_host_that_cannot_run_a_unique_index_adds_no_duplicate_to_it() {
     let deploy = Request::new("PUT", "/v1/modules/member?allow_breaking=true").body(second);
     others.send(&deploy).expect(201);
     until_awaited(&others, &id);
+    let lookup = others.lookup("by_note", &json!({}));
+    assert_eq!(
+        cluster.hosts[lagging].client().send(&lookup).json()["code"],
+        "overloaded"
+    );
 
     cluster.hosts[lagging].kill();
     remove(&cluster, &id);

@@ -96,8 +96,12 @@ impl RowService {
     /// The current revision of a type that has a row.
     pub async fn deployment(&self, kind: &GrainType) -> Result<Arc<Deployment>, CallFailure> {
         let current = self.host.parts.modules.find(kind).await?.deployed()?;
-        let none = || CallFailure::before(Code::UnknownIndex, format!("`{kind}` has no row: declare a row method"));
-        current.contract.row.is_some().then_some(current).ok_or_else(none)
+        if current.contract.row.is_some() {
+            return Ok(current);
+        }
+        self.host.parts.modules.confirm_current(&current).await?;
+        let detail = format!("`{kind}` has no row: declare a row method");
+        Err(CallFailure::before(Code::UnknownIndex, detail))
     }
 
     /// Reads a type's rows from wherever this host keeps them, under the type's current layout.

@@ -1,9 +1,11 @@
 //! Rows on replicas: a quorum of which one replica is behind, no quorum at all, and commits that come late.
 
+use std::time::Duration;
+
 use granary_tests::indexes::feed::Table;
 use granary_tests::indexes::{Members, items, keys, texts};
 use granary_tests::query::ask;
-use granary_tests::{Cluster, Host, Request, wait};
+use granary_tests::{Cluster, Host, Request, cli, wait};
 use serde_json::json;
 
 use super::{noted, remove, until_awaited};
@@ -129,9 +131,10 @@ fn a_removed_host_finishes_its_commit_only_if_nothing_was_deployed_meanwhile() {
         }
         cluster.network.as_ref().unwrap().heal();
         cluster.settle();
-        let members = Members::on(&cluster.hosts, "member");
+        // A call on that host waits for the commit. It may lose in any case, if another host has activated the grain.
+        let members = Members::on(&cluster.hosts[2..], "member");
         members.call(&late, "touch", json!([])).expect(200);
-        assert_eq!(members.state(&late)["profile"].is_null(), is_deployed);
+        assert!(!is_deployed || members.state(&late)["profile"].is_null());
         members.set(&late, Some("ann"), "blue", 2);
     }
 }
@@ -160,4 +163,27 @@ fn a_check_waits_for_a_replica_that_is_down_and_decides_its_commit() {
     let members = Members::on(&cluster.hosts, "member");
     members.call(&late, "touch", json!([])).expect(200);
     assert_eq!(keys(&members.find("by_note", lookup).value()).len(), holders);
+}
+
+#[test]
+fn a_drained_host_that_still_runs_does_not_undo_the_checks_of_a_new_index() {
+    let cluster = Cluster::start(3);
+    let (members, drained) = (Members::deployed(&cluster.hosts[..2], "member"), &cluster.hosts[2]);
+    cli::granary(drained, &["drain"]).ok();
+    members.deploy_second();
+    drained.has_logged("revision=2");
+    let checks = || {
+        String::from_iter(cluster.hosts.iter().map(Host::log))
+            .matches("checked a unique index")
+            .count()
+    };
+    wait::until("the results outlast three rounds of sharing", || {
+        members.until_complete();
+        let before = checks();
+        for _ in 0..3 {
+            std::thread::sleep(Duration::from_secs(1));
+            members.until_complete();
+        }
+        (checks() == before).then_some(())
+    });
 }

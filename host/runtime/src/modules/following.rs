@@ -148,6 +148,23 @@ impl Modules {
         Ok(revisions)
     }
 
+    /// Fails with a retryable error if the cluster has left this revision. For a caller that is about to be told that the
+    /// revision lacks something.
+    pub async fn confirm_current(&self, used: &Deployment) -> Result<(), CallFailure> {
+        let is_left = |newest: &Agreed| {
+            newest
+                .table
+                .current(&used.kind)
+                .is_some_and(|it| it.revision != used.revision)
+        };
+        Box::pin(self.shared.ask(ASK_AGAIN, is_left)).await?;
+        if is_left(&self.shared.newest()) {
+            let detail = format!("this host does not run the current revision of `{}` yet", used.kind);
+            return Err(CallFailure::before(Code::Overloaded, detail));
+        }
+        Ok(())
+    }
+
     /// Follows a host that uses another revision of a type than this one, if its table is newer. After a rollback, the
     /// revisions' numbers do not say who is behind.
     pub(crate) async fn catch_up_with(&self, host: HostId, kind: &GrainType) -> Result<(), CallFailure> {
@@ -380,11 +397,17 @@ impl Shared {
             CallFailure::before(Code::Internal, detail)
         })?;
         let running = self.revisions(kind).map(|revisions| revisions.current());
+        let is_deleted = running.as_ref().is_some_and(|it| it.is_tombstone());
         if let Some(running) = running.filter(|it| (it.revision, it.module) == (record.revision, record.module)) {
             return Ok(running);
         }
         let _compiling = self.pending.begin_compiling();
         let bytes = self.pull(record.module).await?;
+        if is_deleted {
+            // The deletion may be about to remove the same module. It spares one that has just been stored.
+            let (shared, kept) = (self.clone(), bytes.clone());
+            self.store(move || shared.storage.put_module(&kept).map(drop)).await?;
+        }
         let (code, contract) = self.prepare(record.module, bytes, Contract::read).await?;
         Ok(Arc::new(deployment(record, code, contract)))
     }

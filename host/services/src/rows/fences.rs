@@ -111,7 +111,9 @@ impl RowService {
         let (mut shared, mut peers) = (BTreeMap::new(), BTreeSet::new());
         loop {
             let redefined = self.redefined.notified();
-            if self.replicated().is_some() && self.host.parts.storage.rows().is_in_use() {
+            // No check removes the mark of a host that has left, so it would undo each result.
+            let is_holder = || self.topology().is_ok_and(|it| it.holders.contains(&self.host.id));
+            if self.replicated().is_some() && self.host.parts.storage.rows().is_in_use() && is_holder() {
                 let (states, (alive, _)) = (self.check_states().await, self.host.peers());
                 shared.retain(|index, state| states.get(index) == Some(state) && alive == peers);
                 peers = alive;

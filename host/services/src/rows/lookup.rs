@@ -114,6 +114,9 @@ impl RowService {
         };
         let equals = Vec::from_iter(lookup.equals.iter().flatten().map(|value| value.get()));
         let (found, mut visible) = (deployment.contract.index(name), None);
+        if found.is_none() {
+            self.host.parts.modules.confirm_current(&deployment).await?;
+        }
         if let Some(user) = user {
             let rule =
                 found.and_then(|(spec, index)| spec.users.as_ref().filter(|rule| rule.admits(user, index, &equals)));

@@ -114,7 +114,7 @@ fn remedies(types: &[Changed], checks: &Checks, plan: &Plan, accepts_misfits: bo
     let names = Vec::from_iter(BTreeSet::from_iter(refused)).join(",");
     if !names.is_empty() {
         let instead = match plan {
-            Plan::Deploy(_) => "A renamed method can declare its old name with `formerly`.",
+            Plan::Deploy(_) => "If a method was renamed, it can declare its old name with `formerly`.",
             Plan::Rollback(_) => "A type that may use a removed method can be rolled back too, or first.",
         };
         said.push(format!(
