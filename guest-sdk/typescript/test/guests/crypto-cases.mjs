@@ -65,7 +65,7 @@ export const CROSSED = PAIRS.map((keys) => ({
       keys,
       `const made = new Uint8Array(${JSON.stringify(made)});
     const holds = (made) => attempt(async () => ciphers ? hex(await subtle.decrypt(algorithm, secret, made)) === hex(data) : subtle.verify(algorithm, open, made, data));
-    return [await holds(made), await holds(made.with(5, made[5] ^ 1)) === true, await holds(made.slice(1)) === true]`,
+    return [await holds(made), await holds(made.with(5, made[5] ^ 1)) === true, await holds(made.slice(0, -1)) === true]`,
     ),
 }));
 
