@@ -13,10 +13,11 @@ mod child;
 mod frame;
 mod task;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub use self::task::compile_child;
 use super::config::{CompilerConfig, CompilerPlace, WasmConfig};
@@ -34,31 +35,31 @@ enum Task {
 /// Runs children, a bounded number at a time.
 #[derive(Debug)]
 pub(super) struct Compiler {
-    room: Semaphore,
+    room: Arc<Semaphore>,
     queue: Semaphore,
     stopping: AtomicBool,
 }
 
 /// A permit to run children; others wait while it's held.
 #[derive(Debug)]
-pub(super) struct Turn<'a> {
-    _room: tokio::sync::SemaphorePermit<'a>,
+pub(super) struct Turn {
+    _room: OwnedSemaphorePermit,
 }
 
 impl Compiler {
     pub(super) fn new(config: &CompilerConfig) -> Compiler {
         let at_once = config.at_once.max(1);
         Compiler {
-            room: Semaphore::new(at_once),
+            room: Arc::new(Semaphore::new(at_once)),
             queue: Semaphore::new(at_once + config.waiting),
             stopping: AtomicBool::new(false),
         }
     }
 
     /// Waits for a permit to run children; refuses when too many wait already.
-    pub(super) async fn turn(&self) -> Result<Turn<'_>, ModuleError> {
+    pub(super) async fn turn(&self) -> Result<Turn, ModuleError> {
         let _place = self.queue.try_acquire().map_err(|_| ModuleError::Busy)?;
-        let room = self.room.acquire().await;
+        let room = self.room.clone().acquire_owned().await;
         Ok(Turn {
             _room: room.map_err(|_| ModuleError::Busy)?,
         })

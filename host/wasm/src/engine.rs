@@ -131,19 +131,18 @@ impl Engine {
                 Ok((checked, kept, bytes))
             })
             .await?;
-        let code = match kept {
-            Some(Kept {
-                code,
-                document: Some(document),
-                ..
-            }) => {
-                let module = Module::new(hash, checked.facts, &code, &self.linker).map(Arc::new)?;
-                return Ok(Prepared { module, document });
-            }
-            kept => kept.map(|kept| kept.machine_code),
-        };
-        let _turn = self.compiler.turn().await?;
-        self.aside(move |engine| engine.make(hash, &bytes, checked, code)).await
+        if kept.as_ref().is_some_and(|kept| kept.document.is_some()) {
+            return self.make(hash, &bytes, checked, kept);
+        }
+        let turn = self.compiler.turn().await?;
+        self.aside(move |engine| {
+            // The work goes on if its caller gives up, so the work holds the turn.
+            let _turn = turn;
+            // Another caller may have prepared the module while this one waited.
+            let kept = engine.kept(&hash, &checked.wasm).or(kept);
+            engine.make(hash, &bytes, checked, kept)
+        })
+        .await
     }
 
     /// Runs long work on a thread that may block.
@@ -157,16 +156,25 @@ impl Engine {
             .unwrap_or_else(|error| Err(ModuleError::CompileCrash(error.to_string())))
     }
 
-    /// Describes a checked module, and compiles it unless the cache had its `code`.
+    /// Compiles and describes a checked module. Blocks, unless the cache had both results.
     fn make(
         &self,
         hash: ModuleHash,
         bytes: &[u8],
         checked: CheckedModule,
-        code: Option<Vec<u8>>,
+        kept: Option<Kept>,
     ) -> Result<Prepared, ModuleError> {
-        // Another caller may have compiled it while this one waited for its turn.
-        let code = code.or_else(|| Some(self.kept(&hash, &checked.wasm)?.machine_code));
+        let code = match kept {
+            Some(Kept {
+                code,
+                document: Some(document),
+                ..
+            }) => {
+                let module = Module::new(hash, checked.facts, &code, &self.linker).map(Arc::new)?;
+                return Ok(Prepared { module, document });
+            }
+            kept => kept.map(|kept| kept.machine_code),
+        };
         let is_cached = code.is_some();
         let compile = || {
             // A host without a cache, as after a restore, does this for every type before it serves.

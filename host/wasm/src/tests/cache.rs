@@ -4,11 +4,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use granary_core::id::ModuleHash;
 
 use super::guest::*;
-use crate::{Engine, WasmConfig};
+use crate::{CompilerPlace, Engine, WasmConfig};
 
 fn engine_with(folder: &Path) -> Arc<Engine> {
     Engine::new(&WasmConfig {
@@ -56,6 +57,52 @@ fn what_was_compiled_is_used_again() {
         assert!(is_original(), "`prepare` compiled the module again");
     }
     assert_eq!(compiled(folder.path()), files);
+}
+
+#[test]
+fn concurrent_callers_compile_and_describe_a_module_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let guest = Guest {
+        extra: r#"(data (i32.const 66100) "{}")"#,
+        ..Guest::default()
+    };
+    let engine = engine_with(directory.path());
+    let files_after_prepare = async || {
+        engine.prepare(ModuleHash([1; 32]), guest.wasm()).await.unwrap();
+        let entries = fs::read_dir(directory.path()).unwrap();
+        Vec::from_iter(entries.map(|entry| fs::File::open(entry.unwrap().path()).unwrap()))
+    };
+    let (first, second) = run(async { tokio::join!(files_after_prepare(), files_after_prepare()) });
+    assert_eq!(compiled(directory.path()).len(), 1);
+    for file in first.iter().chain(&second) {
+        assert_eq!(file.metadata().unwrap().nlink(), 1, "{file:?} was replaced");
+    }
+}
+
+#[test]
+fn a_caller_that_gives_up_makes_no_room_for_a_second_compiler() {
+    let (log, mut config) = (tempfile::NamedTempFile::new().unwrap(), config());
+    let script = r#"echo start >>"$0"; sleep 0.5; echo end >>"$0""#;
+    config.compiler.place = CompilerPlace::Child {
+        program: "/bin/sh".into(),
+        args: vec!["-c".into(), script.into(), log.path().display().to_string()],
+    };
+    let engine = Engine::new(&config).unwrap();
+    let prepare = || engine.prepare(ModuleHash([1; 32]), Guest::default().wasm());
+    let events = || fs::read_to_string(log.path()).unwrap();
+    run(async {
+        let started = async {
+            while events().is_empty() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::select! {
+            _ = prepare() => {}
+            () = started => {}
+        }
+        prepare().await.unwrap_err();
+    });
+    assert_eq!(events(), "start\nend\nstart\nend\n");
 }
 
 #[test]
