@@ -333,3 +333,36 @@ fn a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value() {
     postgres.sql(&database, "UPDATE granary.row_indexes SET passed = begun");
     assert_eq!(members.find("by_name", json!({})).value()["complete"], false);
 }
+
+#[test]
+fn an_append_before_the_row_tables_exist_gives_up_its_wait_for_a_lock() {
+    if !postgres::is_there("an_append_before_the_row_tables_exist_gives_up_its_wait_for_a_lock") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let mut hosts = [start(&postgres.url(&database))];
+    Members::deployed(&hosts, "member").set("ann", None, "red", 1);
+    hosts[0].stop();
+    postgres.sql(&database, "ALTER TABLE granary.row_schema RENAME TO hidden");
+    hosts[0].start_again();
+    hosts[0].served("member/ann/touch", "[]");
+    let outwait = "DO $$ DECLARE waiter text; BEGIN LOCK granary.grains IN SHARE MODE; \
+        FOR i IN 1 .. 3000 LOOP \
+            PERFORM pg_sleep(0.01), pg_stat_clear_snapshot(); \
+            IF waiter IS NULL THEN \
+                SELECT virtualtransaction INTO waiter FROM pg_locks JOIN pg_stat_activity USING (pid) \
+                WHERE NOT granted AND query LIKE '%granary.append%to_regclass%'; \
+            ELSIF NOT EXISTS (SELECT FROM pg_locks WHERE virtualtransaction = waiter) THEN \
+                RETURN; \
+            END IF; \
+        END LOOP; \
+        RAISE 'no append gave up: %', waiter; END $$";
+    std::thread::scope(|scope| {
+        let lock = scope.spawn(|| postgres.sql(&database, outwait));
+        while !lock.is_finished() {
+            hosts[0].client().call("member/ann/add", "[1]");
+        }
+    });
+    hosts[0].served("member/ann/add", "[1]");
+}

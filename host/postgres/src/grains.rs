@@ -24,11 +24,13 @@ const INLINE_BYTES: u64 = 64 << 10;
 const INLINE_TOTAL_BYTES: u64 = 2 << 20;
 
 const APPEND: &str = "SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
-/// Appends nothing if the tables for rows exist. The `DELETE` is there for its lock, which is taken before the statement
-/// runs: the transaction that creates the tables commits either before the test, or after the append.
-const APPEND_BEFORE_ROWS: &str = "WITH locked AS (DELETE FROM granary.grains WHERE false) \
-    SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) \
-    WHERE to_regclass('granary.row_schema') IS NULL";
+/// Appends nothing if the tables for rows exist. The inner, empty append locks `granary.grains` first, under that
+/// function's `lock_timeout`. So the transaction that creates the tables commits either before the test, or after the
+/// outer append.
+const APPEND_BEFORE_ROWS: &str = "SELECT * FROM granary.append((\
+        SELECT CASE WHEN count(*) = 0 AND to_regclass('granary.row_schema') IS NULL THEN $1 END \
+        FROM granary.append(NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL)\
+    ), $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
 const APPEND_ROWS: &str = "SELECT * FROM granary.append_rows($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, \
     $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22)";
 
