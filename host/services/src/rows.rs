@@ -171,8 +171,8 @@ impl RowFinder for RowService {
         Box::pin(async move {
             let mut lookup = parse_lookup(&lookup)?;
             let index = lookup.index.take().unwrap_or_default();
-            let prepared = self.prepare(&kind, &index, &lookup, None).await?;
-            let (page, _) = self.look_up(&prepared, timeout).await?;
+            let prepare = self.prepare(&kind, &index, &lookup, None);
+            let page = self.prepare_and_look_up(prepare, timeout).await?;
             Ok(granary_api::encode(&page).into_bytes())
         })
     }

@@ -100,8 +100,8 @@ impl Revisions {
     }
 
     /// Changes the table, unless too few hosts answer in time.
-    async fn edit_within(&self, patience: Duration, change: TableEdit) -> Option<(u64, Vec<u8>)> {
-        let edit = self.table.edit(patience, move |bytes| changed(bytes, &change));
+    async fn edit_within(&self, timeout: Duration, change: TableEdit) -> Option<(u64, Vec<u8>)> {
+        let edit = self.table.edit(timeout, move |bytes| changed(bytes, &change));
         self.cluster.observe_revisions(edit).await
     }
 
@@ -342,12 +342,8 @@ impl Follower {
     async fn read_for_commits(&self) {
         loop {
             self.revisions.cluster.until_revisions_needed().await;
-            while self
-                .revisions
-                .edit_within(READ_TIMEOUT, Arc::new(|_| None))
-                .await
-                .is_none()
-            {
+            // Only the version counts, so a table that this release cannot decode will do.
+            while self.revisions.read().await.is_err_and(|it| it.code == Code::NoQuorum) {
                 tracing::warn!("changes of rows are waiting for a quorum of the revision table");
             }
         }

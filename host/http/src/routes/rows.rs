@@ -43,9 +43,8 @@ pub(crate) async fn find(
             (_, given) => lookup_in_query(given)?,
         };
         let _place = api.place()?;
-        let prepared = prepare(&api, &caller, (&kind, &index), &lookup).await?;
-        let (page, _) = api.services.rows.look_up(&prepared, timeout).await?;
-        Ok::<_, HttpError>(page)
+        let prepare = prepare(&api, &caller, (&kind, &index), &lookup);
+        api.services.rows.prepare_and_look_up(prepare, timeout).await
     };
     let result = result.await;
     respond(&api, &caller, &api.finish(result, &parts.headers, body).await?).await

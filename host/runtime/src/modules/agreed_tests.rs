@@ -13,7 +13,7 @@ use granary_core::id::{GrainId, GrainKey, GrainType, HostId, ModuleHash, Revisio
 use granary_core::message::Work;
 use granary_core::rng::Rng;
 use granary_protocol::format_level::FormatLevel;
-use granary_storage::{MemoryStorage, Storage};
+use granary_storage::{MemoryStorage, SledStorage, Storage, StorageConfig};
 use granary_wasm::{Engine, WasmConfig};
 
 use super::{Agreed, Consensus, ConsensusFuture, Modules, Table, TableEdit, UpgradeFailure};
@@ -533,4 +533,50 @@ async fn a_host_serves_on_its_revision_while_the_next_one_is_not_ready() {
     drop(shut);
     assert_eq!(new_method.await.unwrap(), Ok(call("only1", revision)));
     assert_eq!(other.modules.compiling_for(), None);
+}
+
+#[tokio::test]
+async fn a_read_from_just_before_a_deploy_does_not_confirm_the_old_revision() {
+    let (engine, agreement) = (engine(), Agreement::new());
+    let (maker, _) = Host::join(&engine, &agreement).await;
+    maker.deploy(&kind(), 0).await;
+    let (other, _) = Host::join(&engine, &agreement).await;
+    let used = other.modules.current(&kind()).unwrap();
+    for _ in 0..2 {
+        other.modules.confirm_current(&used).await.unwrap();
+    }
+    maker.deploy(&kind(), 1).await;
+    let refused = other.modules.confirm_current(&used).await.unwrap_err();
+    assert_eq!(refused.code, Code::Overloaded);
+}
+
+#[tokio::test]
+async fn a_module_that_is_being_deployed_outlasts_the_last_revision_that_had_it() {
+    let (engine, agreement, data) = (engine(), Agreement::new(), tempfile::tempdir().unwrap());
+    let storage = SledStorage::open(data.path(), StorageConfig::default()).unwrap();
+    let modules = Modules::open(engine.clone(), storage.clone()).await.unwrap();
+    modules.set_consensus(agreement.clone());
+    let (maker, _) = Host::join(&engine, &agreement).await;
+    let adopt = async || modules.adopt(&agreement.version(agreement.last())).await.unwrap();
+    let (first, last) = (GrainType::new("a").unwrap(), GrainType::new("z").unwrap());
+    for (kind, n) in [(&kind(), 0), (&kind(), 1), (&first, 1), (&last, 1)] {
+        maker.deploy(kind, n).await;
+        adopt().await;
+    }
+    maker.deploy(&first, 0).await;
+    maker.deploy(&last, 2).await;
+    // Both types switch together, so the first one's module has no new record while the last one's is being fetched.
+    let (shut, fetches) = (agreement.gate.lock().await, agreement.fetches.load(Ordering::SeqCst));
+    let forget = async {
+        while agreement.fetches.load(Ordering::SeqCst) == fetches {
+            tokio::task::yield_now().await;
+        }
+        storage.forget_revisions(&kind(), Revision(2)).unwrap();
+        let records = storage.revisions().unwrap();
+        assert!(records.iter().all(|it| it.module != hash(&module(0))));
+        drop(shut);
+    };
+    tokio::join!(adopt(), forget);
+    assert_eq!(modules.current(&first).unwrap().module, hash(&module(0)));
+    storage.close();
 }

@@ -30,6 +30,8 @@ use super::{Deployment, Modules, Shared, TypeRevisions, deployment, tombstone};
 /// The pause between questions about unknown types. A deploy tells all hosts, so only one that is cut off meanwhile
 /// doesn't know. The same pause follows a failed try to make a type ready here.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
+/// The pause between reads that callers wait for. Reads without one would compete with deploys for the table.
+const AWAITED_READ_PAUSE: Duration = Duration::from_millis(100);
 
 /// How far this host has followed the table of revisions that its cluster has agreed on.
 #[derive(Default)]
@@ -38,6 +40,8 @@ pub(super) struct Following {
     newest: Mutex<Arc<Agreed>>,
     /// When the other hosts were last asked for a call, and the outcome.
     asked: tokio::sync::Mutex<Option<(Instant, Result<(), CallFailure>)>>,
+    /// When the last of these reads began that has succeeded.
+    read_as_of: Mutex<Option<Instant>>,
     /// The last [absence](Consensus::last_absence) after which the table was read, and the version that it had.
     returned: (AtomicU64, AtomicU64),
     /// Held while revisions are written as the table says.
@@ -151,14 +155,16 @@ impl Modules {
     /// Fails with a retryable error if the cluster has left this revision. For a caller that is about to be told that the
     /// revision lacks something.
     pub async fn confirm_current(&self, used: &Deployment) -> Result<(), CallFailure> {
-        let is_left = |newest: &Agreed| {
-            newest
-                .table
-                .current(&used.kind)
-                .is_some_and(|it| it.revision != used.revision)
-        };
-        Box::pin(self.shared.ask(ASK_AGAIN, is_left)).await?;
-        if is_left(&self.shared.newest()) {
+        // A read that began earlier may have missed a deploy that the caller knows of.
+        let (shared, arrived) = (&self.shared, Some(Instant::now()));
+        let is_known = |newest: &Agreed| has_left(newest, used) || *shared.read_as_of() >= arrived;
+        Box::pin(shared.ask_until(is_known)).await?;
+        self.refuse_if_behind(used)
+    }
+
+    /// [`confirm_current`](Self::confirm_current) from what this host has heard, without asking the others.
+    pub fn refuse_if_behind(&self, used: &Deployment) -> Result<(), CallFailure> {
+        if has_left(&self.shared.newest(), used) {
             let detail = format!("this host does not run the current revision of `{}` yet", used.kind);
             return Err(CallFailure::before(Code::Overloaded, detail));
         }
@@ -193,6 +199,11 @@ impl Modules {
     }
 }
 
+fn has_left(agreed: &Agreed, used: &Deployment) -> bool {
+    let current = agreed.table.current(&used.kind);
+    current.is_some_and(|it| it.revision != used.revision)
+}
+
 impl Shared {
     pub(super) fn newest(&self) -> Arc<Agreed> {
         self.following.newest.lock().expect("no panic under this lock").clone()
@@ -214,6 +225,10 @@ impl Shared {
         self.following.absent.lock().expect("no panic under this lock")
     }
 
+    fn read_as_of(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.following.read_as_of.lock().expect("no panic under this lock")
+    }
+
     /// Asks the other hosts what is agreed on, unless this host knows enough or has asked less than `again` ago. A host
     /// alone has nobody to ask.
     async fn ask(&self, again: Duration, is_enough: impl Fn(&Agreed) -> bool) -> Result<(), CallFailure> {
@@ -232,13 +247,30 @@ impl Shared {
             return answer.clone();
         }
         let (absence, (read_after, version)) = (by.last_absence(), &self.following.returned);
-        let answer = by.read().await.map(|agreed| self.hear(agreed));
+        let began = Instant::now();
+        let answer = by.read().await.map(|agreed| {
+            self.hear(agreed);
+            *self.read_as_of() = Some(began);
+        });
         if answer.is_ok() && read_after.load(Ordering::SeqCst) < absence {
             version.store(self.newest().version, Ordering::SeqCst);
             read_after.store(absence, Ordering::SeqCst);
         }
         *asked = Some((Instant::now(), answer.clone()));
         answer
+    }
+
+    /// Like [`Self::ask`], but waits for the next read if a recent one is not enough. Returns the newest table.
+    async fn ask_until(&self, is_enough: impl Fn(&Agreed) -> bool + Copy) -> Result<Arc<Agreed>, CallFailure> {
+        loop {
+            self.ask(AWAITED_READ_PAUSE, is_enough).await?;
+            let newest = self.newest();
+            // A standalone host has no table, and neither has a cluster that was just founded.
+            if newest.version == 0 || is_enough(&newest) {
+                return Ok(newest);
+            }
+            tokio::time::sleep(AWAITED_READ_PAUSE / 4).await;
+        }
     }
 
     /// Reads the table, unless that has happened since this host started or was last absent. Returns the newest table, and
@@ -252,17 +284,11 @@ impl Shared {
         let is_read =
             |newest: &Agreed| read_after.load(Ordering::SeqCst) >= by.last_absence() && newest.version >= least();
         let mut newest = self.newest();
-        while !is_read(&newest) {
-            Box::pin(self.ask(ASK_AGAIN, is_read)).await?;
-            newest = self.newest();
-            if newest.version == 0 {
-                // The cluster has just been founded.
-                return Ok((newest, 0));
-            }
-            if !is_read(&newest) {
-                // That was the result of a read just before the absence.
-                tokio::time::sleep(ASK_AGAIN / 10).await;
-            }
+        if !is_read(&newest) {
+            newest = Box::pin(self.ask_until(is_read)).await?;
+        }
+        if newest.version == 0 {
+            return Ok((newest, 0));
         }
         Ok((newest, least()))
     }
@@ -397,17 +423,11 @@ impl Shared {
             CallFailure::before(Code::Internal, detail)
         })?;
         let running = self.revisions(kind).map(|revisions| revisions.current());
-        let is_deleted = running.as_ref().is_some_and(|it| it.is_tombstone());
         if let Some(running) = running.filter(|it| (it.revision, it.module) == (record.revision, record.module)) {
             return Ok(running);
         }
         let _compiling = self.pending.begin_compiling();
-        let bytes = self.pull(record.module).await?;
-        if is_deleted {
-            // The deletion may be about to remove the same module. It spares one that has just been stored.
-            let (shared, kept) = (self.clone(), bytes.clone());
-            self.store(move || shared.storage.put_module(&kept).map(drop)).await?;
-        }
+        let bytes = self.pull_for_record(record.module).await?;
         let (code, contract) = self.prepare(record.module, bytes, Contract::read).await?;
         Ok(Arc::new(deployment(record, code, contract)))
     }
@@ -416,7 +436,7 @@ impl Shared {
     async fn keep(self: &Arc<Self>, record: &ModuleRecord) -> Result<(), CallFailure> {
         let revisions = self.revisions(&record.kind).filter(|revisions| revisions.has(record));
         let Some(revisions) = revisions else { return Ok(()) };
-        self.pull(record.module).await?;
+        self.pull_for_record(record.module).await?;
         let _writing = self.following.writing.lock().await;
         // The last of a type's records becomes current.
         let Some(current) = revisions.record(revisions.current().revision) else {
@@ -433,6 +453,17 @@ impl Shared {
         let records = read.await.expect("storage doesn't panic")?;
         let of_type = records.iter().filter(|record| record.kind == *kind);
         Ok(of_type.map(|record| record.revision).collect())
+    }
+
+    /// [`Self::pull`] for a revision that is about to be recorded. Storing the module again keeps it until then, even if
+    /// the deletion of a type drops the last revision that had it.
+    async fn pull_for_record(self: &Arc<Self>, module: ModuleHash) -> Result<Vec<u8>, CallFailure> {
+        let bytes = self.pull(module).await?;
+        match self.store_module(bytes.clone().into()).await {
+            // A rollback must work on a full disk. A new revision is refused when it is recorded.
+            Err(failure) if failure.code != Code::DiskReserve => Err(failure),
+            _ => Ok(bytes),
+        }
     }
 
     /// A module's bytes: this host's, or another host's, which are kept.
@@ -454,8 +485,7 @@ impl Shared {
             let detail = format!("no reachable host has module {module}");
             CallFailure::before(Code::NoQuorum, detail)
         })?;
-        let (shared, kept) = (self.clone(), bytes.clone());
-        self.store(move || shared.storage.put_module(&kept).map(drop)).await?;
+        self.store_module(bytes.clone().into()).await?;
         Ok(bytes)
     }
 }

@@ -252,6 +252,10 @@ impl Shared {
         if let Some(by) = self.agreement.get() {
             by.publish(&bytes).await?;
         }
+        self.store_module(bytes).await
+    }
+
+    pub(super) async fn store_module(self: &Arc<Self>, bytes: Bytes) -> Result<(), CallFailure> {
         let shared = self.clone();
         self.store(move || shared.storage.put_module(&bytes).map(drop)).await
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_api::rows::{KeyedRow, Lookup, Page};
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::GrainType;
 use granary_core::identity::User;
 use granary_protocol::rows::check::Checks;
@@ -108,21 +108,28 @@ impl RowService {
                 format!("this user may not make this lookup in `{name:.128}` of `{kind}`"),
             )
         };
-        let deployment = match self.deployment(kind).await {
-            Err(failure) if user.is_some() && !failure.code.is_retryable() => return Err(forbidden()),
-            deployment => deployment?,
+        let modules = &self.host.parts.modules;
+        // For the same reason, no refusal of a user waits for other hosts to confirm that a name is missing.
+        let deployment = match user {
+            None => self.deployment(kind).await?,
+            Some(_) => match modules.find(kind).await.and_then(|it| it.deployed()) {
+                Err(failure) if !failure.code.is_retryable() => return Err(forbidden()),
+                deployment => deployment?,
+            },
         };
         let equals = Vec::from_iter(lookup.equals.iter().flatten().map(|value| value.get()));
         let (found, mut visible) = (deployment.contract.index(name), None);
-        if found.is_none() {
-            self.host.parts.modules.confirm_current(&deployment).await?;
-        }
         if let Some(user) = user {
             let rule =
                 found.and_then(|(spec, index)| spec.users.as_ref().filter(|rule| rule.admits(user, index, &equals)));
-            visible = Some(rule.ok_or_else(forbidden)?.fields.clone());
+            let Some(rule) = rule else {
+                modules.refuse_if_behind(&deployment)?;
+                return Err(forbidden());
+            };
+            visible = Some(rule.fields.clone());
         }
         let Some((_, index)) = found else {
+            modules.confirm_current(&deployment).await?;
             let names = Vec::from_iter(deployment.contract.indexes().map(|(spec, _)| spec.name.as_str()));
             let detail = format!("`{kind}` has no index `{name:.128}`; its indexes: {}", names.join(", "));
             return Err(CallFailure::before(Code::UnknownIndex, detail));
@@ -150,6 +157,19 @@ impl RowService {
             limit,
             visible,
         })
+    }
+
+    /// Prepares a lookup and returns its page, both within `timeout`.
+    pub async fn prepare_and_look_up<E: From<CallFailure>>(
+        self: &Arc<Self>,
+        prepare: impl Future<Output = Result<Prepared, E>>,
+        timeout: Duration,
+    ) -> Result<Page, E> {
+        let began = Instant::now();
+        let prepared = tokio::time::timeout(timeout, prepare).await;
+        let prepared = prepared.map_err(|_| CallFailure::deadline(Committed::No))??;
+        let (page, _) = self.look_up(&prepared, timeout.saturating_sub(began.elapsed())).await?;
+        Ok(page)
     }
 
     /// Returns a lookup's page, and the entry at which it ends unless it is the last.
