@@ -5,13 +5,14 @@
 //! ```
 //!
 //! An append only queues its row. The queue is applied in batches, where the rows of a busy grain replace each other, and
-//! always before a read. So a read sees exactly the durable commits, and never waits for the log.
+//! before a read that needs them. So a read sees exactly the durable commits, and never waits for the log.
 //!
 //! All of this is derived from the grains' states. The tree is synced before a checkpoint frees the log, and a start queues
 //! the log's rows again. After any error the tree is discarded and rebuilt from the grains.
 //!
 //! **Not here:** what a record is and which entries it has (`granary_protocol::rows`).
 
+mod batching;
 mod reads;
 pub(crate) mod source;
 mod table;
@@ -27,11 +28,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock};
 use std::time::Instant;
 
 use granary_core::commit::Commit;
-use granary_core::id::{GrainName, GrainType, Lsn};
+use granary_core::id::{GrainType, Lsn};
 use granary_protocol::rows::check::CheckState;
 use granary_protocol::rows::layout::{IndexId, Layout};
 use granary_protocol::rows::record::Update;
 
+use self::batching::{Batching, GrainUpdates, Needs, Queued};
 use self::table::Writer;
 use self::tree::{Tree, TreeError};
 pub use self::upkeep::Unsettled;
@@ -52,7 +54,7 @@ pub struct LocalRows {
     is_in_use: AtomicBool,
     layouts: RwLock<HashMap<GrainType, Arc<Layout>>>,
     /// No longer than the log, because a checkpoint empties it.
-    queue: Mutex<Vec<(Lsn, GrainName, Update)>>,
+    queue: Mutex<Vec<Queued>>,
     /// Held while the tree is changed, or a snapshot of it taken.
     state: Mutex<State>,
 }
@@ -61,6 +63,7 @@ pub struct LocalRows {
 struct State {
     /// `None` before a type is defined, and for a while after an error.
     tree: Option<Tree>,
+    batching: Batching,
     failed_at: Option<Instant>,
     /// Set if a failed tree could not be marked as such, so that the next start would trust it.
     undiscarded: Option<String>,
@@ -149,9 +152,14 @@ impl LocalRows {
 
     /// Queues a commit's row. Loads must see the commit already: a type that is defined later loads it instead.
     pub(crate) fn appended(&self, commit: &Commit, hash: [u8; 16], lsn: Lsn) {
-        let Some(update) = self
-            .layout(&commit.grain.kind)
-            .and_then(|it| Update::of(commit, hash, &it))
+        if !self.is_in_use.load(Ordering::SeqCst) {
+            return;
+        }
+        // Held until the row is queued, so that it cannot get into a later table of the type.
+        let layouts = self.layouts.read().expect(UNPOISONED);
+        let Some(update) = layouts
+            .get(&commit.grain.kind)
+            .and_then(|it| Update::of(commit, hash, it))
         else {
             return;
         };
@@ -199,12 +207,24 @@ impl LocalRows {
 
     /// Applies the durable part of the queue, and then runs `work`. Returns `None` without a tree, or if that has failed.
     fn with_tree<T>(&self, work: impl FnOnce(&mut Tree) -> Result<T, TreeError>) -> Option<T> {
+        self.with_tree_for(Needs::All, work)
+    }
+
+    /// Like [`Self::with_tree`], but may leave the rows in the queue that `work` does not need.
+    fn with_tree_for<T>(&self, needs: Needs<'_>, work: impl FnOnce(&mut Tree) -> Result<T, TreeError>) -> Option<T> {
         let (mut state, durable) = (self.lock(), self.durable());
-        let mut by_grain: BTreeMap<GrainName, Vec<(Lsn, Update)>> = BTreeMap::new();
-        let due = Vec::from_iter((self.queue.lock().expect(UNPOISONED)).extract_if(.., |(lsn, ..)| *lsn <= durable));
-        for (lsn, grain, update) in due {
-            by_grain.entry(grain).or_default().push((lsn, update));
-        }
+        let is_steady = state
+            .tree
+            .as_ref()
+            .is_some_and(|tree| tree.tables.values().all(|it| it.is_steady()));
+        let needs = match needs {
+            Needs::Nothing if !is_steady => Needs::All,
+            needs => needs,
+        };
+        let mut queue = self.queue.lock().expect(UNPOISONED);
+        let due = state.batching.take(Instant::now(), needs, &mut queue, durable);
+        drop(queue);
+        let by_grain = batching::by_grain(due);
         let tree = state.tree.as_mut()?;
         tree.durable = durable;
         let (name, result) = (tree.name(), apply(tree, by_grain).and_then(|()| work(tree)));
@@ -224,7 +244,7 @@ impl LocalRows {
     }
 }
 
-fn apply(tree: &mut Tree, by_grain: BTreeMap<GrainName, Vec<(Lsn, Update)>>) -> Result<(), TreeError> {
+fn apply(tree: &mut Tree, by_grain: Vec<GrainUpdates>) -> Result<(), TreeError> {
     let mut grains = by_grain.into_iter().peekable();
     while let Some(kind) = grains.peek().map(|(grain, _)| grain.kind.clone()) {
         let of_kind = std::iter::from_fn(|| grains.next_if(|(grain, _)| grain.kind == kind));

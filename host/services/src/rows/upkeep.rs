@@ -18,7 +18,7 @@ use super::pages::agreed;
 use super::replicas::{Reach, ReadRecords};
 use crate::local_host::RPC_TIMEOUT;
 
-/// How often queued rows are written while a type has a row. A lookup has to write those of at most this long.
+/// How often queued rows are written on a host that serves lookups. A lookup has to write those of at most this long.
 const WRITE_INTERVAL: Duration = Duration::from_millis(250);
 /// How often all other work is looked for.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -11,8 +11,9 @@ use granary_protocol::rows::layout::{IndexId, Layout};
 use granary_protocol::rows::page::{Entry, Found, HostPage, Reason};
 use granary_protocol::rows::record::{Content, Record, module_tag};
 
+use super::batching::Needs;
 use super::source::{Held, IndexState, LACKING_KEYS, RESPONSE_BYTES, RowSource, Scan, Scanned, TableStatus};
-use super::table::{EntryValue, Writer};
+use super::table::{EntryValue, Writer, keeps_table};
 use super::tree::{
     Catalog, IndexTable, KEY_PREFIX, Part, Progress, Slot, Table, TreeError, View, grain_key, key, keys_after,
 };
@@ -29,14 +30,37 @@ impl LocalRows {
         kind: &GrainType,
         read: impl FnOnce(&View, &Table) -> Result<T, TreeError>,
     ) -> Option<T> {
-        let (view, table) = self.with_tree(|tree| Ok(tree.tables.get(kind).map(|it| (tree.view(), it.clone()))))??;
+        self.view_for(Needs::All, kind, read)
+    }
+
+    fn view_for<T>(
+        &self,
+        needs: Needs<'_>,
+        kind: &GrainType,
+        read: impl FnOnce(&View, &Table) -> Result<T, TreeError>,
+    ) -> Option<T> {
+        let (view, table) = self.with_tree_for(needs, |tree| {
+            Ok(tree.tables.get(kind).map(|it| (tree.view(), it.clone())))
+        })??;
         let failed = |error: &TreeError| self.fail(&mut self.lock(), view.files.name(), error);
         read(&view, &table).inspect_err(failed).ok()
     }
 
-    fn loaded<T>(&self, kind: &GrainType, read: impl FnOnce(&View, &Table) -> Result<T, TreeError>) -> Option<T> {
+    fn loaded<T>(
+        &self,
+        needs: Needs<'_>,
+        kind: &GrainType,
+        read: impl FnOnce(&View, &Table) -> Result<T, TreeError>,
+    ) -> Option<T> {
         let read = |view: &View, table: &Table| (table.loaded == Progress::Done).then(|| read(view, table)).transpose();
-        self.view(kind, read).flatten()
+        self.view_for(needs, kind, read).flatten()
+    }
+}
+
+impl Table {
+    /// Whether no load or upgrade is in progress. Their steps need the queued rows.
+    pub(super) fn is_steady(&self) -> bool {
+        self.loaded == Progress::Done && outdated(self) == 0
     }
 }
 
@@ -49,6 +73,16 @@ impl RowSource for LocalRows {
             // Appends must be queued before the table's load begins. No queue is applied until the table is there.
             let mut state = self.lock();
             let mut layouts = self.layouts.write().expect(UNPOISONED);
+            if layouts
+                .get(kind)
+                .is_some_and(|old| !keeps_table(old, layout.as_deref()))
+            {
+                // The next table would prefer these rows to the grains' states, which may change unseen until then.
+                self.queue
+                    .lock()
+                    .expect(UNPOISONED)
+                    .retain(|(_, grain, _)| grain.kind != *kind);
+            }
             match layout {
                 Some(layout) => layouts.insert(kind.clone(), layout),
                 None => layouts.remove(kind),
@@ -70,7 +104,7 @@ impl RowSource for LocalRows {
                 index: state(view, table, index)?,
             })
         };
-        Ok(self.view(&scan.kind, read).unwrap_or_default())
+        Ok(self.view_for(Needs::Lookup, &scan.kind, read).unwrap_or_default())
     }
 
     fn read(
@@ -79,7 +113,7 @@ impl RowSource for LocalRows {
         keys: &[GrainKey],
         with_rows: bool,
     ) -> Result<Option<Vec<Option<Held>>>, StorageError> {
-        Ok(self.loaded(kind, |view, table| {
+        Ok(self.loaded(Needs::Grains(kind, keys), kind, |view, table| {
             let (mut all, mut bytes) = (Vec::with_capacity(keys.len()), 0);
             for key in keys {
                 let record = view.slot(table, key)?.map(|slot| slot.record);
@@ -107,7 +141,7 @@ impl RowSource for LocalRows {
         after: Option<Position>,
         limit: usize,
     ) -> Result<Option<Changed>, StorageError> {
-        Ok(self.loaded(kind, |view, table| {
+        Ok(self.loaded(Needs::All, kind, |view, table| {
             let mut changed = Changed::default();
             (changed.next.list, changed.next.after) = (table.list, table.last);
             let Some(after) = after else { return Ok(changed) };
@@ -173,7 +207,7 @@ impl RowSource for LocalRows {
                 })?;
             Ok((keys, last.filter(|_| !is_all)))
         };
-        Ok(self.view(kind, read).unwrap_or_default())
+        Ok(self.view_for(Needs::Nothing, kind, read).unwrap_or_default())
     }
 
     fn update_check(&self, kind: &GrainType, id: IndexId, update: CheckUpdate) -> Result<(), StorageError> {

@@ -30,12 +30,17 @@ pub(super) struct Writer<'a> {
     batch: Batch,
 }
 
+/// False if the type has lost its row, or was deleted in between.
+pub(super) fn keeps_table(old: &Layout, new: Option<&Layout>) -> bool {
+    new.is_some_and(|new| new.since <= old.since)
+}
+
 /// Makes, changes or drops a type's table.
 pub(super) fn define(tree: &mut Tree, kind: &GrainType, layout: Option<&Arc<Layout>>) -> Result<(), TreeError> {
     let old = tree.tables.remove(kind);
     let kept = old
         .as_ref()
-        .filter(|old| layout.is_some_and(|it| it.since <= old.layout.since));
+        .filter(|old| keeps_table(&old.layout, layout.map(Arc::as_ref)));
     let (mut batch, table_key) = (tree.batch(), key(0, Part::Table, kind.as_str().as_bytes()));
     let catalog = &mut tree.catalog;
     let had_a_table = catalog.without_table.remove(kind) || old.is_some();

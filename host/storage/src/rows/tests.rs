@@ -360,3 +360,20 @@ fn a_grain_without_the_fields_is_reported_until_it_has_them() {
     world.put("old", (3, 4), u64::MAX);
     world.check("a");
 }
+
+#[test]
+fn a_queued_row_does_not_outlive_its_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut world = World::new(dir.path());
+    world.define(&["a"]);
+    world.work();
+    for key in ["changed", "deleted", "kept"] {
+        world.put(key, (1, 1), u64::MAX);
+    }
+    world.storage.rows().define(&kind(), None).unwrap();
+    world.put("changed", (2, 2), u64::MAX);
+    world.delete("deleted");
+    world.define(&["a"]);
+    world.work();
+    world.check("a");
+}

@@ -23,7 +23,9 @@ use std::sync::Arc;
 use std::{fs, ops};
 
 use fjall::config::{CompressionPolicy, PartitioningPolicy, PinningPolicy};
-use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode, Readable};
+use fjall::{
+    CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode, Readable, Slice,
+};
 use granary_core::id::{GrainKey, GrainType, Lsn};
 use granary_protocol::rows::check::CheckState;
 use granary_protocol::rows::layout::{IndexId, Layout};
@@ -182,7 +184,12 @@ pub(super) struct View {
 }
 
 /// Changes that take effect together.
-pub(super) struct Batch(OwnedWriteBatch, Keyspace);
+pub(super) struct Batch {
+    inner: OwnedWriteBatch,
+    keys: Keyspace,
+    /// `None` removes the key.
+    changes: Vec<(Vec<u8>, Option<Slice>)>,
+}
 
 pub(super) fn key(number: u32, part: Part, rest: &[u8]) -> Vec<u8> {
     [&number.to_be_bytes()[..], &[part as u8], rest].concat()
@@ -347,7 +354,11 @@ impl Tree {
     }
 
     pub(super) fn batch(&self) -> Batch {
-        Batch(self.files.db.batch().durability(None), self.files.keys.clone())
+        Batch {
+            inner: self.files.db.batch().durability(None),
+            keys: self.files.keys.clone(),
+            changes: Vec::new(),
+        }
     }
 
     pub(super) fn sync(&mut self) -> Result<(), TreeError> {
@@ -462,16 +473,24 @@ impl View {
 impl Batch {
     /// A batch must not change a key twice.
     pub(super) fn put(&mut self, key: Vec<u8>, value: &impl Serialize) -> Result<(), TreeError> {
-        self.0
-            .insert(&self.1, key, postcard::to_extend(value, Vec::with_capacity(512))?);
+        let value = postcard::to_extend(value, Vec::with_capacity(512))?;
+        self.changes.push((key, Some(value.into())));
         Ok(())
     }
 
     pub(super) fn remove(&mut self, key: Vec<u8>) {
-        self.0.remove(&self.1, key);
+        self.changes.push((key, None));
     }
 
-    pub(super) fn commit(self) -> Result<(), TreeError> {
-        Ok(self.0.commit()?)
+    pub(super) fn commit(mut self) -> Result<(), TreeError> {
+        // The memtable is a skip list. Neighbouring keys share most of their search path, which then is in the CPU's cache.
+        self.changes.sort_by(|a, b| a.0.cmp(&b.0));
+        for (key, value) in self.changes {
+            match value {
+                Some(value) => self.inner.insert(&self.keys, key, value),
+                None => self.inner.remove(&self.keys, key),
+            }
+        }
+        Ok(self.inner.commit()?)
     }
 }

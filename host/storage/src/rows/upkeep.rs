@@ -8,6 +8,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, Lsn};
 use granary_core::system::SystemChange;
 use granary_protocol::rows::record::{Content, Entries, Stamp, Update};
 
+use super::batching::Needs;
 use super::source::{DELETION_KEPT_MS, DELETIONS_KEPT};
 use super::table::{self, Writer};
 use super::tree::{Part, Place, Progress, Slot, Tree, TreeError, grain_key, key, keys_after};
@@ -33,7 +34,7 @@ pub struct Unsettled {
 }
 
 impl LocalRows {
-    /// Applies the queue and does one step of each kind of background work. Returns whether more is left.
+    /// Applies the queue if it is due, and does one step of each kind of background work. Returns whether more is left.
     pub fn work(&self, storage: &dyn Storage) -> bool {
         {
             let mut state = self.lock();
@@ -41,10 +42,10 @@ impl LocalRows {
                 self.define_tables(&mut state);
             }
         }
-        let mut has_more = self.with_tree(remove_dropped).unwrap_or(false);
+        let mut has_more = self.with_tree_for(Needs::Nothing, remove_dropped).unwrap_or(false);
         for kind in self.kinds() {
             let step = |tree: &mut Tree| Ok(load(tree, &kind, storage)? || build(tree, &kind)? || purge(tree, &kind)?);
-            has_more |= self.with_tree(step).unwrap_or(false);
+            has_more |= self.with_tree_for(Needs::Nothing, step).unwrap_or(false);
         }
         has_more
     }
@@ -112,7 +113,7 @@ impl LocalRows {
     pub fn settle(&self, kind: &GrainType, records: &[(GrainKey, Stamp)], upto: Option<(u64, u64)>) {
         let steps = records.len().div_ceil(STEP).max(1);
         for step in 0..steps {
-            self.with_tree(|tree| {
+            self.with_tree_for(Needs::Nothing, |tree| {
                 let Some(mut writer) = Writer::new(tree, kind) else {
                     return Ok(());
                 };
