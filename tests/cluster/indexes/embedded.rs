@@ -53,6 +53,12 @@ fn a_replica_that_is_behind_is_not_believed_and_one_alone_is_incomplete() {
     }
     let (_, completeness) = ask(&mut members.host().client(), "member/row?reduce=count&deadline=1s");
     assert!(completeness["per_cent"].is_null(), "{completeness}");
+    let unknown = members.lookup("by_nothing", &json!({}));
+    members.send(&unknown).problem(503, "no_quorum");
+    wait::until_equal("the timeout ends the wait for a quorum", 504, || {
+        let unknown = members.lookup("by_nothing", &json!({}));
+        members.send(&unknown.header("granary-timeout", "100ms")).status
+    });
     let scan = Request::new("GET", "/v1/changes/member");
     members.send(&scan).problem(503, "incomplete");
 }
@@ -78,21 +84,34 @@ fn a_host_that_has_missed_the_removal_of_a_unique_index_does_not_vouch_for_it_af
     members.until_complete();
 }
 
-/// Cuts a host off while it commits a new grain's row, which only its own replica can get. Returns the grain's key.
-fn strand_a_commit(cluster: &Cluster, at: usize) -> String {
+/// Returns the key of a grain that is active on this host, with a score of 0.
+fn grain_on(cluster: &Cluster, at: usize) -> String {
     let members = Members::deployed(&cluster.hosts, "member");
     let is_there = |key: &String| {
         members.call(key, "touch", json!([])).expect(200);
         cluster.holder(&format!("member/{key}")) == at
     };
     let key = (0..1000).map(|number| format!("late-{number}")).find(is_there).unwrap();
+    // A host's first row waits for a read of the revision table. Without a quorum, it would never become a commit.
+    members.set(&key, None, "red", 0);
+    key
+}
+
+/// Strands the commit of a new grain, and returns its key.
+fn strand_a_commit(cluster: &Cluster, at: usize) -> String {
+    let key = grain_on(cluster, at);
     // The next deploy would upgrade a grain that exists, and so end this activation.
-    members.delete(&key);
+    Members::on(&cluster.hosts, "member").delete(&key);
+    strand_a_commit_of(cluster, at, &key);
+    key
+}
+
+/// Cuts a host off while it commits a grain's row, which only its own replica can get.
+fn strand_a_commit_of(cluster: &Cluster, at: usize, key: &str) {
     cluster.network.as_ref().unwrap().isolate(at);
     let set = Request::new("POST", format!("/v1/grains/member/{key}/set")).header("granary-timeout", "1s");
     let reply = cluster.hosts[at].client().send(&set.body(noted().to_string()));
     assert_eq!(reply.json()["committed"], "unknown", "{}", reply.text());
-    key
 }
 
 #[test]
@@ -120,22 +139,28 @@ fn a_commit_from_before_a_unique_index_does_not_take_effect_after_its_check() {
 }
 
 #[test]
-fn a_removed_host_finishes_its_commit_only_if_nothing_was_deployed_meanwhile() {
+fn a_removed_host_stops_its_commit_only_if_something_was_deployed_meanwhile() {
     for is_deployed in [false, true] {
-        let cluster = Cluster::start_apart(3);
-        let (id, late) = (cluster.id(2), strand_a_commit(&cluster, 2));
+        let cluster = Cluster::start_apart(4);
+        let (id, late) = (cluster.id(3), grain_on(&cluster, 3));
+        strand_a_commit_of(&cluster, 3, &late);
         remove(&cluster, &id);
         // No replica has a fence, like one that has joined after a check.
         if is_deployed {
             cluster.hosts[0].deploy("counter");
         }
         cluster.network.as_ref().unwrap().heal();
+        // No call comes first: it would read the table itself, or activate the grain elsewhere and so end the commit.
+        let stopped = "stopped a commit whose row may be older";
+        if is_deployed {
+            cluster.hosts[3].has_logged(stopped);
+        }
         cluster.settle();
-        // A call on that host waits for the commit. It may lose in any case, if another host has activated the grain.
-        let members = Members::on(&cluster.hosts[2..], "member");
+        let members = Members::on(&cluster.hosts[3..], "member");
         members.call(&late, "touch", json!([])).expect(200);
-        assert!(!is_deployed || members.state(&late)["profile"].is_null());
+        assert!(!is_deployed || members.state(&late)["profile"]["score"] == 0);
         members.set(&late, Some("ann"), "blue", 2);
+        assert_eq!(cluster.hosts[3].log().contains(stopped), is_deployed);
     }
 }
 
