@@ -76,6 +76,10 @@ impl Workload for Names {
         let mut mirror = self.mirror.lock().unwrap();
         let mirror = mirror.as_mut().expect("the workload is prepared before it is checked");
         let unsettled = self.settle(session, hosts, mirror).err();
+        // The test of the checker needs a lookup that shows a member with one write, and a long outage may leave none.
+        let (key, row) = self.state.lock().unwrap().newcomer(Value::Null, &mut session.random);
+        self.write(session, hosts[0], key, row);
+        self.read_pages(session, hosts[0], "by_team", None);
         let state = self.state.lock().unwrap();
         let mut problems = Vec::from_iter(unsettled);
         problems.extend(state.history.violations());
@@ -114,7 +118,7 @@ impl Names {
         state.record(key, Write { row, began, ending });
     }
 
-    /// Reads all pages of a random lookup, and records it if no row may be missing.
+    /// Makes a random lookup.
     fn look_up(&self, session: &mut Session<'_>, host: usize) {
         let random = &mut session.random;
         let (index, filter) = match random.below(4) {
@@ -123,6 +127,12 @@ impl Names {
             2 => ("by_team", Some(("team", team(random)))),
             _ => ("by_tag", Some(("tags", tag(random)))),
         };
+        self.read_pages(session, host, index, filter);
+    }
+
+    /// Reads all pages of a lookup, and records it if no row may be missing.
+    fn read_pages(&self, session: &mut Session<'_>, host: usize, index: &str, filter: Option<(&'static str, Value)>) {
+        let random = &mut session.random;
         let (order, limit) = (
             ["asc", "desc"][random.below(2) as usize],
             [10, 1000, 1000][random.below(3) as usize],
