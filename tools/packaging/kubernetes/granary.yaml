@@ -72,7 +72,7 @@ spec:
             matchLabels: {app: granary}
       containers:
         - name: granary
-          image: registry.example.com/granary:0.4.0
+          image: registry.example.com/granary:0.5.0
           env:
             - {name: GRANARY_SEED, value: granary-peers}
             # Keep this equal to `replicas`.
