@@ -15,3 +15,5 @@ pub mod text_file;
 pub mod threads;
 pub mod timeout;
 pub mod tls;
+
+pub use granary_macros::boxed;

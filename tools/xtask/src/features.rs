@@ -12,6 +12,9 @@ use crate::workspace::{Workspace, printed};
 /// Crates whose edit-test loop must not wait for wasmtime.
 const WITHOUT_WASMTIME: [&str; 2] = ["granary-storage", "granary-cluster"];
 
+/// Their dependencies are not linked into tests.
+const WITHOUT_MACROS: [&str; 2] = ["--exclude=granary-macros", "--exclude=granary-sdk-macros"];
+
 /// Compares the two builds.
 pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
     let host = ["--edges", "normal,build", ANCHOR];
@@ -27,13 +30,22 @@ pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
     tests.extend(TOGETHER);
     let host = tree(workspace, &host)?;
     let needed = names(&host);
-    let differing = differing(&host, &tree(workspace, &tests)?, &needed);
+    let mut differing = differing(&host, &tree(workspace, &tests)?, &needed);
+    // Cargo builds a dependency of macros in another way once something that is linked has it too.
+    let linked = |edges, packages: &[&str]| tree(workspace, &[&["--edges", edges], packages].concat());
+    let of_macros = &needed - &names(&linked("normal,no-proc-macro", &[ANCHOR])?);
+    let of_tests = linked("normal,dev,no-proc-macro", &[&TOGETHER[..], &WITHOUT_MACROS].concat())?;
+    differing.extend(
+        names(&of_tests)
+            .intersection(&of_macros)
+            .map(|name| format!("  linked only into tests: {name}")),
+    );
     if differing.is_empty() {
         println!("  ✓ one feature set  {} packages", needed.len());
         return Ok(());
     }
     Err(format!(
-        "these would be compiled twice, for the host and for the tests; name the features that differ in the workspace's Cargo.toml:\n{}",
+        "these would be compiled twice, for the host and for the tests; give the host the features or dependencies that differ:\n{}",
         differing.join("\n")
     ))
 }

@@ -16,8 +16,9 @@ const AROUND_RUSTC: &str = "GRANARY_FUZZ_AROUND_RUSTC";
 const LENGTH_LIMIT: u32 = 8 << 10;
 const DEFAULT_SECONDS: u64 = 60;
 
-/// Coverage as libFuzzer wants it: counters of edges, and what comparisons compared.
+/// Coverage as libFuzzer wants it: counters of edges, and what comparisons compared. Optimized, unlike `dev`.
 const INSTRUMENTED: &[&str] = &[
+    "-Copt-level=1",
     "-Cpasses=sancov-module",
     "-Cllvm-args=-sanitizer-coverage-level=3",
     "-Cllvm-args=-sanitizer-coverage-inline-8bit-counters",

@@ -8,7 +8,6 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::test::ANCHOR;
 use crate::work::run_quietly;
 use crate::workspace::{Workspace, printed};
 use crate::{bench, host};
@@ -86,9 +85,9 @@ fn train(workspace: &Workspace, raw: &Path) -> Result<(), String> {
     let args: Vec<&str> = TRAINING.iter().flat_map(|case| ["--only", case]).collect();
     let modules = bench::build_all_guests(workspace, &args)?;
     // A `dist` build of the generator would replace the instrumented host.
-    let mut cargo = workspace.cargo(&["build", "--locked", ANCHOR, "--package=bench"]);
+    let mut cargo = workspace.cargo(&["build", "--release", "--locked", "--package=bench"]);
     run_quietly("bench", &mut cargo)?;
-    let mut bench = Command::new(workspace.granary().with_file_name("bench"));
+    let mut bench = Command::new(workspace.target.join("release/bench"));
     bench
         .arg("--quick")
         .args(args)
