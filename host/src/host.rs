@@ -264,7 +264,7 @@ impl Host {
                 }
             }
         };
-        let mut serving = Box::pin(self.server.serve(self.sockets, end));
+        let mut serving = self.server.serve(self.sockets, Box::pin(end));
         // A stop hands grains over while requests drain. A restart keeps everything running until HTTP has paused.
         let sockets = tokio::select! {
             sockets = &mut serving => sockets,

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use granary_base::boxed;
 use granary_core::commit::Commit;
 use granary_core::id::{GrainName, ModuleHash, Revision, Seq};
 use granary_protocol::archive::Rank;
@@ -63,6 +64,7 @@ pub struct HistoryPage {
 
 impl Archive {
     /// At most `limit` of a grain's commits, newest first, starting below `before`.
+    #[boxed]
     pub async fn history(
         &self,
         grain: &GrainName,
@@ -93,6 +95,7 @@ impl Archive {
     }
 
     /// A grain as it was after one of its commits, or `None` if the archive has no such commit.
+    #[boxed]
     pub async fn rebuild(&self, grain: &GrainName, at: At) -> Result<Option<Rebuilt>, ArchiveError> {
         let before = match at {
             At::Position(Position { point, ordinal }) => {

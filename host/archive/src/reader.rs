@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use granary_base::boxed;
 use granary_core::id::{GrainKey, GrainName, GrainType, ModuleHash};
 
 use crate::bucket::{Bucket, missing};
@@ -47,6 +48,7 @@ pub struct GrainPage {
 
 impl Archive {
     /// Opens the archive in a directory or at `s3://BUCKET/PREFIX`. Fails for a backup that was not finished.
+    #[boxed]
     pub async fn open(url: &str, options: &Options) -> Result<Archive, ArchiveError> {
         let bucket = Bucket::new(url, options, false)?;
         if !bucket.check_header().await? {
@@ -67,6 +69,7 @@ impl Archive {
     }
 
     /// The same archive with what has been written since. It shares this one's cache.
+    #[boxed]
     pub async fn refreshed(&self) -> Result<Archive, ArchiveError> {
         let (_, manifest) = Manifest::newest(&self.bucket).await?.ok_or_else(|| self.incomplete())?;
         let mut indexes = self.indexes.lock().expect("no panic under this lock");
@@ -83,6 +86,7 @@ impl Archive {
     }
 
     /// Every recovery point at which something changed, oldest first.
+    #[boxed]
     pub async fn recovery_points(&self) -> Result<Vec<RecoveryPoint>, ArchiveError> {
         let mut points = Vec::new();
         for run in self.manifest.runs() {
@@ -93,6 +97,7 @@ impl Archive {
     }
 
     /// The newest recovery point that is not after `time_ms`, or the newest of all.
+    #[boxed]
     pub async fn recovery_point(&self, time_ms: Option<u64>) -> Result<RecoveryPoint, ArchiveError> {
         let time_ms = time_ms.unwrap_or(u64::MAX);
         self.check_intact_through(time_ms)?;
@@ -123,17 +128,20 @@ impl Archive {
     }
 
     /// The revisions and configuration at a point.
+    #[boxed]
     pub async fn catalog(&self, point: &RecoveryPoint) -> Result<Catalog, ArchiveError> {
         let bytes = self.object(&point.catalog).await?;
         postcard::from_bytes(&bytes).map_err(|error| ArchiveError::damaged(&point.catalog, error))
     }
 
     /// A module's bytes, as they were deployed.
+    #[boxed]
     pub async fn module(&self, module: &ModuleHash) -> Result<Vec<u8>, ArchiveError> {
         self.object(&format!("{MODULES}/{module}")).await
     }
 
     /// Rebuilds all grains at a point, or those of one type whose keys come after a given one.
+    #[boxed]
     pub async fn grains(
         &self,
         point: &RecoveryPoint,
@@ -164,6 +172,7 @@ impl Archive {
 
     /// At most `limit` keys of a type's grains that exist at a point. It rebuilds them, so use [`Archive::grains`] if
     /// their states are needed too.
+    #[boxed]
     pub async fn list(
         &self,
         point: &RecoveryPoint,

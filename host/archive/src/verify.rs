@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use granary_base::boxed;
 use granary_core::commit::Commit;
 use serde::Serialize;
 
@@ -88,6 +89,7 @@ impl Archive {
 
     /// Reads what the newest point needs and `read` does not have: everything for a new base, and otherwise the runs that
     /// were written since. An error comes with a point of the segment at fault.
+    #[boxed]
     pub async fn read_back(&self, read: &ReadBack) -> Result<ReadBack, (u64, ArchiveError)> {
         let segments = &self.manifest.segments;
         let Some(first) = segments.iter().rposition(|segment| segment.sound_base().is_some()) else {

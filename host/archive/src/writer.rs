@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_core::commit::Commit;
 use granary_core::id::{GrainName, HostId, ModuleHash};
 use tokio::task::JoinSet;
@@ -55,6 +56,7 @@ pub struct Garbage(HashMap<String, Instant>);
 
 impl Writer {
     /// Starts a backup in an empty location, or in that of one that was interrupted.
+    #[boxed]
     pub async fn create(url: &str, options: &Options) -> Result<Writer, ArchiveError> {
         let bucket = Bucket::new(url, options, true)?;
         if !(bucket.list(MANIFESTS).await?.is_empty() && bucket.check_header().await?) {
@@ -167,6 +169,7 @@ impl Writer {
     }
 
     /// Fails if the archive is unreachable or another host has written to it. Deletes old manifests.
+    #[boxed]
     pub async fn check(&self) -> Result<(), ArchiveError> {
         let mut names = self.bucket.list(MANIFESTS).await?;
         if names.last() != self.published.as_ref() {
@@ -183,6 +186,7 @@ impl Writer {
     }
 
     /// Uploads a batch. Readers see it after [`Writer::publish`].
+    #[boxed]
     pub async fn append(&mut self, batch: Batch) -> Result<(), ArchiveError> {
         let catalog_bytes = encode(&batch.catalog);
         let catalog = format!("{CATALOGS}/{}", blake3::hash(&catalog_bytes).to_hex());
@@ -237,6 +241,7 @@ impl Writer {
     }
 
     /// Writes the manifest, which makes all appended batches visible. A backup has no `owner`.
+    #[boxed]
     pub async fn publish(&mut self, owner: Option<Owner>, progress: serde_json::Value) -> Result<(), ArchiveError> {
         if let Some((host, session)) = owner.as_ref().and_then(|owner| Some((owner.host, owner.session?))) {
             let writers = &mut self.manifest.writers;
@@ -253,6 +258,7 @@ impl Writer {
     }
 
     /// Completes a backup, unless another one to the same place has. Of two that finish together, at most one succeeds.
+    #[boxed]
     pub async fn publish_backup(&mut self) -> Result<(), ArchiveError> {
         if self.bucket.list(MANIFESTS).await?.is_empty() {
             self.publish(None, serde_json::Value::Null).await?;
@@ -288,6 +294,7 @@ impl Writer {
     }
 
     /// Compacts until nothing is left to compact.
+    #[boxed]
     pub async fn finish_compaction(&mut self) -> Result<(), ArchiveError> {
         self.compact()?;
         while let Some(done) = self.compactions.join_next().await {
@@ -325,12 +332,14 @@ impl Writer {
     }
 
     /// Deletes the inputs of a backup's compactions. Other objects may belong to another backup to the same place.
+    #[boxed]
     pub async fn delete_merged(&mut self) -> Result<(), ArchiveError> {
         self.bucket.delete(std::mem::take(&mut self.merged)).await
     }
 
     /// Deletes the objects that have been unused for six hours, or for `retention` if that is shorter. Call it right
     /// after [`Writer::publish`].
+    #[boxed]
     pub async fn collect_garbage(&self, known: &mut Garbage, retention: Duration) -> Result<(), ArchiveError> {
         let (needed, now) = (self.manifest.objects(), Instant::now());
         // The output of a running compaction is in no manifest yet. It starts with the same point as its first input.

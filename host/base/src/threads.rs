@@ -6,6 +6,7 @@
 mod background;
 
 use std::io;
+use std::pin::Pin;
 use std::sync::OnceLock;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -81,8 +82,17 @@ pub fn start(name: &'static str, run: impl FnOnce() + Send + 'static) -> io::Res
     started.map_err(|error| io::Error::new(error.kind(), format!("cannot start thread `{name}`: {error}")))
 }
 
-/// Runs one of the host's own tasks.
-pub async fn task<T>(name: &'static str, work: impl Future<Output = T>) -> T {
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Runs one of the host's own tasks. Its type does not depend on `work`, so tokio's code for a task is compiled once.
+pub fn task<'a, T>(name: &'static str, work: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T>
+where
+    T: 'a,
+{
+    Box::pin(run_task(name, Box::pin(work)))
+}
+
+async fn run_task<T>(name: &'static str, work: BoxFuture<'_, T>) -> T {
     let _fail_stop = FailStop(name);
     match doom_of(name) {
         None => work.await,

@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_base::clock::Clock;
 use granary_base::threads;
 use granary_core::id::HostId;
@@ -98,6 +99,7 @@ struct Rest {
 impl ClusterMember {
     /// Gets the identity for a cluster (the one that a token names, the host's own, or a new one) and the network's
     /// address. The host takes part in nothing yet.
+    #[boxed]
     pub async fn open(settings: MemberSettings, handle: Handle, inbox: Inbox) -> Result<ClusterMember, MemberError> {
         let (data, config, storage) = (&settings.data, &settings.config, &settings.storage);
         let (folder, me) = (data.join(FOLDER), storage.host());
@@ -246,6 +248,7 @@ impl ClusterMember {
     }
 
     /// Waits until this host is in a configuration, or has waited too long for one.
+    #[boxed]
     pub async fn ready(&self) {
         let limit = Instant::now() + READY_PATIENCE;
         let mut said = Instant::now();
@@ -276,11 +279,13 @@ impl ClusterMember {
     }
 
     /// Returns a token with which one host may join for the time `holds`.
+    #[boxed]
     pub async fn token(&self, holds: Duration) -> Result<String, String> {
         self.keys().token(holds).await
     }
 
     /// Moves the cluster to a new authority, to the end, also when the caller has gone. Returns how many hosts have it.
+    #[boxed]
     pub async fn rotate(&self) -> Result<usize, String> {
         let one = self.rotation.clone().try_lock_owned();
         let one = one

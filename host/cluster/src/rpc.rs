@@ -160,29 +160,41 @@ fn refusal_tag(topic: Topic) -> Option<u8> {
 
 /// Returns `None` for an error that the topic cannot carry.
 fn encode_response<R: Rpc>(version: WireVersion, result: RpcResult<R>) -> Option<Bytes> {
-    version.scope(|| match (result, R::TAGS, R::TOPIC) {
-        (Ok(response), Some((_, tag)), _) => Some(encode(&(tag, response))),
-        (Ok(response), None, _) => Some(encode(&response)),
-        (Err(RpcError::Redirect(host)), _, Topic::Services) => Some(encode(&(REDIRECT, host))),
-        (Err(RpcError::Refused(failure)), _, topic) => Some(match (refusal_tag(topic)?, topic) {
-            (tag, Topic::Services) => encode(&(tag, failure.code, failure.detail)),
-            (tag, _) => encode(&(tag, failure.detail)),
-        }),
-        (Err(_), ..) => None,
+    version.scope(|| match (result, R::TAGS) {
+        (Ok(response), Some((_, tag))) => Some(encode(&(tag, response))),
+        (Ok(response), None) => Some(encode(&response)),
+        (Err(error), _) => encode_error(R::TOPIC, error),
     })
 }
 
-fn decode_response<R: Rpc>(version: WireVersion, bytes: &[u8]) -> RpcResult<R> {
-    let refused = |(code, detail): (Code, String)| Err(CallFailure::before(code, detail).into());
-    let result = version.scope(|| match (R::TAGS, bytes.split_first(), R::TOPIC) {
-        (None, ..) => decode(bytes).map(Ok),
-        (Some((_, expected)), Some((tag, body)), _) if *tag == expected => decode(body).map(Ok),
-        (_, Some((&REDIRECT, body)), Topic::Services) => decode(body).map(|host| Err(RpcError::Redirect(host))),
-        (_, Some((tag, body)), topic) if Some(*tag) == refusal_tag(topic) => match topic {
-            Topic::Services => decode(body).map(refused),
-            _ => decode(body).map(|detail| refused((Code::Internal, detail))),
-        },
+/// Not generic, so that it is compiled once and not for each RPC.
+fn encode_error(topic: Topic, error: RpcError) -> Option<Bytes> {
+    match (error, topic) {
+        (RpcError::Redirect(host), Topic::Services) => Some(encode(&(REDIRECT, host))),
+        (RpcError::Refused(failure), topic) => Some(match (refusal_tag(topic)?, topic) {
+            (tag, Topic::Services) => encode(&(tag, failure.code, failure.detail)),
+            (tag, _) => encode(&(tag, failure.detail)),
+        }),
         _ => None,
+    }
+}
+
+fn decode_error(topic: Topic, tag: u8, body: &[u8]) -> Option<RpcError> {
+    let refused = |(code, detail): (Code, String)| CallFailure::before(code, detail).into();
+    match topic {
+        Topic::Services if tag == REDIRECT => decode(body).map(RpcError::Redirect),
+        _ if Some(tag) != refusal_tag(topic) => None,
+        Topic::Services => decode(body).map(refused),
+        _ => decode(body).map(|detail| refused((Code::Internal, detail))),
+    }
+}
+
+fn decode_response<R: Rpc>(version: WireVersion, bytes: &[u8]) -> RpcResult<R> {
+    let result = version.scope(|| match (R::TAGS, bytes.split_first()) {
+        (None, _) => decode(bytes).map(Ok),
+        (Some((_, expected)), Some((tag, body))) if *tag == expected => decode(body).map(Ok),
+        (_, Some((tag, body))) => decode_error(R::TOPIC, *tag, body).map(Err),
+        (_, None) => None,
     });
     result.unwrap_or(Err(RpcError::Malformed))
 }

@@ -5,6 +5,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use tokio::sync::watch;
 
 /// How often an unchanged reason for waiting is logged again.
@@ -40,6 +41,7 @@ impl Startup {
     }
 
     /// Reports that the host no longer waits, and returns when all watchers have ended.
+    #[boxed]
     pub async fn finish(&self) {
         self.0.reason.send_replace(None);
         self.0.reason.closed().await;

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use axum::http::HeaderValue;
+use futures_util::future::BoxFuture;
+use granary_base::boxed;
 use percent_encoding::NON_ALPHANUMERIC;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -112,7 +114,8 @@ impl Server {
 
     /// Answers requests until `end` is ready, then lets the open ones end, for `drain_timeout` at most. Returns the
     /// sockets if the host restarts.
-    pub async fn serve(self, sockets: Sockets, end: impl Future<Output = Ending> + Send) -> Option<Sockets> {
+    #[boxed]
+    pub async fn serve(self, sockets: Sockets, end: BoxFuture<'_, Ending>) -> Option<Sockets> {
         let entrances = Entrances {
             port: sockets.port,
             app: sockets.app,

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderValue, Request, StatusCode, header};
+use granary_base::boxed;
 use granary_core::api::Code;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -46,6 +47,7 @@ pub struct WaitingServer {
 
 impl WaitingServer {
     /// Listens at the host's HTTP address and on the owner's socket.
+    #[boxed]
     pub async fn bind(listen: SocketAddr, owner: &OwnerSocket, tls: Option<&TlsFiles>) -> io::Result<WaitingServer> {
         let tls = tls.map(Tls::open).transpose().map_err(io::Error::other)?.map(Arc::new);
         let owner = UnixListener::from_std(owner.as_fd().try_clone_to_owned()?.into())?;
@@ -57,6 +59,7 @@ impl WaitingServer {
 
     /// Serves until there is no reason to wait. The port is closed before `reason` is dropped, so the sender can tell
     /// when the address is free.
+    #[boxed]
     pub async fn serve(self, mut reason: watch::Receiver<Option<String>>) {
         let mut connections = JoinSet::new();
         loop {

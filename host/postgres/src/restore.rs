@@ -2,6 +2,7 @@
 //!
 //! **Not here:** rows, which the first host loads from the grains' states, as it does for any type without a table.
 
+use granary_base::boxed;
 use granary_core::commit::Commit;
 use granary_core::id::{Ballot, GrainId};
 use tokio_postgres::Client;
@@ -28,6 +29,7 @@ pub struct Restore {
 
 impl Restore {
     /// Fails if a host or a restore has ever used the database. Hosts that start meanwhile wait.
+    #[boxed]
     pub async fn begin(database: Postgres) -> Result<Restore, Error> {
         let client = database.pool.clone().dedicated().await?;
         client.batch_execute("BEGIN; SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0; LOCK granary.tables").await?;
@@ -46,6 +48,7 @@ impl Restore {
     }
 
     /// Stores a module.
+    #[boxed]
     pub async fn put_module(&self, bytes: &[u8]) -> Result<(), Error> {
         let hash = blake3::hash(bytes).as_bytes().to_vec();
         self.client
@@ -55,6 +58,7 @@ impl Restore {
     }
 
     /// Stores the first version of a table.
+    #[boxed]
     pub async fn put_table(&self, table: GrainId, bytes: &[u8]) -> Result<(), Error> {
         let (statement, id) = ("INSERT INTO granary.tables VALUES ($1, 1, $2)", &table.0[..]);
         self.client
@@ -64,6 +68,7 @@ impl Restore {
     }
 
     /// Stores a grain from a commit that copies its whole state.
+    #[boxed]
     pub async fn put_grain(&mut self, mut image: Commit) -> Result<(), Error> {
         // The old ballot could be above those of this database's sequence.
         image.ballot = Ballot::LEAST;
@@ -81,6 +86,7 @@ impl Restore {
     }
 
     /// Makes everything durable and visible.
+    #[boxed]
     pub async fn finish(mut self) -> Result<(), Error> {
         self.flush().await?;
         Ok(self

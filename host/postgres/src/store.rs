@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_core::id::{GrainId, GrainType, HostId, ModuleHash, Revision};
 use granary_protocol::configuration::config::Member;
 use granary_protocol::shared::{Request, Response};
@@ -28,6 +29,7 @@ pub struct Postgres {
 
 impl Postgres {
     /// Connects, checks the server, and creates or migrates the schema.
+    #[boxed]
     pub async fn open(config: &Config) -> Result<Postgres, Error> {
         let (pool, compactor) = (Pool::start(config)?, Arc::new(Compactor::default()));
         let indexes = Arc::new(Indexes::default());
@@ -50,6 +52,7 @@ impl Postgres {
     }
 
     /// Object IDs that standbys and physical backups share with this database, and a dump does not.
+    #[boxed]
     pub async fn origin(&self) -> Result<String, Error> {
         let statement =
             "SELECT oid || '-' || 'granary.grains'::regclass::oid FROM pg_database WHERE datname = current_database()";

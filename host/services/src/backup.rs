@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use granary_archive::{Archive, ArchiveError, Options};
+use granary_base::boxed;
 use granary_base::threads;
 use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code};
@@ -173,6 +174,7 @@ impl BackupService {
     }
 
     /// The reader of this host's archive, with the newest recovery point; `None` without `--archive`.
+    #[boxed]
     pub async fn archive(&self) -> Option<Result<Archive, ArchiveError>> {
         let config = self.config.as_ref()?;
         let cached = self.reader.lock().await.clone();
@@ -186,6 +188,7 @@ impl BackupService {
 
     /// Collects a backup's next batch. Returns it encoded, with the cursor for the one after. The backup is complete
     /// with the batch that ends a base. A request that failed may be repeated.
+    #[boxed]
     pub async fn backup(self: &Arc<Self>, cursor: BackupCursor) -> Result<(Vec<u8>, BackupCursor), CallFailure> {
         if let Some(store) = self.host.parts.shared_store() {
             let collected = Box::pin(self.back_up_snapshot(&**store, cursor)).await;

@@ -10,6 +10,7 @@ mod migrations;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::{Handle, Handler, Router, RpcResult, rpc};
 use granary_core::id::{GrainId, HostId};
 use granary_protocol::balance::{Amount, Balancer, GrainWork, Input, Offer, Output, Reason, Resource, Settings};
@@ -99,6 +100,7 @@ impl BalanceService {
     }
 
     /// Gives grains away while this host has more work than the others; never ends.
+    #[boxed]
     pub async fn run(self: Arc<Self>) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use granary_base::boxed;
 use granary_base::clock;
 use granary_cluster::{Handle, Handler, Router, RpcResult, rpc};
 use granary_core::id::HostId;
@@ -86,6 +87,7 @@ impl ClockService {
     }
 
     /// Checks the clock until the task is dropped.
+    #[boxed]
     pub async fn run(self: Arc<Self>) {
         loop {
             tokio::time::sleep(TICK).await;
@@ -94,6 +96,7 @@ impl ClockService {
     }
 
     /// Looks for a step, and asks the peers after one or when that is due.
+    #[boxed]
     pub async fn check(&self) {
         let (boot_ms, known_ms) = (clock::system_boot_ms(), self.lock().boot_ms);
         let has_stepped = boot_ms.abs_diff(known_ms) > STEP_MS;

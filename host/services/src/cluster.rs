@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::Router;
 pub use granary_cluster::{ClusterView, HostView};
 use granary_core::api::{CallFailure, Code};
@@ -51,11 +52,13 @@ impl ClusterService {
     }
 
     /// Returns the cluster as this host sees it; `None` for a standalone host, or if the cluster task does not respond.
+    #[boxed]
     pub async fn view(&self) -> Option<ClusterView> {
         self.host.member.as_ref()?.view().await
     }
 
     /// Returns a token with which one more host may join within `lifetime`.
+    #[boxed]
     pub async fn token(&self, lifetime: Duration) -> Result<String, CallFailure> {
         self.require_embedded("this cluster needs no join token: start the new host with the same --storage")?;
         let token = self.host.member()?.token(lifetime).await;
@@ -63,6 +66,7 @@ impl ClusterService {
     }
 
     /// Rotates the cluster's certificate authority. Returns how many hosts have the new one.
+    #[boxed]
     pub async fn rotate(&self) -> Result<usize, CallFailure> {
         self.require_embedded("the certificate authority is stored in the database, and cannot be rotated")?;
         let rotated = self.host.member()?.rotate().await;

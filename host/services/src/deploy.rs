@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::backoff::Backoff;
@@ -78,6 +79,7 @@ impl DeployService {
     }
 
     /// Makes a module a type's current revision. Also returns whether that revision is new.
+    #[boxed]
     pub async fn deploy(
         self: &Arc<Self>,
         kind: GrainType,
@@ -90,11 +92,13 @@ impl DeployService {
     }
 
     /// The history of deploys, newest first.
+    #[boxed]
     pub async fn deploys(&self) -> Result<Vec<Deploy>, CallFailure> {
         self.host.parts.modules.deploys().await
     }
 
     /// A type's current revision.
+    #[boxed]
     pub async fn find(&self, kind: &GrainType) -> Result<Deployed, CallFailure> {
         Ok(self.host.parts.modules.find(kind).await?.deployed()?.into())
     }
@@ -118,6 +122,7 @@ impl DeployService {
 
     /// Marks a type as deleted and deletes its grains for a few seconds. Returns whether all are gone; the rest are
     /// deleted in the background. Repeatable.
+    #[boxed]
     pub async fn delete_type(self: &Arc<Self>, kind: &GrainType) -> Result<bool, CallFailure> {
         let tombstone = self.host.parts.modules.mark_deleted(kind).await?;
         let swept = self.sweep(kind, tombstone, Scope::Cluster).await;
@@ -144,6 +149,7 @@ impl DeployService {
     }
 
     /// Deletes what this host still stores of deleted types, after a crash or an absence, until the task is dropped.
+    #[boxed]
     pub async fn sweep_deleted_types(self: Arc<Self>) {
         let mut swept = BTreeSet::new();
         loop {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use granary_archive::{Archive, ArchiveError, At, CommitInfo, Position, Rebuilt, format_time};
+use granary_base::boxed;
 use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
@@ -70,6 +71,7 @@ impl HistoryService {
     }
 
     /// Lists at most `limit` of a grain's commits below `before`.
+    #[boxed]
     pub async fn history(
         &self,
         grain: &GrainName,
@@ -153,6 +155,7 @@ impl HistoryService {
     }
 
     /// A grain's memory at an earlier moment, with the number of its commit; `None` if the grain did not exist then.
+    #[boxed]
     pub async fn past_image(&self, grain: &GrainName, at: At) -> Result<Option<(GrainImage, Seq)>, CallFailure> {
         self.stateful(&grain.kind).await?;
         let archive = self.archive_reader().await?;

@@ -27,6 +27,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_api::queries::{QueryFailure, Warning};
+use granary_base::boxed;
 use granary_cluster::{Router, RpcError};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId};
@@ -164,6 +165,7 @@ impl QueryService {
     }
 
     /// Begins a query. The first part is asked for by [`Query::next`].
+    #[boxed]
     pub async fn query(self: &Arc<Self>, order: QueryOrder) -> Result<Query, CallFailure> {
         let revisions = self.host.parts.modules.find(&order.kind).await?;
         let target = revisions.method(&order.method)?;
@@ -225,6 +227,7 @@ impl QueryService {
 
 impl Query {
     /// Returns the next part of the result; `None` after the end. Fails when the result has become too large.
+    #[boxed]
     pub async fn next(&mut self) -> Result<Option<QueryResult>, CallFailure> {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.step(Input::Wake)?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_cluster::{CallError, Handler, Router, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::HostId;
@@ -81,6 +82,7 @@ impl RestartService {
     }
 
     /// Has another binary take over a host, this one by default. Returns once the binary was checked there.
+    #[boxed]
     pub async fn restart(&self, host: Option<HostId>, binary: Option<PathBuf>) -> Result<Checked, CallFailure> {
         let refused = |why| CallFailure::before(Code::BadArguments, why);
         let Some(host) = host.filter(|host| *host != self.host.id) else {
@@ -160,6 +162,7 @@ impl RestartService {
     }
 
     /// Returns what a host says of its binary.
+    #[boxed]
     pub async fn binary(self: &Arc<Self>, host: HostId) -> Result<BinaryStatus, CallFailure> {
         if host != self.host.id && self.host.cluster().is_none() {
             return Err(alone());

@@ -25,6 +25,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, HostId, ModuleHash, Revision};
@@ -94,6 +95,7 @@ impl RowService {
     }
 
     /// The current revision of a type that has a row.
+    #[boxed]
     pub async fn deployment(&self, kind: &GrainType) -> Result<Arc<Deployment>, CallFailure> {
         let current = self.host.parts.modules.find(kind).await?.deployed()?;
         if current.contract.row.is_some() {

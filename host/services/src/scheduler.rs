@@ -12,6 +12,7 @@ mod wake_ups;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_base::clock::wall_millis;
 use granary_cluster::Router;
 use granary_core::api::CallFailure;
@@ -64,6 +65,7 @@ impl Scheduler {
     }
 
     /// Wakes due grains until the task is dropped. A cluster member must have joined its cluster before.
+    #[boxed]
     pub async fn run(self: Arc<Self>) {
         tokio::join!(self.fill_due_index(), self.keep_waking());
     }

@@ -6,6 +6,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, channel};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
+
 use crate::local_host::LocalHost;
 
 /// A host that restarts more often than the interval still scrubs.
@@ -50,6 +52,7 @@ impl ScrubService {
     }
 
     /// Starts a pass every `interval`, until the task is dropped.
+    #[boxed]
     pub async fn run(self: Arc<Self>, interval: Duration) {
         tokio::time::sleep(interval.min(FIRST_PASS)).await;
         loop {

@@ -19,6 +19,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_base::fair_permits::FairPermits;
 use granary_cluster::Handle;
 use granary_core::api::{CallFailure, Code};
@@ -148,6 +149,7 @@ impl Streams {
     }
 
     /// Keeps up with deploys, reconfigurations and leases until the task is dropped.
+    #[boxed]
     pub async fn maintain(self: Arc<Self>) {
         let mut known = None;
         loop {

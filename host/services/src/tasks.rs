@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
 use granary_core::message::{Reply, Work};
@@ -72,6 +73,7 @@ impl TaskService {
     }
 
     /// Lists or changes tasks of one grain.
+    #[boxed]
     pub async fn request(&self, grain: &GrainName, request: TaskRequest) -> Result<Vec<TaskView>, CallFailure> {
         let current = self.host.parts.modules.revisions(&grain.kind)?.current();
         if current.contract.description.stateless || self.host.parts.format_level() < FormatLevel::EDITIONS {
@@ -107,12 +109,14 @@ impl TaskService {
     }
 
     /// Returns the task's result as a reply, or `None` if it has not ended in time. Fails if there is no such task.
+    #[boxed]
     pub async fn wait(&self, grain: &GrainName, id: TaskId, timeout: Duration) -> Result<Option<Reply>, CallFailure> {
         let waited = tokio::time::timeout(timeout, self.until_ended(grain, id)).await;
         waited.unwrap_or(Ok(None))
     }
 
     /// Ends the wait of a single-use URL, and returns whether there was one.
+    #[boxed]
     pub async fn resume(&self, grain: &GrainName, resume: Resume) -> Result<bool, CallFailure> {
         let current = self.host.parts.modules.find(&grain.kind).await?.current();
         if current.contract.description.stateless || self.host.parts.format_level() < FormatLevel::EDITIONS {
@@ -182,6 +186,7 @@ impl TaskService {
     }
 
     /// Carries out a request for one page of a type's grains, or only for the grain with `key`.
+    #[boxed]
     pub async fn page(
         &self,
         (kind, key): (&GrainType, Option<&GrainKey>),

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::{Handler, Router, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{HostId, RequestId};
@@ -99,6 +100,7 @@ impl Tickets {
     }
 
     /// Uses a ticket up and returns its token; `None` if it is invalid or its host does not respond.
+    #[boxed]
     pub async fn redeem(&self, ticket: &str) -> Option<String> {
         let (host, number) = ticket.strip_prefix(TICKET_PREFIX)?.split_once('-')?;
         let (host, RequestId(number)): (HostId, RequestId) = (host.parse().ok()?, number.parse().ok()?);

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_api::modules as body;
+use granary_base::boxed;
 use granary_cluster::{Handler, Router, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, HostId, Revision};
@@ -73,17 +74,20 @@ impl UpgradeService {
     /// Upgrades all grains of a type to its current revision in the background, not only those that are called. Joins
     /// the bulk upgrade that goes on already, if one does. Returns the progress. Repeatable: fails when a host doesn't
     /// respond, though the others have begun.
+    #[boxed]
     pub async fn upgrade(self: &Arc<Self>, kind: &GrainType) -> Result<UpgradeStatus, CallFailure> {
         self.upgrade_of(kind, Wish::Begin).await
     }
 
     /// Returns the progress of a type's last bulk upgrade, and the grains that no bulk upgrade or call could upgrade.
     /// Fails when a host doesn't respond or sees the cluster otherwise, for grains would be missing or counted twice.
+    #[boxed]
     pub async fn upgrade_status(self: &Arc<Self>, kind: &GrainType) -> Result<UpgradeStatus, CallFailure> {
         self.upgrade_of(kind, Wish::Watch).await
     }
 
     /// [`upgrade_status`](Self::upgrade_status) of several types, in their order, for a list.
+    #[boxed]
     pub async fn upgrade_statuses(self: &Arc<Self>, kinds: &[GrainType]) -> Result<Vec<UpgradeStatus>, CallFailure> {
         let by_type = kinds.iter().map(|kind| self.host.parts.modules.revisions(kind));
         self.upgrades_there(by_type.collect::<Result<_, _>>()?, Wish::Look)

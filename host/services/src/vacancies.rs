@@ -6,6 +6,7 @@
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_core::message::Work;
 use granary_core::reply_table::absent::{AbsentTables, LIMIT};
 
@@ -29,6 +30,7 @@ impl VacancyService {
     }
 
     /// Ends due vacancies until the task is dropped.
+    #[boxed]
     pub async fn run(self: Arc<Self>) {
         let mut pause = tokio::time::interval(PAUSE);
         pause.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -43,6 +45,7 @@ impl VacancyService {
     }
 
     /// Ends some of the vacancies that are due.
+    #[boxed]
     pub async fn end_due_vacancies(self: &Arc<Self>) {
         for _ in 0..AT_A_TIME {
             let due = self.absent().due(self.host.now());

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use granary_base::boxed;
+
 use super::Writer;
 use crate::bucket::missing;
 use crate::manifest::Segment;
@@ -12,6 +14,7 @@ use crate::{Archive, ArchiveError};
 
 impl Writer {
     /// Lists the archive, and gives up the segments that lack an object or a part of one. Returns the first error.
+    #[boxed]
     pub async fn find_missing(&mut self) -> Result<Option<ArchiveError>, ArchiveError> {
         if !self.bucket.check_header().await? {
             self.bucket.write_header().await?;

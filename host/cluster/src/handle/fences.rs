@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard};
 
+use granary_base::boxed;
 use granary_core::id::GrainType;
 use granary_protocol::cluster::{Input, RowFences};
 use granary_protocol::configuration::config::ConfigNumber;
@@ -46,6 +47,7 @@ impl StoredFences {
 
 impl Handle {
     /// Durably has this host's replicas refuse the new rows of a type that are below this version of the table of revisions.
+    #[boxed]
     pub async fn raise_row_fence(&self, kind: GrainType, version: u64) -> io::Result<()> {
         self.change_fences(move |fences| {
             let fence = fences.entry(kind).or_default();
@@ -60,6 +62,7 @@ impl Handle {
     }
 
     /// Returns once commits wait for [`Handle::observe_revisions`].
+    #[boxed]
     pub async fn until_revisions_needed(&self) {
         self.counts.needs_revisions.notified().await;
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_core::id::GrainId;
 use granary_protocol::replication::messages::Accepted;
 use tokio::sync::oneshot;
@@ -15,6 +16,7 @@ pub struct Frozen(oneshot::Sender<oneshot::Sender<()>>);
 
 impl Handle {
     /// Stops the cluster task for at most `limit`. This host accepts and acknowledges nothing meanwhile.
+    #[boxed]
     pub async fn freeze(&self, limit: Duration) -> Option<Frozen> {
         let ((stopped, has_stopped), (release, released)) = (oneshot::channel(), oneshot::channel());
         self.send(ClusterCommand::Freeze(Hold {
@@ -26,6 +28,7 @@ impl Handle {
     }
 
     /// What this host's replicas have last accepted for each grain. Storage may have an older ballot for that state.
+    #[boxed]
     pub async fn accepted(&self, grains: Vec<GrainId>) -> Option<Vec<Option<Accepted>>> {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Accepted { grains, reply });
@@ -35,6 +38,7 @@ impl Handle {
 
 impl Frozen {
     /// Lets the task continue. Returns false if it had already done so.
+    #[boxed]
     pub async fn release(self) -> bool {
         let (confirm, confirmed) = oneshot::channel();
         self.0.send(confirm).is_ok() && confirmed.await.is_ok()

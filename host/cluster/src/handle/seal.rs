@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_core::id::{Ballot, GrainId};
 use granary_protocol::cluster::Input;
 use tokio::sync::oneshot;
@@ -15,6 +16,7 @@ const POLL: Duration = Duration::from_millis(2);
 
 impl Handle {
     /// Seals the activation `by`, and returns whether that has succeeded within `limit`.
+    #[boxed]
     pub async fn seal(&self, grain: GrainId, by: Ballot, limit: Duration) -> bool {
         let (deadline, mut is_asked) = (Instant::now() + limit.min(TIMEOUT), false);
         loop {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_core::id::{GrainId, HostId};
 use granary_protocol::availability::{Availability, slots_without_replica};
 use granary_protocol::cluster::Input;
@@ -38,6 +39,7 @@ impl Handle {
     }
 
     /// The slots that the configuration with this number gives this host, and that it has yet to take over.
+    #[boxed]
     pub async fn unserved(&self, timeout: Duration) -> Option<(ConfigNumber, BTreeSet<Slot>)> {
         self.view(timeout).await.map(|status| status.unserved)
     }

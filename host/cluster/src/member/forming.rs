@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_protocol::configuration::config::Config;
 use granary_protocol::slot::SlotSet;
 
@@ -15,6 +16,7 @@ const POLL: Duration = Duration::from_millis(20);
 impl ClusterMember {
     /// Completes this host's entry. A host that has just entered by the secret first waits, for a limited time, until
     /// the expected hosts hold their replicas.
+    #[boxed]
     pub async fn finish_startup(&self) {
         let limit = Instant::now() + READY_PATIENCE;
         while let Some(size) = self.forming

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use granary_base::boxed;
 use granary_core::id::HostId;
 use granary_protocol::placement;
 use granary_protocol::slot::Slot;
@@ -68,6 +69,7 @@ impl ClusterMember {
     }
 
     /// Returns the other hosts whose load reports say that they are draining.
+    #[boxed]
     pub async fn draining(&self) -> BTreeSet<HostId> {
         let view = self.handle.view(VIEW_PATIENCE).await.unwrap_or_default();
         let draining = view

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
+use granary_base::boxed;
 use granary_core::id::HostId;
 use granary_protocol::availability::Availability;
 use granary_protocol::configuration::config::{ClusterId, Config, SlotReplicas};
@@ -179,6 +180,7 @@ impl ClusterMember {
     }
 
     /// Returns the cluster as this host sees it, unless the cluster task is silent.
+    #[boxed]
     pub async fn view(&self) -> Option<ClusterView> {
         if self.members.get().is_none() {
             return Some(self.describe_alone());

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_core::id::HostId;
 use granary_storage::Damage;
 
@@ -18,6 +19,7 @@ const REWRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl ClusterMember {
     /// Ends the process if a reachable peer knows that the data directory is outdated. Call it before taking part.
+    #[boxed]
     pub async fn present(&self) {
         if self.handle.link().is_none()
             && let Some((by, why)) = self.quic.present(read_book(&self.folder)).await

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use granary_base::boxed;
 use granary_core::id::{GrainId, GrainKey, GrainName, GrainType};
 use granary_core::message::Request;
 
@@ -81,6 +82,7 @@ impl Catalog {
     }
 
     /// Waits until the rows that a type's grains have written so far are durable. Later ones respect its current indexes.
+    #[boxed]
     pub async fn drain_rows(&self, kind: &GrainType) {
         let mut in_flight = Vec::new();
         for shard in 0..self.shard_count() {

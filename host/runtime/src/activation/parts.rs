@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_base::clock::Clock;
 use granary_base::spans::Spans;
 use granary_base::telemetry::Metrics;
@@ -146,6 +147,7 @@ impl Parts {
     }
 
     /// Waits a few seconds for storage to take a state in the place of a damaged one, and returns whether it has.
+    #[boxed]
     pub async fn wait_for_repair(&self, grain: &GrainName) -> bool {
         for _ in 0..400 {
             if !self.storage.damage().has(grain) {

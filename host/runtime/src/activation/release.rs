@@ -9,6 +9,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use granary_base::boxed;
 use granary_core::id::Lsn;
 use granary_storage::DurableSink;
 use tokio::sync::Notify;
@@ -69,6 +70,7 @@ impl CommitWaiters {
     }
 
     /// Tells activations until the task is dropped.
+    #[boxed]
     pub async fn run(self: Arc<Self>) {
         let mut ready = Vec::new();
         loop {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::Handle;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId};
@@ -68,6 +69,7 @@ impl Calls {
     }
 
     /// Serves a request that does not depend on the grain's state. If that is damaged, it is discarded first.
+    #[boxed]
     pub async fn serve_discarding(&self, envelope: Envelope) -> Reply {
         let mut reply = self.serve_damaged(envelope.clone()).await;
         for _ in 0..REPEATS {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_base::fair_permits::FairPermits;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, RequestId};
@@ -47,6 +48,7 @@ impl Deliveries {
 
 impl Calls {
     /// Stores a client's message for delivery after `delay`. Replies once it is durable.
+    #[boxed]
     pub async fn post(&self, call: Invocation, delay: Duration) -> Reply {
         let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
         let prepare = || {
@@ -94,6 +96,7 @@ impl Calls {
     }
 
     /// Makes a system request and returns the encoded reply.
+    #[boxed]
     pub async fn system_request(&self, grain: &GrainName, work: SystemWork) -> Result<Vec<u8>, CallFailure> {
         let work = Work::System(Arc::new(work));
         let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, TIMEOUT);

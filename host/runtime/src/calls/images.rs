@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_base::boxed;
 use granary_cluster::{Handle, Topic, decode, encode, encode_request};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId, RequestId, Seq};
@@ -48,6 +49,7 @@ struct Held(HeldImages, u64);
 impl Calls {
     /// Copies a grain's memory between two turns, with the number of its last commit. It has every acknowledged write,
     /// also of a volatile grain. `None` if the grain does not exist.
+    #[boxed]
     pub async fn snapshot(&self, grain: &GrainName) -> Result<Option<(Image, Seq)>, CallFailure> {
         let (value, seq) = self.memory_work(grain, MemoryWork::Snapshot).await?;
         let encoded = self.redeem(value.into()).await?;
@@ -57,6 +59,7 @@ impl Calls {
     }
 
     /// Commits an encoded image of the current module as a grain's memory, and returns the commit's number.
+    #[boxed]
     pub async fn replace(&self, grain: &GrainName, image: Vec<u8>, overwrites: bool) -> Result<Seq, CallFailure> {
         let (image, _held) = self.offer(image, false);
         let image = image.into();

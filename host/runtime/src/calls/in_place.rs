@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_core::id::{Ballot, GrainId};
 use granary_core::message::Reply;
 use tokio::task::JoinSet;
@@ -41,6 +42,7 @@ impl Calls {
 
     /// Reads a grain from its activation under `ballot`. `None` when that has ended, or is busy: a query's batch must
     /// not wait behind other calls.
+    #[boxed]
     pub async fn read_in_place(&self, read: &CopyRead<'_>, ballot: Ballot) -> Option<Reply> {
         let driver = self.catalog.find(read.grain.id());
         let driver = driver.filter(|driver| driver.idle_ms().is_some() && driver.ballot() == Some(ballot))?;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, RequestId, SpanId};
 use granary_core::idempotency;
@@ -189,6 +190,7 @@ impl Calls {
     }
 
     /// Deletes a grain, through its mailbox.
+    #[boxed]
     pub async fn delete(&self, deletion: Deletion) -> Reply {
         let grain = deletion.grain;
         let once = deletion.idempotency.map(|key| key.once(&grain, DELETION));

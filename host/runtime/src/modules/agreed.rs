@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use granary_base::boxed;
 use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
@@ -19,6 +20,7 @@ use super::{Deployment, Modules, Shared};
 
 impl Modules {
     /// Keeps deploys from running while the returned guard is held.
+    #[boxed]
     pub async fn without_deploys(&self) -> MutexGuard<'_, ()> {
         self.shared.deploying.lock().await
     }
@@ -34,6 +36,7 @@ impl Modules {
 
     /// All types' revisions and the current ones: the cluster's as far as this host knows, or from a quorum if
     /// `is_fresh`. They include old revisions that only other hosts keep.
+    #[boxed]
     pub async fn agreed_revisions(
         &self,
         is_fresh: bool,
@@ -55,6 +58,7 @@ impl Modules {
     }
 
     /// A module's bytes, from another host if this one lacks them.
+    #[boxed]
     pub async fn any_bytes(&self, module: ModuleHash) -> Result<Vec<u8>, CallFailure> {
         self.shared.pull(module).await
     }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_base::boxed;
 use granary_core::api::CallFailure;
 use granary_core::id::Revision;
 use granary_storage::ModuleRecord;
@@ -29,6 +30,7 @@ pub enum Fate {
 
 impl Modules {
     /// The deploys whose revisions are kept, newest first.
+    #[boxed]
     pub async fn deploys(&self) -> Result<Vec<Deploy>, CallFailure> {
         let (records, currents) = self.agreed_revisions(true).await?;
         Ok(deploys(&Table::of(&records, &currents)))

@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, HostId, ModuleHash, Revision};
 use granary_schema::description::Contract;
@@ -61,6 +62,7 @@ impl Modules {
 
     /// Brings this host to the agreed version, or to a newer one that it has heard of. Returns the first failure, after
     /// all types have had their turn.
+    #[boxed]
     pub async fn adopt(&self, agreed: &Agreed) -> Result<(), CallFailure> {
         let shared = &self.shared;
         // A host that has just started doesn't know the version of its revisions. A version that somebody has sent late
@@ -82,6 +84,7 @@ impl Modules {
 
     /// Gets damaged modules, and missing ones of older revisions, from the other hosts. Stops at the first revision that
     /// nobody can give now.
+    #[boxed]
     pub async fn fetch_missing(&self) {
         let shared = &self.shared;
         for module in shared.storage.damage().modules() {
@@ -154,6 +157,7 @@ impl Modules {
 
     /// Fails with a retryable error if the cluster has left this revision. For a caller that is about to be told that the
     /// revision lacks something.
+    #[boxed]
     pub async fn confirm_current(&self, used: &Deployment) -> Result<(), CallFailure> {
         // A read that began earlier may have missed a deploy that the caller knows of.
         let (shared, arrived) = (&self.shared, Some(Instant::now()));
@@ -189,11 +193,13 @@ impl Modules {
     }
 
     /// A module's bytes, for a host that doesn't have them.
+    #[boxed]
     pub async fn bytes(&self, module: &ModuleHash) -> Option<Vec<u8>> {
         self.shared.stored(*module).await.ok().flatten()
     }
 
     /// The revisions of a type that this host keeps.
+    #[boxed]
     pub async fn stored_revisions(&self, kind: &GrainType) -> Option<BTreeSet<Revision>> {
         self.shared.kept(kind).await.ok()
     }

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainType, Revision};
 use granary_schema::description::Contract;
@@ -57,6 +58,7 @@ impl Drop for Compiling<'_> {
 impl Modules {
     /// Asks the cluster for its types, so that a new host is not ready before it has compiled them. Later deploys do not
     /// count, because they would make all hosts unready at once.
+    #[boxed]
     pub async fn await_deployed_types(&self) {
         if let Some(peers) = self.shared.agreement.get()
             && let Ok(agreed) = peers.read().await

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use granary_base::boxed;
 use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
@@ -75,6 +76,7 @@ impl Modules {
     ///
     /// A module that offers less than the current one is refused with [`Code::BreakingChange`] and the list of
     /// differences, unless `allow_breaking`.
+    #[boxed]
     pub async fn deploy(
         &self,
         kind: GrainType,
@@ -99,12 +101,14 @@ impl Modules {
     }
 
     /// Makes the revision that the current one followed current again, without any check.
+    #[boxed]
     pub async fn rollback(&self, kind: GrainType) -> Result<Arc<Deployment>, CallFailure> {
         let made = self.apply(vec![self.plan_rollback(&kind).await?]).await?;
         Ok(made.ok_or_else(changed_concurrently)?.remove(0))
     }
 
     /// Marks a type as deleted, unless it already is. Returns the revision that does so.
+    #[boxed]
     pub async fn mark_deleted(&self, kind: &GrainType) -> Result<Revision, CallFailure> {
         self.find(kind).await?;
         let (tombstone, _) = self.deploy(kind.clone(), tombstone::module(), true).await?;
@@ -112,6 +116,7 @@ impl Modules {
     }
 
     /// Validates and compiles a module for a type.
+    #[boxed]
     pub async fn plan_deploy(&self, kind: &GrainType, bytes: Bytes) -> Result<Switch, CallFailure> {
         let shared = &self.shared;
         let bytes = core_module(bytes).await?;
@@ -156,6 +161,7 @@ impl Modules {
     }
 
     /// Loads the revision that a type's current one followed. A revision whose module is lost must not become current.
+    #[boxed]
     pub async fn plan_rollback(&self, kind: &GrainType) -> Result<Switch, CallFailure> {
         if let Some(by) = self.shared.agreement.get() {
             self.shared.meet(by, kind, None).await?;
@@ -183,6 +189,7 @@ impl Modules {
     }
 
     /// Applies all switches or none, and returns their revisions. `None` if a type has changed since its plan.
+    #[boxed]
     pub async fn apply(&self, switches: Vec<Switch>) -> Result<Option<Vec<Arc<Deployment>>>, CallFailure> {
         let shared = self.shared.clone();
         detached(async move {

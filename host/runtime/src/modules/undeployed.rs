@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_storage::ModuleRecord;
@@ -11,6 +12,7 @@ use super::{Contract, Deployment, Modules, TypeRevisions, deployment};
 
 impl Modules {
     /// Validates and compiles a module as [`deploy`](Self::deploy) does, but stores nothing.
+    #[boxed]
     pub async fn candidate(&self, kind: &GrainType, bytes: Vec<u8>) -> Result<Arc<Deployment>, CallFailure> {
         let module = ModuleHash(*blake3::hash(&bytes).as_bytes());
         let (code, contract) = self.shared.prepare(module, bytes, Contract::read_new).await?;

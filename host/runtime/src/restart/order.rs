@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use granary_base::boxed;
 use granary_protocol::format_level::FormatLevel;
 use tokio::sync::{mpsc, oneshot};
 
@@ -34,6 +35,7 @@ pub fn restarter() -> (Restarter, Restarts) {
 impl Restarter {
     /// Has the host go on with the program in a file; by default with the one that is now at the path that the host was
     /// started by. Returns once the program was checked, before the host pauses; or why it goes on as it is.
+    #[boxed]
     pub async fn restart(&self, program: Option<PathBuf>) -> Result<Checked, String> {
         let (told, hears) = oneshot::channel();
         let order = Order { program, told };

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_cluster::{decode, encode};
 use granary_core::api::CallFailure;
 use granary_core::id::GrainType;
@@ -29,6 +30,7 @@ impl TypeConfigs {
     }
 
     /// Ends the pause on all hosts, durably. Returns whether this host was paused.
+    #[boxed]
     pub async fn resume(self: &Arc<Self>) -> Result<bool, CallFailure> {
         let was_paused = self.paused_since_ms().is_some();
         let any_type = GrainType::new("all").expect("the name is valid");

@@ -6,6 +6,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::{AgreedTable, Handle, Handler, Router, RpcResult, decode, encode, rpc};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainType, HostId};
@@ -40,6 +41,7 @@ impl TypeConfigs {
     pub const TABLE: &str = "granary: the types' configuration";
 
     /// Lets the cluster decide on changes from now on.
+    #[boxed]
     pub async fn replicate(&self, handle: Handle, me: HostId) {
         let _changing = self.changing.lock().await;
         let agreed = AgreedTable::new(handle.clone(), me, TypeConfigs::TABLE);
@@ -48,6 +50,7 @@ impl TypeConfigs {
 
     /// Makes what this host has configured while standalone the first agreed version. Must succeed before a second host
     /// is admitted, or that one could begin an empty table.
+    #[boxed]
     pub async fn seed(&self) -> Result<(), CallFailure> {
         let is_only_member = |cluster: &&Replicated| cluster.handle.config().is_none_or(|it| it.members.len() == 1);
         let own = self.table();
@@ -64,6 +67,7 @@ impl TypeConfigs {
     }
 
     /// Reads the agreed table. Without a quorum, this host keeps the version that it has, and returns false.
+    #[boxed]
     pub async fn refresh(&self) -> bool {
         let Some(cluster) = self.active_cluster() else {
             return true;
@@ -76,6 +80,7 @@ impl TypeConfigs {
     }
 
     /// Keeps asking for changes until the task is dropped.
+    #[boxed]
     pub async fn follow(self: Arc<Self>) {
         let Some(cluster) = self.cluster.get() else { return };
         let mut has_heard = false;
@@ -182,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forms_of_configuration_messages_are_those_that_other_hosts_know() {
+    fn golden_forms_of_configuration_messages_are_those_that_other_hosts_know() {
         WireSchema::default().with::<ConfigMessage>().check("type_config");
     }
 }

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
 
@@ -32,6 +33,7 @@ impl TypeConfigs {
     }
 
     /// Encrypts the previous key's secrets with the current key, all in one change.
+    #[boxed]
     pub async fn reencrypt(self: &Arc<Self>) -> Result<(), CallFailure> {
         let (table, mut all) = (self.table(), Vec::new());
         let internal = |detail: String| CallFailure::before(Code::Internal, detail);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use granary_archive::{ArchiveError, Owner, Writer};
+use granary_base::boxed;
 use granary_base::clock::wall_millis;
 use granary_protocol::archive::Progress;
 use granary_protocol::format_level::FormatLevel;
@@ -322,6 +323,7 @@ impl BackupService {
 
 impl Archiver {
     /// Archives the commits since the last point, and ends.
+    #[boxed]
     pub async fn finish(self) {
         let _ = self.stop.send(());
         let _ = self.ended.await;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_cluster::{ClusterMember, Handle};
 use granary_core::api::{CallFailure, Code};
 use granary_protocol::configuration::config::Config;
@@ -94,6 +95,7 @@ impl BalanceService {
     /// Drains a host that is about to stop, for as long as slots would lose their quorum without it.
     ///
     /// One host of a rolling update never drains, and neither do the hosts of a cluster that stops as a whole.
+    #[boxed]
     pub async fn drain_before_stop(self: &Arc<Self>) {
         let Some((member, cluster)) = self.host.member.as_ref().zip(self.host.cluster()) else {
             return;

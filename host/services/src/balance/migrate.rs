@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_cluster::{Handle, Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{Ballot, GrainName, HostId, RequestId};
@@ -44,6 +45,7 @@ rpc!(TakeGrain => Option<Ballot>, Services(3, 5), since V4);
 impl BalanceService {
     /// Migrates a grain to a host, wherever it is. Returns for how many microseconds no host had it; 0 when it was
     /// there already.
+    #[boxed]
     pub async fn migrate(&self, grain: &GrainName, to: HostId) -> Result<u64, CallFailure> {
         let member = self.host.member()?;
         if member.config().is_none_or(|config| config.member(to).is_none()) {
@@ -117,6 +119,7 @@ impl BalanceService {
     }
 
     /// Migrates one of many grains, and returns whether it has; a failure is for the log.
+    #[boxed]
     pub async fn migrate_out_or_log(&self, cluster: &Handle, driver: &Arc<Driver>, to: HostId) -> bool {
         let migrated = self.migrate_out(cluster, driver, to).await;
         if let Err(failure) = &migrated {

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::{GrainName, HostId};
 use granary_core::time::Time;
@@ -88,6 +89,7 @@ impl Migration {
 
 impl BalanceService {
     /// Returns the last migrations for balance from all hosts, or with `planned` those for load that would come next.
+    #[boxed]
     pub async fn migrations(self: &Arc<Self>, planned: bool) -> MigrationList {
         let (responses, silent) = self.host.gather(self, |_| ListMigrations { planned }, TIMEOUT).await;
         let with_host = |(host, all): (HostId, Vec<Migration>)| all.into_iter().map(move |migration| (host, migration));

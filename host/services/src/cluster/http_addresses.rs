@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,7 @@ impl ClusterService {
     }
 
     /// Returns the address of this host and of each peer that responds. Peers of older releases do not.
+    #[boxed]
     pub async fn http_addresses(self: &Arc<Self>) -> BTreeMap<HostId, HttpAddress> {
         let (urls, _) = self.host.gather(self, |_| GetHttpAddress, TIMEOUT).await;
         let parse = |(host, url): (HostId, String)| Some((host, HttpAddress::parse(&url)?));

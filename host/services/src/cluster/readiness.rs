@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_protocol::readiness::{self, NotReady};
 
 use super::ClusterService;
@@ -15,6 +16,7 @@ const LOOK: Duration = Duration::from_millis(10);
 
 impl ClusterService {
     /// Checks that this host takes calls; an error says what does not respond.
+    #[boxed]
     pub async fn ready(&self) -> Result<(), &'static str> {
         let (log, memory, cluster) = tokio::join!(self.log_goes_on(), self.memory_has_room(), self.cluster_serves());
         log.and(memory).and(cluster).and(self.is_not_wiped())

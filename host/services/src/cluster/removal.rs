@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::{Handle, Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
@@ -29,6 +30,7 @@ rpc!(EvictHosts => (), Services(31, 32), since V7);
 impl ClusterService {
     /// Removes hosts that are down, and with `are_lost` also those whose disks are needed. Returns whether the cluster
     /// no longer knows them. Until then the call must be repeated.
+    #[boxed]
     pub async fn remove(self: &Arc<Self>, hosts: &[HostId], are_lost: bool) -> Result<bool, CallFailure> {
         self.require_embedded("the database removes a host after five seconds, and no host's disk is needed")?;
         let (cluster, is_reachable) = (self.host.cluster().ok_or_else(alone)?, self.host.member()?.reachable());
@@ -71,6 +73,7 @@ impl ClusterService {
     }
 
     /// Tells each host that appears which hosts were given up, so that those cannot come back through it.
+    #[boxed]
     pub async fn spread_given_up(self: Arc<Self>) {
         let mut told = BTreeSet::new();
         loop {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,7 @@ rpc!(GetSecretKeyId => Option<[u8; 8]>, Services(30, 31), since V7);
 
 impl ClusterService {
     /// Encrypts the previous key's secrets again when that is safe, until the task is dropped.
+    #[boxed]
     pub async fn rotate_secret_key(self: Arc<Self>) {
         let (configs, mut last_error) = (&self.host.parts.configs, None);
         loop {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use granary_api::modules::{BreakingChange, DryRunReport};
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, Revision};
 use granary_protocol::format_level::FormatLevel;
@@ -61,6 +62,7 @@ pub struct TypeChange {
 
 impl DeployService {
     /// Makes these modules the current revisions of their types.
+    #[boxed]
     pub async fn deploy_all(
         self: &Arc<Self>,
         modules: &[(GrainType, Bytes)],
@@ -84,6 +86,7 @@ impl DeployService {
 
     /// Returns each type to its previous revision. A type's revision, if given, must be the current one, so that a
     /// repeated request does not go back further.
+    #[boxed]
     pub async fn roll_back_all(
         self: &Arc<Self>,
         types: &[(GrainType, Option<Revision>)],
@@ -106,6 +109,7 @@ impl DeployService {
     }
 
     /// Rolls one type back. Like [`DeployService::deploy`] it tries no grains.
+    #[boxed]
     pub async fn rollback(self: &Arc<Self>, kind: GrainType, allow_breaking: bool) -> Result<Deployed, CallFailure> {
         let modules = &self.host.parts.modules;
         let switches = vec![modules.plan_rollback(&kind).await?];

@@ -1,6 +1,7 @@
 //! Measures what a new grain of a type costs, on a throwaway grain.
 
 use granary_api::modules::Footprint;
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
 
@@ -8,6 +9,7 @@ use super::DeployService;
 
 impl DeployService {
     /// The cost of a new grain of the type's current revision. Nothing is stored.
+    #[boxed]
     pub async fn footprint(&self, kind: &GrainType) -> Result<Footprint, CallFailure> {
         let parts = &self.host.parts;
         let deployment = parts.modules.revisions(kind)?.current();

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::codec::{DecodeError, Reader, put_bytes};
 use granary_core::id::{GrainName, GrainType, RequestId, Seq};
@@ -25,6 +26,7 @@ const BUNDLE: &[u8] = b"granary image 1\n";
 
 impl HistoryService {
     /// Copies a grain's current memory, with the number of its last commit; `None` if the grain does not exist.
+    #[boxed]
     pub async fn snapshot(&self, grain: &GrainName) -> Result<Option<(GrainImage, Seq)>, CallFailure> {
         self.stateful(&grain.kind).await?;
         let Some((image, seq)) = self.host.calls.snapshot(grain).await? else {
@@ -37,6 +39,7 @@ impl HistoryService {
     }
 
     /// Serializes an image's state; `None` if the guest never made one.
+    #[boxed]
     pub async fn save_image(
         &self,
         grain: &GrainName,
@@ -47,6 +50,7 @@ impl HistoryService {
     }
 
     /// Calls a read method of the image's revision, with its arguments by position.
+    #[boxed]
     pub async fn read_image(
         &self,
         request: (&GrainName, RequestId),
@@ -58,17 +62,20 @@ impl HistoryService {
     }
 
     /// Makes an image of the current revision from a serialized state.
+    #[boxed]
     pub async fn load_image(&self, grain: &GrainName, state: SavedState) -> Result<GrainImage, CallFailure> {
         load_image(&self.host.parts, grain, &self.stateful(&grain.kind).await?, state).await
     }
 
     /// Upgrades an image to the current revision, if it is of another module.
+    #[boxed]
     pub async fn upgrade_image(&self, grain: &GrainName, image: GrainImage) -> Result<GrainImage, CallFailure> {
         upgrade_image(&self.host.parts, grain, &self.stateful(&grain.kind).await?, image).await
     }
 
     /// Commits an image as a grain's memory, after upgrading it, and returns the commit's number. The grain keeps its
     /// system state. Unless `overwrites`, a grain that exists fails with [`Code::PreconditionFailed`].
+    #[boxed]
     pub async fn replace(&self, grain: &GrainName, image: GrainImage, overwrites: bool) -> Result<Seq, CallFailure> {
         let mut encoded = Vec::new();
         self.upgrade_image(grain, image).await?.encode(&mut encoded);
@@ -77,6 +84,7 @@ impl HistoryService {
 
     /// Tries the row of an image of the current revision, and returns its unique values. `None` if the type has none, or
     /// if [`HistoryService::replace`] would leave the grain alone.
+    #[boxed]
     pub async fn try_row(
         &self,
         grain: &GrainName,
@@ -104,6 +112,7 @@ impl HistoryService {
 
     /// A grain's unfinished tasks. A copy of its state leaves them out, and replacing its state kills them.
     /// `revision` is the one that it runs, as far as that is known.
+    #[boxed]
     pub async fn unfinished_tasks(
         &self,
         grain: &GrainName,
@@ -136,6 +145,7 @@ impl HistoryService {
 
     /// How many tasks replacing a grain's state would kill. That is how a damaged grain is repaired, so it must not fail
     /// because the grain cannot be asked.
+    #[boxed]
     pub async fn doomed_tasks(&self, grain: &GrainName) -> u64 {
         // Even a type without tasks may have a grain that one holds back on an older revision.
         let tasks = self.ask_for_tasks(grain).await;
@@ -144,6 +154,7 @@ impl HistoryService {
     }
 
     /// Packs an image with its module, for a host that has neither.
+    #[boxed]
     pub async fn bundle(&self, image: GrainImage) -> Result<Vec<u8>, CallFailure> {
         let mut bundle = BUNDLE.to_vec();
         put_bytes(&mut bundle, &self.module_bytes(image.deployment.module).await?);
@@ -152,6 +163,7 @@ impl HistoryService {
     }
 
     /// Unpacks a bundle. If the type is not deployed, this deploys the bundle's module.
+    #[boxed]
     pub async fn unbundle(self: &Arc<Self>, kind: &GrainType, bundle: &[u8]) -> Result<GrainImage, CallFailure> {
         let invalid =
             |error| CallFailure::before(Code::BadArguments, format!("the body is not a grain image: {error}"));
@@ -173,6 +185,7 @@ impl HistoryService {
     }
 
     /// The current revision of a type whose grains have state.
+    #[boxed]
     pub async fn stateful(&self, kind: &GrainType) -> Result<Arc<Deployment>, CallFailure> {
         let current = self.host.parts.modules.find(kind).await?.deployed()?;
         if current.contract.description.stateless {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use granary_archive::At;
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::message::Work;
@@ -68,6 +69,7 @@ struct Step {
 
 impl HistoryService {
     /// Restores one grain to a time or commit.
+    #[boxed]
     pub async fn restore_grain(
         &self,
         grain: GrainName,
@@ -103,6 +105,7 @@ impl HistoryService {
 
     /// Restores the next page of a type's grains to the newest recovery point that is not after `time_ms`. A dry run
     /// assumes that earlier pages have `taken` these values.
+    #[boxed]
     pub async fn restore_type(
         self: &Arc<Self>,
         kind: &GrainType,

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::{GrainType, HostId};
 use granary_runtime::activation::{Catalog, Driver, GrainActivity};
@@ -80,6 +81,7 @@ pub struct BusyGrain {
 
 impl InspectService {
     /// Returns what all hosts do now, with the `filter.most` grains that have the most work of a kind.
+    #[boxed]
     pub async fn activity(self: &Arc<Self>, filter: &ActivityFilter) -> Activity {
         let (hosts, silent) = self.host.gather(self, |_| filter.clone(), TIMEOUT).await;
         Activity { hosts, silent }

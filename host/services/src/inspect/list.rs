@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::{CallFailure, Durability};
 use granary_core::id::{GrainKey, GrainType, HostId};
@@ -45,6 +46,7 @@ impl KeyPage {
 impl InspectService {
     /// Lists keys of existing grains of a type that start with `prefix`, behind `after`: at most `limit`, in order.
     /// Fails if the hosts that respond may have missed a grain.
+    #[boxed]
     pub async fn list(
         &self,
         kind: &GrainType,

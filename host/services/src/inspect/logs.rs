@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::{GrainKey, GrainType, HostId};
 use granary_runtime::activation::{LogFilter, LogRecord, RecordsPage};
@@ -55,6 +56,7 @@ rpc!(GetUnfilteredLogs => RecordsPage, Services(7, 7), since V4);
 
 impl InspectService {
     /// Returns the records behind a cursor, at most `most` of each host; without a cursor the last `most` of all.
+    #[boxed]
     pub async fn logs(self: &Arc<Self>, filter: &LogFilter, cursor: Option<&LogCursor>, most: usize) -> LogPage {
         let request = |host| GetLogs {
             filter: filter.clone(),

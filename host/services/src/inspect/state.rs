@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId};
@@ -32,6 +33,7 @@ rpc!(GetLastTurns => Vec<TurnRecord>, Services(17, 17), since V4);
 impl InspectService {
     /// Returns a grain's last commit as its code saves it, which is JSON for the SDK's guests; `None` when the grain has
     /// none.
+    #[boxed]
     pub async fn state(&self, grain: &GrainName) -> Result<Option<Vec<u8>>, CallFailure> {
         match self.host.request_owner(grain, GetState(grain.clone())).await? {
             Some(state) => Ok(state),
@@ -57,6 +59,7 @@ impl InspectService {
 
     /// Returns a hash of a grain's last commit, which is equal for equal states; `None` when it has none. Reads the whole
     /// state.
+    #[boxed]
     pub async fn digest(&self, grain: &GrainName) -> Result<Option<String>, CallFailure> {
         match self.host.request_owner(grain, GetDigest(grain.clone())).await? {
             Some(digest) => digest.ok_or_else(owner_failed),
@@ -82,6 +85,7 @@ impl InspectService {
 
     /// Returns what a grain's last turns did, the latest first: those that changed it, failed or took long since it's in
     /// memory.
+    #[boxed]
     pub async fn last_turns(&self, grain: &GrainName) -> Result<Vec<TurnRecord>, CallFailure> {
         let turns = self.host.request_owner(grain, GetLastTurns(grain.clone())).await?;
         Ok(turns.unwrap_or_else(|| self.local_last_turns(grain)))

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use granary_api::grains::GrainStatus;
+use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::{CallFailure, Durability};
 use granary_core::id::{GrainId, GrainName, HostId, Revision, Seq};
@@ -45,6 +46,7 @@ rpc!(GetParkedBytes => Option<u64>, Services(25, 26), since V6);
 
 impl InspectService {
     /// Returns a grain's status from the host that has it, without the parts that have to be asked for.
+    #[boxed]
     pub async fn status(&self, grain: &GrainName) -> Result<GrainStatus, CallFailure> {
         let status = self.owner_status(grain).await?;
         let current = self.host.parts.modules.current(&grain.kind);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_api::rows::{KeyedRow, Lookup, Page};
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::GrainType;
 use granary_core::identity::User;
@@ -94,6 +95,7 @@ fn keyed(row: &PageRow) -> Option<KeyedRow> {
 
 impl RowService {
     /// Checks a lookup against the type's current revision.
+    #[boxed]
     pub async fn prepare(
         &self,
         kind: &GrainType,
@@ -173,6 +175,7 @@ impl RowService {
     }
 
     /// Returns a lookup's page, and the entry at which it ends unless it is the last.
+    #[boxed]
     pub async fn look_up(
         self: &Arc<Self>,
         lookup: &Prepared,

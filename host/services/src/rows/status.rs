@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_api::rows::{IndexStatus, Indexes};
+use granary_base::boxed;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainType;
 use granary_protocol::rows::layout::IndexId;
@@ -20,6 +21,7 @@ use crate::local_host::RPC_TIMEOUT;
 const BUILD_WAIT: Duration = Duration::from_millis(200);
 
 impl RowService {
+    #[boxed]
     pub async fn status(self: &Arc<Self>, kind: &GrainType) -> Result<Indexes, CallFailure> {
         let (deployment, now) = (self.deployment(kind).await?, Instant::now());
         let mut indexes = Vec::new();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
@@ -42,6 +43,7 @@ struct Settling {
 
 impl RowService {
     /// Runs until the task is dropped.
+    #[boxed]
     pub async fn run(self: Arc<Self>) {
         tokio::join!(
             self.build(),

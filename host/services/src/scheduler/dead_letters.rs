@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use granary_base::boxed;
 use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
@@ -58,6 +59,7 @@ rpc!(ListDeadLetterGrains => Vec<GrainName>, Services(23, 24), since V6);
 
 impl Scheduler {
     /// Lists a grain's effects, with the dead letters whose ids are above `after`.
+    #[boxed]
     pub async fn effects(&self, grain: &GrainName, after: u64) -> Result<(Listing, Details), CallFailure> {
         let (level, calls) = (self.host.parts.format_level(), &self.host.calls);
         if level >= FormatLevel::EDITIONS {
@@ -70,6 +72,7 @@ impl Scheduler {
     }
 
     /// Retries or drops some of a grain's dead letters.
+    #[boxed]
     pub async fn resolve(&self, grain: &GrainName, resolution: &Resolution) -> Result<Resolved, CallFailure> {
         let (level, calls) = (self.host.parts.format_level(), &self.host.calls);
         level.require_effects(Code::EffectNotAllowed, "changing dead letters")?;
@@ -84,6 +87,7 @@ impl Scheduler {
     }
 
     /// Like [`Scheduler::resolve`] for one page of a type's grains, those after the key `after`.
+    #[boxed]
     pub async fn resolve_page(
         &self,
         kind: &GrainType,
@@ -128,6 +132,7 @@ impl Scheduler {
     }
 
     /// Lists one page of dead letters.
+    #[boxed]
     pub async fn dead_letters(&self, filter: DeadLetterFilter) -> Result<DeadLetterPage, CallFailure> {
         let DeadLetterFilter {
             kind,

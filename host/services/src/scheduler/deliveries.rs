@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_base::clock::wall_millis;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
@@ -63,6 +64,7 @@ pub(crate) struct ListBacklogs;
 rpc!(ListBacklogs => Vec<Backlog>, Services(26, 27), since V7);
 
 impl Scheduler {
+    #[boxed]
     pub async fn stuck_work(self: &Arc<Self>) -> Result<StuckWork, CallFailure> {
         let backlogs = self.host.gather(self, |_| ListBacklogs, RPC_TIMEOUT);
         let (grains, (responses, silent)) = tokio::join!(self.dead_letter_grains(None), backlogs);
@@ -82,12 +84,14 @@ impl Scheduler {
     }
 
     /// Pauses or resumes a grain's deliveries. Returns whether they were paused.
+    #[boxed]
     pub async fn set_paused(&self, grain: &GrainName, is_paused: bool) -> Result<bool, CallFailure> {
         self.require_editions("pausing a grain's deliveries")?;
         self.host.calls.system(grain, SystemWork::Pause(is_paused)).await
     }
 
     /// Drops the messages in a grain's outbox that are for this method, or all of them. Returns their count.
+    #[boxed]
     pub async fn drop_messages(&self, grain: &GrainName, method: Option<&str>) -> Result<u64, CallFailure> {
         self.require_editions("dropping pending messages")?;
         let work = SystemWork::DropMessages(method.map(Arc::from));

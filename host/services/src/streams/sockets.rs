@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
 use granary_core::identity::Identity;
@@ -83,6 +84,7 @@ struct Charge(Arc<Window>, usize);
 
 impl Streams {
     /// Prepares a connection that a handler of `grain` may accept. It misses nothing that the grain sends it afterwards.
+    #[boxed]
     pub async fn connect(self: &Arc<Self>, grain: &GrainName) -> Result<Connection, CallFailure> {
         if !self.has_room(STREAM_BYTES as usize) {
             return Err(no_memory());

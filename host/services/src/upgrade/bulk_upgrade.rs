@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_base::threads;
 use granary_cluster::Since;
 use granary_core::api::{CallFailure, Code};
@@ -134,6 +135,7 @@ impl UpgradeService {
     }
 
     /// Ends all bulk upgrades. A grain that was left out is upgraded with its next call.
+    #[boxed]
     pub async fn stop_bulk_upgrades(&self) {
         let started = std::mem::take(&mut *self.bulk_upgrades.lock().expect("no panic under this lock"));
         for Started { task, .. } in started.into_values() {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_core::page::PAGE_SIZE;
 use serde::Serialize;
 
@@ -34,6 +35,7 @@ pub struct Footprint {
 
 impl Pool {
     /// Makes a throwaway grain that cannot reach anything outside of its memory. The error says why it failed.
+    #[boxed]
     pub async fn footprint(&self, module: &Arc<Module>) -> Result<Footprint, String> {
         let (mut instance, mut occupant) = self.start(module, &[]).map_err(|error| error.to_string())?;
         // The instance keeps this limit, so it is dropped instead of being released.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId, Revision, Seq};
 use granary_core::message::{Reply, RestsOn};
@@ -90,6 +91,7 @@ async fn stored_copy(
 }
 
 /// Returns the stored state as the grain's code saves it, which is JSON for the SDK's guests; `None` when there is none.
+#[boxed]
 pub async fn saved_copy(
     parts: &Parts,
     revisions: &TypeRevisions,
@@ -125,6 +127,7 @@ pub async fn saved_copy(
 }
 
 /// Runs the read on the state that this host has stored, or on a fresh one if there is none.
+#[boxed]
 pub async fn read_copy(parts: &Parts, revisions: &TypeRevisions, read: CopyRead<'_>) -> Result<Reply, CallFailure> {
     let copy = stored_copy(parts, revisions, read.grain, read.restores, read.is_new).await?;
     run(parts, revisions, read, copy, Arc::default()).await
@@ -132,6 +135,7 @@ pub async fn read_copy(parts: &Parts, revisions: &TypeRevisions, read: CopyRead<
 
 /// Runs the read on the stored state if that gives what a call would give in the state after the commit `hash`. It does
 /// not when another state is stored, the state needs an upgrade, or the method calls other grains.
+#[boxed]
 pub async fn read_commit(
     parts: &Parts,
     revisions: &TypeRevisions,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{GrainName, RequestId};
@@ -82,6 +83,7 @@ impl std::fmt::Debug for GrainImage {
 }
 
 /// Serializes an image's state. `None` if the guest never made one, because its `activate` failed.
+#[boxed]
 pub async fn save_image(
     parts: &Parts,
     grain: &GrainName,
@@ -134,6 +136,7 @@ pub async fn save_image(
 }
 
 /// Calls a read method of the image's revision. `args` is a JSON array by position.
+#[boxed]
 pub async fn read_image(
     parts: &Parts,
     (grain, id): (&GrainName, RequestId),

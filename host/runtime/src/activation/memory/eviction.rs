@@ -23,6 +23,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 
 use super::resident_limit::Seat;
@@ -48,6 +49,7 @@ const ACTIVATION_BYTES: u64 = 2 << 10;
 
 impl Catalog {
     /// Evicts grains that have been idle for `idle`, until the task is dropped.
+    #[boxed]
     pub async fn evict_idle(self: Arc<Self>, idle: Duration) {
         let handed_over = self.parts.handed_over.clone();
         if handed_over.len() > 0 {

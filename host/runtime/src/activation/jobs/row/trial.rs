@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, RequestId, Revision};
 use granary_core::system::{Row, UniqueValue};
@@ -157,6 +158,7 @@ impl WantedValue {
 }
 
 /// Evaluates the row of an image of the current revision, and looks up the unique values that the `old` row lacks.
+#[boxed]
 pub async fn wanted_values(
     parts: &Parts,
     grain: &GrainName,

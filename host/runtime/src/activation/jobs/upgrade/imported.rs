@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
 
@@ -17,6 +18,7 @@ use crate::activation::resident_instance::ResidentInstance;
 use crate::modules::Deployment;
 
 /// Loads a state into `target`, with its migration and its check. Refuses a state whose data would be dropped in part.
+#[boxed]
 pub async fn load_image(
     parts: &Parts,
     grain: &GrainName,
@@ -51,6 +53,7 @@ pub async fn load_image(
 }
 
 /// Upgrades an image to `target`, unless it is of that module already.
+#[boxed]
 pub async fn upgrade_image(
     parts: &Parts,
     grain: &GrainName,

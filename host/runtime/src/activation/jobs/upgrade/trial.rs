@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, Revision};
 use granary_storage::Stored;
@@ -32,6 +33,7 @@ pub enum Trial {
 }
 
 /// Tries upgrading this host's copy of a grain to `target`. An error means that the grain could not be tried.
+#[boxed]
 pub async fn try_upgrade(
     catalog: &Catalog,
     revisions: &TypeRevisions,
