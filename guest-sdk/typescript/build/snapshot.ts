@@ -67,6 +67,8 @@ function rewrite(engine: Buffer, memory: Buffer, typeName: string): Buffer {
     else if (id !== SECTION.dataCount) add(id, content);
   }
   add(SECTION.custom, sized(Buffer.from('granary:grain/type')), Buffer.from(typeName));
+  // Lets all hosts of a user share the engine's machine code.
+  add(SECTION.custom, sized(Buffer.from('granary:grain/engine')));
   return Buffer.concat(parts);
 }
 

@@ -55,6 +55,9 @@ pub struct WasmConfig {
     pub cache: Option<PathBuf>,
     /// The most bytes that the cache takes on the disk; the longest unused modules go first.
     pub cache_limit: u64,
+    /// Where all hosts of this user keep the machine code of script engines.
+    #[serde(skip)]
+    pub shared_cache: Option<PathBuf>,
     /// Limits of a module.
     pub module: ModuleLimits,
     /// How machine code is made.
@@ -125,6 +128,7 @@ impl Default for WasmConfig {
             log_rate: 10_000,
             cache: None,
             cache_limit: 2 << 30,
+            shared_cache: None,
             module: ModuleLimits::default(),
             compiler: CompilerConfig::default(),
         }

@@ -5,6 +5,7 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
+use granary_base::boxed;
 use granary_core::id::ModuleHash;
 use wasmtime::{Config, Linker, OptLevel};
 
@@ -13,7 +14,7 @@ use super::config::WasmConfig;
 use super::engine_error::EngineError;
 use super::gate::MemoryGate;
 use super::imports::{GuestState, LogRate, add_to_linker};
-use super::module::{Cache, CheckedModule, Kept, Module, ModuleError, loaded, machine_code};
+use super::module::{Cache, CheckedModule, Kept, Module, ModuleError, loaded, machine_code, open_shared};
 use super::slab::{KeptMemory, Slab, SlabMemories, limits};
 use super::stacks::{SlabStacks, Stacks};
 use super::ticker::Ticker;
@@ -121,6 +122,7 @@ impl Engine {
 
     /// Checks, compiles and describes a module where [`CompilerConfig`](super::CompilerConfig) says, or takes it from
     /// the cache.
+    #[boxed]
     pub async fn prepare(self: &Arc<Engine>, hash: ModuleHash, bytes: Vec<u8>) -> Result<Prepared, ModuleError> {
         // A module from the cache waits for no compilation.
         let (checked, kept, bytes) = self
@@ -176,12 +178,7 @@ impl Engine {
             kept => kept.map(|kept| kept.machine_code),
         };
         let is_cached = code.is_some();
-        let compile = || {
-            // A host without a cache, as after a restore, does this for every type before it serves.
-            tracing::info!(module = %hash, bytes = bytes.len(), "compiling a module");
-            self.compiler.compile(&self.config, &checked.wasm)
-        };
-        let code = code.map_or_else(compile, Ok)?;
+        let code = code.map_or_else(|| self.machine_code(hash, bytes.len(), &checked), Ok)?;
         let document = self.compiler.describe(&self.config, bytes, &code)?;
         if let Some(cache) = &self.cache {
             cache.store_document(&self.wasmtime, &hash, &checked.wasm, &document);
@@ -191,6 +188,25 @@ impl Engine {
         }
         let module = self.load(hash, checked, &code)?;
         Ok(Prepared { module, document })
+    }
+
+    /// Compiles a module that was uploaded with this length, unless another host has compiled the same engine. Blocks.
+    fn machine_code(&self, hash: ModuleHash, bytes: usize, checked: &CheckedModule) -> Result<Vec<u8>, ModuleError> {
+        let directory = self.config.shared_cache.as_deref().filter(|_| checked.is_script);
+        let shared = directory.and_then(open_shared);
+        if let Some(code) = shared
+            .as_ref()
+            .and_then(|cache| cache.code(&self.wasmtime, &checked.wasm))
+        {
+            return Ok(code);
+        }
+        // A host without a cache, as after a restore, does this for every type before it serves.
+        tracing::info!(module = %hash, bytes, "compiling a module");
+        let code = self.compiler.compile(&self.config, &checked.wasm)?;
+        if let Some(cache) = shared {
+            cache.store_code(&self.wasmtime, &checked.wasm, &code);
+        }
+        Ok(code)
     }
 
     /// Whether the rewritten module is valid; the error says where it is not.

@@ -10,6 +10,7 @@ mod error;
 mod initialized;
 mod rewrite;
 mod save_check;
+mod shared_cache;
 mod stack;
 mod wrap;
 
@@ -29,6 +30,7 @@ pub use self::initialized::has_init_hook;
 pub(super) use self::initialized::{INIT_HOOK, initialized};
 pub(super) use self::rewrite::{Entry, HOST, HOST_IMPORTS, MEMORY, global_export};
 pub use self::save_check::{FAILED_SAVE_CHECK, without_save_check};
+pub(super) use self::shared_cache::open_shared;
 use self::stack::{ShadowStack, StackPointer};
 use super::config::WasmConfig;
 use super::imports::GuestState;
@@ -43,6 +45,8 @@ pub struct CheckedModule {
     /// The wasm that runs.
     pub(super) wasm: Vec<u8>,
     pub(super) facts: Facts,
+    /// Whether it says that its code is that of a script engine.
+    pub(super) is_script: bool,
 }
 
 /// Facts of a module apart from its code.
@@ -85,6 +89,7 @@ impl CheckedModule {
         let wasm = rewrite::rewrite(&census, &findings)?;
         Ok(CheckedModule {
             wasm,
+            is_script: census.is_script,
             facts: Facts {
                 base: Arc::new(findings.base),
                 memory_minimum: findings.memory_minimum,

@@ -10,6 +10,7 @@ mod hostile;
 mod initialize;
 mod modules;
 mod pool;
+mod shared_cache;
 mod state;
 mod wasi;
 

@@ -21,6 +21,15 @@ pub(crate) fn sdk() -> impl Iterator<Item = (&'static str, &'static str)> {
     embedded::below("guest-sdk/typescript").filter(|(path, _)| !path.starts_with("templates/"))
 }
 
+/// Where the hosts of this user share the engine's machine code: in the cache that `engine/build.mjs` uses.
+pub(crate) fn machine_code_cache(data: &Path) -> Option<PathBuf> {
+    let named = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let caches = || named("XDG_CACHE_HOME").or_else(|| Some(named("HOME")?.join(".cache")));
+    let engine = named("GRANARY_ENGINE_CACHE").or_else(|| Some(caches()?.join("granary/quickjs")))?;
+    // A service's home is often its data directory, which has the code already.
+    (!engine.starts_with(data)).then(|| engine.join("compiled"))
+}
+
 /// Returns the module of each type that `script` exports.
 pub(crate) fn build(folder: &Path, settings: &Script) -> Result<Vec<PathBuf>, Failure> {
     let Script {

@@ -25,7 +25,7 @@ use crate::serving::{self, Settings};
 use crate::sources::{Given, Sources};
 use crate::tls::{self, Tls};
 use crate::users::Users;
-use crate::{COMPILE_CHILD, Failure, flags, static_dir, units};
+use crate::{COMPILE_CHILD, Failure, flags, script, static_dir, units};
 
 /// Start a host
 #[derive(Args, Debug)]
@@ -219,6 +219,7 @@ impl Up {
     fn config(self, file: File) -> Result<HostConfig, String> {
         let data = self.data.or(file.data).unwrap_or("granary-data".into());
         let mut config = HostConfig::new(data);
+        config.wasm.shared_cache = script::machine_code_cache(&config.data);
         config.wasm.compiler.place = CompilerPlace::Child {
             // This very program, also when another has taken its place on the disk meanwhile.
             program: "/proc/self/exe".into(),

@@ -11,6 +11,7 @@
     reason = "loads machine code that this host compiled itself, checked by a keyed hash"
 )]
 
+use std::ffi::OsStr;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read, Write};
@@ -19,6 +20,7 @@ use std::path::{Path, PathBuf};
 
 use granary_base::clock::wall;
 use granary_core::id::ModuleHash;
+use tempfile::NamedTempFile;
 
 use super::ModuleError;
 
@@ -28,6 +30,8 @@ const HEAD: usize = MAGIC.len() + blake3::OUT_LEN;
 /// The extensions of the two kinds of file.
 const CODE: &str = "code";
 const DESCRIPTION: &str = "description";
+/// The extension of a file that is being written, or was when its host was killed.
+const PARTIAL: &str = "new";
 
 /// What the cache has of a module.
 pub(crate) struct Kept {
@@ -98,17 +102,22 @@ impl Cache {
     fn make_key(path: &Path) -> io::Result<[u8; blake3::KEY_LEN]> {
         let mut key = [0; blake3::KEY_LEN];
         getrandom::fill(&mut key).map_err(|error| io::Error::other(error.to_string()))?;
-        let partial = path.with_extension("new");
-        // The mode of a left-over file must not become the key's.
-        let _ = fs::remove_file(&partial);
-        let mut file = fs::OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&partial)?;
+        let mut file = Cache::partial(path)?;
         file.write_all(&key)?;
-        fs::rename(&partial, path)?;
+        // Another host may have been first, and already signs with its key.
+        if let Err(refused) = file.persist_noclobber(path) {
+            if let Some(theirs) = Cache::read_key(path)? {
+                return Ok(theirs);
+            }
+            refused.file.persist(path)?;
+        }
         Ok(key)
+    }
+
+    /// A new file with mode 600 that is to become `path`. Its name is random, because hosts in different containers may
+    /// share a directory and a process ID.
+    fn partial(path: &Path) -> io::Result<NamedTempFile> {
+        NamedTempFile::with_suffix_in(format!(".{PARTIAL}"), path.parent().unwrap_or(path))
     }
 
     /// The compiled `wasm` and perhaps the description of `module`, if whole files hold them.
@@ -123,6 +132,11 @@ impl Cache {
             machine_code,
             document: self.read(&name(engine, wasm, Some(module))),
         })
+    }
+
+    /// The bytes of the compiled `wasm`, if a whole file holds them.
+    pub(crate) fn code(&self, engine: &wasmtime::Engine, wasm: &[u8]) -> Option<Vec<u8>> {
+        self.read(&name(engine, wasm, None))
     }
 
     /// Keeps the code that [`machine_code`] made of `wasm`. Best effort: without it the next start compiles.
@@ -143,17 +157,12 @@ impl Cache {
 
     fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
         let path = self.folder.join(name);
-        let partial = path.with_extension(format!("new-{}", std::process::id()));
-        let mut file = fs::OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&partial)?;
+        let mut file = Cache::partial(&path)?;
         file.write_all(MAGIC)?;
         file.write_all(self.sign(name, content).as_bytes())?;
         file.write_all(content)?;
-        fs::rename(&partial, &path)
+        file.persist(path)?;
+        Ok(())
     }
 
     /// The content of a file, if its bytes are the ones that were written.
@@ -182,11 +191,9 @@ impl Cache {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
             let entry = entry?;
-            let facts = entry.metadata()?;
-            if entry
-                .path()
-                .extension()
-                .is_some_and(|kind| kind == CODE || kind == DESCRIPTION)
+            let is_ours = |kind: &OsStr| [CODE, DESCRIPTION, PARTIAL].iter().any(|ours| kind == *ours);
+            if entry.path().extension().is_some_and(is_ours)
+                && let Some(facts) = unless_gone(entry.metadata())?
             {
                 files.push((facts.modified()?, facts.len(), entry.path()));
             }
@@ -198,7 +205,7 @@ impl Cache {
             if total <= self.limit {
                 break;
             }
-            fs::remove_file(path)?;
+            unless_gone(fs::remove_file(path))?;
             total -= len;
         }
         Ok(())
@@ -208,6 +215,14 @@ impl Cache {
     fn sign(&self, name: &str, content: &[u8]) -> blake3::Hash {
         let mut hash = blake3::Hasher::new_keyed(&self.key);
         hash.update(name.as_bytes()).update(content).finalize()
+    }
+}
+
+/// Another host that shares the directory may have renamed or removed a file.
+fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
 }
 

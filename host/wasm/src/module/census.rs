@@ -11,6 +11,7 @@ use wasmparser::{
 };
 
 use super::ModuleError;
+use super::shared_cache::ENGINE_SECTION;
 
 /// A module taken apart.
 #[derive(Default)]
@@ -30,6 +31,8 @@ pub(super) struct Census<'a> {
     pub(super) start: Option<u32>,
     pub(super) data: Vec<Data<'a>>,
     pub(super) bodies: Vec<FunctionBody<'a>>,
+    /// Whether it has [`ENGINE_SECTION`].
+    pub(super) is_script: bool,
     /// The sections that the rewrite copies.
     pub(super) sections: Sections<'a>,
     function_names: HashMap<u32, &'a str>,
@@ -122,6 +125,7 @@ impl<'a> Census<'a> {
             Payload::DataSection(reader) => self.data = reader.into_iter().collect::<wasmparser::Result<_>>()?,
             Payload::CodeSectionEntry(body) => self.bodies.push(body),
             Payload::CustomSection(section) => {
+                self.is_script |= section.name() == ENGINE_SECTION;
                 if let KnownCustom::Name(names) = section.as_known() {
                     self.add_names(names);
                 }

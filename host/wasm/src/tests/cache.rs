@@ -19,7 +19,7 @@ fn engine_with(folder: &Path) -> Arc<Engine> {
     .unwrap()
 }
 
-fn compiled(folder: &Path) -> Vec<PathBuf> {
+pub(super) fn compiled(folder: &Path) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().path())
