@@ -13,18 +13,16 @@
     reason = "generated code follows its own style"
 )]
 
-use std::cell::RefCell;
 use std::panic::PanicHookInfo;
-use std::thread::LocalKey;
 
 use crate::call::Failure;
-use crate::instance::Instance;
-use crate::{Fault, FaultKind, Grain, RawCall};
+use crate::{Fault, FaultKind, RawCall};
 
 mod caller;
 #[cfg(target_os = "wasi")]
 mod clearing;
 mod effects;
+mod exported;
 #[rustfmt::skip]
 #[allow(
     unused_qualifications,
@@ -39,9 +37,9 @@ mod init_hook;
 use generated::granary::grain::{calls, log as host_log, types};
 
 #[doc(hidden)]
-pub use generated::*;
+pub use exported::{Exported, bytes, named};
 #[doc(hidden)]
-pub use init_hook::init;
+pub use generated::*;
 
 /// A grain's way to its host. Imports need no state, and the host knows the request.
 #[derive(Debug)]
@@ -74,75 +72,6 @@ pub(crate) fn write_log(level: log::Level, message: &str) {
     host_log::write(level.into(), message);
 }
 
-/// What the exported functions do, apart from having symbols. `instance` is the module's one grain.
-type Cell<G> = &'static LocalKey<RefCell<Instance<G>>>;
-
-#[doc(hidden)]
-pub fn call<G: Grain>(
-    instance: Cell<G>,
-    context: types::Context,
-    method: &str,
-    args: &[u8],
-) -> Result<Vec<u8>, types::Fault> {
-    instance.with_borrow_mut(|instance| {
-        if !instance.is_made() {
-            begin();
-            init_hook::prepare::<G>();
-        }
-        let reply = instance.call(&context.into(), method, args);
-        reply.map_err(|fault| {
-            let mut fault = types::Fault::from(fault);
-            if G::EDITION >= 2 && !instance.is_made() {
-                fault.kind = types::FaultKind::ActivationFailed;
-            }
-            fault
-        })
-    })
-}
-
-#[doc(hidden)]
-pub fn save<G: Grain>(instance: Cell<G>) -> Result<Vec<u8>, types::Fault> {
-    instance.with_borrow(|instance| Ok(instance.save()?))
-}
-
-#[doc(hidden)]
-pub fn save_exactly<G: Grain>(instance: Cell<G>) -> Result<Vec<u8>, types::Fault> {
-    instance.with_borrow(|instance| Ok(instance.save_exactly()?))
-}
-
-#[doc(hidden)]
-pub fn load<G: Grain>(
-    instance: Cell<G>,
-    context: types::Context,
-    version: u32,
-    state: Vec<u8>,
-) -> Result<(), types::Fault> {
-    instance.with_borrow_mut(|instance| {
-        begin();
-        init_hook::prepare::<G>();
-        Ok(instance.load(&context.into(), version, state)?)
-    })
-}
-
-#[doc(hidden)]
-pub fn check<G: Grain>(instance: Cell<G>, context: &types::Context) -> Result<(), types::Fault> {
-    instance.with_borrow(|instance| match context.request_id.as_str() {
-        // Reports that the host asks for; see docs/reference/states.md.
-        "dropped-fields" => Err(instance.dropped_fields().into()),
-        "omitted-fields" => Err(instance.omitted_fields().into()),
-        _ => Ok(instance.check()?),
-    })
-}
-
-/// A text's bytes, of which there are `N`.
-#[doc(hidden)]
-pub const fn bytes<const N: usize>(text: &str) -> [u8; N] {
-    match text.as_bytes().first_chunk() {
-        Some(bytes) => *bytes,
-        None => panic!("a text of another length"),
-    }
-}
-
 /// What an instance does once.
 fn begin() {
     crate::records::start();
@@ -157,101 +86,6 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
         None => format!("panicked: {message}"),
     };
     write_log(log::Level::Error, &record);
-}
-
-/// Lists a type in the custom section from which `granary build` learns what else to build.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __list {
-    ($grain:ty) => {
-        const _: () = {
-            #[allow(dead_code, reason = "read from the module file")]
-            // SAFETY: the section's name means nothing to the linker, and the host doesn't run what is in it.
-            #[unsafe(link_section = "granary:grain/crate-types")]
-            static LINE: [u8; <$grain as $crate::Grain>::NAME.len() + 1] =
-                $crate::__private::name_line(<$grain as $crate::Grain>::NAME);
-        };
-    };
-}
-
-/// Makes the symbols. [`export!`](crate::export) is what people write.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __export {
-    ($grain:ty) => {
-        const _: () = {
-            ::std::thread_local! {
-                // There is one thread: this is a plain static in linear memory, part of the grain's image.
-                static INSTANCE: ::std::cell::RefCell<$crate::__private::Instance<$grain>> =
-                    const { ::std::cell::RefCell::new($crate::__private::Instance::new()) };
-            }
-
-            // For tools that want the type's name without running the module. A section of its own is in no grain's memory.
-            #[used]
-            // SAFETY: the section's name means nothing to the linker, and the host doesn't run what is in it.
-            #[unsafe(link_section = "granary:grain/type")]
-            static NAME: [u8; <$grain as $crate::Grain>::NAME.len()] =
-                $crate::bindings::bytes(<$grain as $crate::Grain>::NAME);
-
-            // Not empty if the type has an init hook, which tells `granary` to call the export of the same name.
-            #[allow(dead_code, reason = "read from the module file")]
-            // SAFETY: as above.
-            #[unsafe(link_section = "granary:grain/init")]
-            static HAS_INIT_HOOK: [u8; <$grain as $crate::Grain>::INIT_HOOK.is_some() as usize] =
-                [1; <$grain as $crate::Grain>::INIT_HOOK.is_some() as usize];
-
-            // SAFETY: nothing else has this name.
-            #[unsafe(export_name = "granary:grain/init")]
-            extern "C" fn run_init_hook() {
-                $crate::bindings::init::<$grain>();
-            }
-
-            struct Exports;
-
-            impl $crate::bindings::exports::granary::grain::handler::Guest for Exports {
-                fn describe() -> ::std::vec::Vec<u8> {
-                    $crate::describe::json::<$grain>()
-                }
-
-                fn call(
-                    context: $crate::bindings::granary::grain::types::Context,
-                    method: ::std::string::String,
-                    args: ::std::vec::Vec<u8>,
-                ) -> ::std::result::Result<::std::vec::Vec<u8>, $crate::bindings::granary::grain::types::Fault>
-                {
-                    $crate::bindings::call(&INSTANCE, context, &method, &args)
-                }
-
-                fn save() -> ::std::result::Result<::std::vec::Vec<u8>, $crate::bindings::granary::grain::types::Fault>
-                {
-                    $crate::bindings::save(&INSTANCE)
-                }
-
-                fn load(
-                    context: $crate::bindings::granary::grain::types::Context,
-                    version: u32,
-                    state: ::std::vec::Vec<u8>,
-                ) -> ::std::result::Result<(), $crate::bindings::granary::grain::types::Fault> {
-                    $crate::bindings::load(&INSTANCE, context, version, state)
-                }
-
-                fn check(
-                    context: $crate::bindings::granary::grain::types::Context,
-                ) -> ::std::result::Result<(), $crate::bindings::granary::grain::types::Fault> {
-                    $crate::bindings::check(&INSTANCE, &context)
-                }
-            }
-
-            impl $crate::bindings::exports::granary::grain::exact::Guest for Exports {
-                fn save() -> ::std::result::Result<::std::vec::Vec<u8>, $crate::bindings::granary::grain::types::Fault>
-                {
-                    $crate::bindings::save_exactly(&INSTANCE)
-                }
-            }
-
-    $crate::bindings::export_world!(Exports with_types_in $crate::bindings);
-        };
-    };
 }
 
 impl From<types::Context> for crate::Context {

@@ -504,7 +504,7 @@ pub mod __private {
 /// default feature. Dependent crates then set `default-features = false`.
 #[macro_export]
 macro_rules! export {
-    ($grain:ty $(,)?) => {
+    (@one $grain:ty $(; $($all:ty),+)?) => {
         // A second export gets an error by this name.
         #[allow(
             dead_code,
@@ -517,10 +517,13 @@ macro_rules! export {
             is_a_grain::<$grain>();
         };
         #[cfg(target_arch = "wasm32")]
-        $crate::__export!($grain);
+        $crate::__export!($grain $(; $($all),+)?);
+    };
+    ($grain:ty $(,)?) => {
+        $crate::export!(@one $grain);
     };
     ($($grain:ty),+ $(,)?) => {
-        $crate::export!($crate::__selected!($($grain),+));
+        $crate::export!(@one $crate::__selected!($($grain),+); $($grain),+);
         const _: () = $crate::__private::check_exports(
             &[$(<$grain as $crate::Grain>::NAME),+],
             ::core::option_env!("GRANARY_EXPORT"),

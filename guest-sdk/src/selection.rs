@@ -2,6 +2,8 @@
 //!
 //! `granary build` compiles the crate once for each type, with the type's name in `GRANARY_EXPORT`. The selection
 //! happens at compile time, so a module holds no code or constants of the other types and does not change with them.
+//!
+//! `granary dev` sets `GRANARY_EXPORT_ALL` instead. That builds one module with all types, which selects at run time.
 
 use std::marker::PhantomData;
 
@@ -56,5 +58,14 @@ macro_rules! __selected {
             $first,
             $crate::__selected!($($rest),+),
         > as $crate::__private::Select>::Grain
+    };
+}
+
+/// Whether the module gets all types.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __has_all_types {
+    () => {
+        ::core::option_env!("GRANARY_EXPORT_ALL").is_some()
     };
 }

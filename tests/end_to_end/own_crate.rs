@@ -244,6 +244,86 @@ fn types_of_one_crate_call_each_other_and_get_revisions_separately() {
     assert_eq!(client.call("store-stock/tea/free", "[]").integer(), 3);
 }
 
+/// Has an init hook, unlike the shop's types.
+const TARIFF: &str = r#"
+use granary_sdk::prelude::*;
+
+static RATE: std::sync::OnceLock<u32> = std::sync::OnceLock::new();
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Tariff;
+
+fn prepare() {
+    RATE.get_or_init(|| 7);
+}
+
+#[grain(init = prepare)]
+impl Tariff {
+    pub fn rate(&mut self) -> Option<u32> {
+        RATE.get().copied()
+    }
+}
+"#;
+
+#[test]
+fn dev_builds_all_types_at_once_and_deploy_reuses_its_dependencies() {
+    let (folder, sdk) = (TempDir::new().unwrap(), built::repository().join("guest-sdk"));
+    let words = ["market", "--template", "shop", "--sdk", sdk.to_str().unwrap()];
+    let market = new(folder.path(), &words);
+    fs::create_dir(market.join("web")).unwrap();
+    let edit = |file: &str, old: &str, new: &str| {
+        let text = fs::read_to_string(market.join(file)).unwrap();
+        assert!(text.contains(old), "{text}");
+        fs::write(market.join(file), text.replace(old, new)).unwrap();
+    };
+    fs::write(market.join("src/tariff.rs"), TARIFF).unwrap();
+    edit(
+        "src/lib.rs",
+        "granary_sdk::export!(Order,",
+        "mod tariff;\ngranary_sdk::export!(Order, tariff::Tariff,",
+    );
+    // A dependency that no other test has compiled into the shared target directory.
+    let own = market.join("own");
+    fs::create_dir_all(own.join("src")).unwrap();
+    fs::write(own.join("src/lib.rs"), "").unwrap();
+    fs::write(own.join("Cargo.toml"), "[package]\nname = 'own'\nedition = '2024'\n").unwrap();
+    edit("Cargo.toml", "[dependencies]\n", "[dependencies]\nown.path = 'own'\n");
+
+    let mut dev = Dev::start(&market);
+    let url = dev.says("granary ready http://");
+    dev.says("deployed in");
+    let mut client = Client::new(url.parse().unwrap());
+    client
+        .call("market-order/1/place", r#"["tea", 2]"#)
+        .problem(409, "guest_error");
+    assert_eq!(client.call("market-stock/tea/restock", "[5]").integer(), 5);
+    assert_eq!(client.call("tariff/a/rate", "[]").integer(), 7);
+    let compiled = fs::read_dir(market.join("target/granary/compiled")).unwrap();
+    let is_code = |file: &fs::DirEntry| file.path().extension().is_some_and(|kind| kind == "code");
+    assert_eq!(
+        compiled.map(Result::unwrap).filter(is_code).count(),
+        2,
+        "only the type with a hook has code of its own"
+    );
+
+    edit("src/tariff.rs", "|| 7", "|| 8");
+    dev.says("deployed in");
+    assert_eq!(client.call("tariff/a/rate", "[]").integer(), 8);
+    client.call("market-order/1/place", r#"["tea", 2]"#).expect(200);
+    assert_eq!(client.call("market-stock/tea/free", "[]").integer(), 3);
+    drop(dev);
+
+    let host = Host::start();
+    let deployed = granary_in(&market, &host, &["deploy"], &[("CARGO_TARGET_DIR", &target())]);
+    assert_eq!(deployed.ok().matches("revision 1 deployed").count(), 3);
+    let crates = deployed
+        .stderr
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("Compiling "));
+    let names: Vec<&str> = crates.filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(names, ["market"; 3], "{deployed:?}");
+}
+
 const LOGIN: &str = r#"
 use granary_sdk::prelude::*;
 

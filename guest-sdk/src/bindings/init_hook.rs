@@ -29,8 +29,7 @@ unsafe extern "C" {
 }
 
 /// Runs the hook for the base image.
-#[doc(hidden)]
-pub fn init<G: Grain>() {
+pub(super) fn init<G: Grain>() {
     if let Some(hook) = G::INIT_HOOK {
         wit_bindgen::rt::run_ctors_once();
         super::begin();

@@ -10,7 +10,7 @@ use granary_core::id::GrainType;
 use serde_json::Value;
 
 use crate::output::{note, out};
-use crate::workspace::{self, Builder, Guest};
+use crate::workspace::{self, Builder, Guest, Package};
 use crate::{Failure, crate_types, init_hook, type_name};
 
 const TARGET: &str = "wasm32-wasip1";
@@ -22,7 +22,7 @@ const LINKED: [&str; 2] = ["-Clink-arg=-zstack-size=65536", "-Cstrip=debuginfo"]
 const SMALL_TABLES: &str = r#"profile.release.package.zmij.opt-level="s""#;
 
 /// Optimises a guest and its dependencies as a whole, which leaves a fifth of its constants out of every grain in memory.
-/// cargo does so only for a library that is nothing but a module.
+/// cargo does so only for a library that is nothing but a module. Every [`Aim`] has these, so all share the dependencies.
 const AS_A_WHOLE: [&str; 6] = [
     "--crate-type",
     "cdylib",
@@ -31,6 +31,9 @@ const AS_A_WHOLE: [&str; 6] = [
     "--config",
     "profile.release.codegen-units=1",
 ];
+/// Overrides [`AS_A_WHOLE`] for the guest's own crate. Without optimization, its module would be twice as large, and the
+/// host would need more time to compile it than rustc had saved.
+const IN_PARTS: [&str; 3] = ["-Clto=off", "-Ccodegen-units=256", "-Copt-level=1"];
 
 const EDITION_2: &str = "If a call or effect fails in a message, schedule or callback, edition 1 commits the turn and \
     does not retry it. Edition 2 rolls it back and retries it or keeps a dead letter. It also rolls back a failed \
@@ -41,7 +44,7 @@ const EDITION_2: &str = "If a call or effect fails in a message, schedule or cal
 /// What matters in a build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Aim {
-    /// Grains that take little memory, for some seconds more.
+    /// Grains that take little memory, and a module for each type that does not change with the others.
     SmallGrains,
     /// A short time from a saved file to its module.
     ShortBuild,
@@ -88,7 +91,7 @@ pub(crate) fn modules(guests: &[Guest], aim: Aim) -> Result<Vec<PathBuf>, Failur
     let (mut all, mut owners) = (Vec::new(), BTreeMap::new());
     for guest in guests {
         let modules = match &guest.builder {
-            Builder::Cargo { id } => modules_of_crate(guest, id, aim)?,
+            Builder::Cargo(package) => modules_of_crate(guest, package, aim)?,
             Builder::Command(settings) => settings.build(&guest.folder)?,
         };
         for module in &modules {
@@ -136,9 +139,9 @@ fn write(file: &Path, module: &[u8]) -> Result<(), Failure> {
     written.map_err(|error| Failure::Refused(format!("cannot write {}: {error}", file.display())))
 }
 
-/// Builds a crate once for each type that it exports.
-fn modules_of_crate(guest: &Guest, id: &str, aim: Aim) -> Result<Vec<PathBuf>, Failure> {
-    let built = module_of_crate(guest, id, aim, None)?;
+/// Builds a crate's modules: all in one build for [`Aim::ShortBuild`], and otherwise each in its own.
+fn modules_of_crate(guest: &Guest, package: &Package, aim: Aim) -> Result<Vec<PathBuf>, Failure> {
+    let built = module_of_crate(guest, package, aim, None)?;
     let mut first = read(&built)?;
     let kinds = crate_types::take_list(&mut first);
     if kinds.is_empty() {
@@ -152,11 +155,13 @@ fn modules_of_crate(guest: &Guest, id: &str, aim: Aim) -> Result<Vec<PathBuf>, F
     let folder = built.with_extension("types");
     let build = |kind: &String| {
         GrainType::new(kind).map_err(|error| Failure::Refused(format!("invalid grain type name `{kind}`: {error}")))?;
-        let mut module = match type_name::written(&first).as_ref() == Some(kind) {
-            true => first.clone(),
-            false => read(&module_of_crate(guest, id, aim, Some(kind))?)?,
+        let mut module = match crate_types::select(&first, kind) {
+            Some(selected) => selected,
+            None if type_name::written(&first).as_ref() == Some(kind) => first.clone(),
+            None => read(&module_of_crate(guest, package, aim, Some(kind))?)?,
         };
         crate_types::take_list(&mut module);
+        crate_types::take_hooks(&mut module);
         let file = folder.join(format!("{kind}.wasm"));
         write(&file, &module)?;
         Ok(file)
@@ -168,26 +173,30 @@ fn read(module: &Path) -> Result<Vec<u8>, Failure> {
     fs::read(module).map_err(|error| Failure::Refused(format!("cannot read {}: {error}", module.display())))
 }
 
-/// Builds the module of the crate's type `kind`, or of its first.
-fn module_of_crate(guest: &Guest, id: &str, aim: Aim, kind: Option<&str>) -> Result<PathBuf, Failure> {
-    let mut cargo = cargo(&guest.folder);
-    match kind {
-        Some(kind) => cargo.env(crate_types::SELECTOR, kind),
-        None => cargo.env_remove(crate_types::SELECTOR),
-    };
-    // These flags reach the module alone: dependencies are compiled as any other build has them.
-    cargo.args(["rustc", "--release", "--lib", "--target", TARGET, "--package", id]);
-    if aim == Aim::SmallGrains {
-        cargo.args(AS_A_WHOLE);
+/// Builds the module of the crate's type `kind`. Without one, that of its first type, or with [`Aim::ShortBuild`] of all.
+fn module_of_crate(guest: &Guest, package: &Package, aim: Aim, kind: Option<&str>) -> Result<PathBuf, Failure> {
+    let (mut cargo, id) = (cargo(&guest.folder), package.id.as_str());
+    cargo.env_remove(crate_types::SELECTOR).env_remove(crate_types::ALL);
+    if let Some(kind) = kind {
+        cargo.env(crate_types::SELECTOR, kind);
+    } else if aim == Aim::ShortBuild {
+        cargo.env(crate_types::ALL, "1");
     }
-    cargo.args([
-        "--message-format",
-        "json-render-diagnostics",
-        "--config",
-        SMALL_TABLES,
-        "--",
-    ]);
-    cargo.args(LINKED).stdout(Stdio::piped()).stderr(Stdio::inherit());
+    cargo.args(["rustc", "--release", "--lib", "--target", TARGET, "--package", id]);
+    cargo.args(AS_A_WHOLE).args(["--config", SMALL_TABLES]);
+    // The flags after `--` reach the module alone.
+    cargo
+        .args(["--message-format", "json-render-diagnostics", "--"])
+        .args(LINKED);
+    if aim == Aim::ShortBuild {
+        let kept = package.target.join(TARGET).join("granary-dev");
+        cargo
+            .args(IN_PARTS)
+            .arg(format!("-Cincremental={}/incremental", kept.display()));
+        // The dependencies are LLVM bitcode. The linker compiles them, and keeps the result for the next save.
+        cargo.arg(format!("-Clink-arg=--thinlto-cache-dir={}/linker", kept.display()));
+    }
+    cargo.stdout(Stdio::piped()).stderr(Stdio::inherit());
     let output = cargo.output();
     let output = output.map_err(|error| no_cargo(&error))?;
     if !output.status.success() {

@@ -8,7 +8,7 @@ use wasmparser::{Parser, Payload};
 use crate::COMPILE_CHILD;
 
 /// The section where the SDK's `export!` writes the name: nothing has to be compiled to read it.
-const SECTION: &str = "granary:grain/type";
+pub(crate) const SECTION: &str = "granary:grain/type";
 
 /// The type's name, if it can be read without running the module.
 pub(crate) fn written(module: &[u8]) -> Option<String> {

@@ -28,10 +28,18 @@ pub(crate) struct Guest {
 /// Who builds a guest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Builder {
-    /// cargo, which calls the package so where a name may be ambiguous.
-    Cargo { id: String },
+    Cargo(Package),
     /// A command, for other languages than Rust.
     Command(GrainToml),
+}
+
+/// A package that cargo builds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Package {
+    /// What cargo calls it where a name may be ambiguous.
+    pub(crate) id: String,
+    /// Its workspace's target directory.
+    pub(crate) target: PathBuf,
 }
 
 /// The guests that `folder` stands for, one or more: a workspace's root stands for all in it. A guest comes after
@@ -73,7 +81,8 @@ pub(crate) fn guests(folder: &Path, chosen: Option<&str>) -> Result<Vec<Guest>, 
 /// The guests that this manifest stands for, by the output of `cargo metadata`.
 fn choose(metadata: &Value, manifest: &Path, chosen: Option<&str>) -> Result<Vec<Guest>, String> {
     let packages = metadata["packages"].as_array().map_or(&[][..], Vec::as_slice);
-    let as_guest = |package| as_guest(package, packages);
+    let target = Path::new(metadata["target_directory"].as_str().unwrap_or("target"));
+    let as_guest = |package| as_guest(package, packages, target);
     let mut guests: Vec<Guest> = packages.iter().filter_map(as_guest).collect();
     // A crate has more dependencies than any of its dependencies has.
     guests.sort_by_key(|guest| guest.dependencies.len());
@@ -110,7 +119,7 @@ fn list(guests: &[Guest]) -> String {
     format!("; available guests: {}", names.join(", "))
 }
 
-fn as_guest(package: &Value, packages: &[Value]) -> Option<Guest> {
+fn as_guest(package: &Value, packages: &[Value], target: &Path) -> Option<Guest> {
     let mut targets = package["targets"].as_array()?.iter();
     // An example may be a cdylib, too.
     targets.find(|target| has(&target["crate_types"], "cdylib") && !has(&target["kind"], "example"))?;
@@ -122,9 +131,10 @@ fn as_guest(package: &Value, packages: &[Value]) -> Option<Guest> {
         name: package["name"].as_str()?.to_owned(),
         folder: folder_of(package)?.to_owned(),
         dependencies,
-        builder: Builder::Cargo {
+        builder: Builder::Cargo(Package {
             id: package["id"].as_str()?.to_owned(),
-        },
+            target: target.to_owned(),
+        }),
         is_rust_edition_1: sdk_dependencies(package).next().is_some() && !is_edition_2,
     })
 }
@@ -236,7 +246,9 @@ mod tests {
             guest("unified", json!([plain, { "path": "/w/new" }])),
             guest("without-sdk", json!([])),
         ];
-        let guests = all.iter().filter_map(|package| as_guest(package, &all));
+        let guests = all
+            .iter()
+            .filter_map(|package| as_guest(package, &all, Path::new("target")));
         let is_edition_1: Vec<bool> = guests.map(|guest| guest.is_rust_edition_1).collect();
         assert_eq!(is_edition_1, [true, false, false, false]);
     }
