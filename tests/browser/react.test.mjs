@@ -96,6 +96,7 @@ test('the types that come with the template are those of its grain, and its chec
   await until(() => existsSync(join(project, 'web/grains.ts')) && read('web/grains.ts') !== '');
   assert.equal(read('web/grains.ts'), types);
   await run('npm', 'test');
+  for (const part of ['.', 'test']) await run('npx', 'tsc', '--project', part);
   await run('npm', 'run', 'build');
   assert.ok(readdirSync(join(project, 'dist')).includes('index.html'));
 });

@@ -56,7 +56,36 @@ fn check_sdk(part: &str) {
     let sources = entries.filter(|path| !path.ends_with("node_modules"));
     succeed(Command::new("cp").arg("-r").args(sources).arg(copy.path()));
     link_packages(copy.path(), "sdk", &["package.json", "package-lock.json"]);
-    succeed(Command::new(copy.path().join("test/run")).arg(part));
+    let builds = built::granary().with_file_name("typescript-builds");
+    let mut tests = Command::new(copy.path().join("test/run"));
+    succeed(tests.arg(part).env("GRANARY_TEST_BUILDS", builds));
+}
+
+/// `browser::the_react_template` does the same for the template with a page.
+#[test]
+fn a_new_project_passes_its_own_type_check_and_tests() {
+    if !has_tools("typescript::a_new_project_passes") {
+        return;
+    }
+    let (folder, binary) = (TempDir::new().unwrap(), built::granary());
+    let path = format!(
+        "{}:{}",
+        binary.parent().unwrap().display(),
+        std::env::var("PATH").unwrap()
+    );
+    for template in ["counter", "bank", "chat", "workflow", "agent"] {
+        let name = format!("my-{template}");
+        let project = new(folder.path(), &[&name, "--lang", "typescript", "--template", template]);
+        let packages = if template == "agent" { "agent" } else { "project" };
+        link_packages(&project, packages, &["package.json"]);
+        let script = "node_modules/.bin/tsc && node_modules/.bin/tsc --project test && npm test";
+        succeed(
+            Command::new("sh")
+                .args(["-c", script])
+                .env("PATH", &path)
+                .current_dir(project),
+        );
+    }
 }
 
 #[test]

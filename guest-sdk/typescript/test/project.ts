@@ -5,6 +5,7 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { cached } from './build-cache.ts';
 
 /** For a Lehmer generator, whose state is below 2^31 - 1 and not zero. */
 export const SEED = Number(BigInt(process.env.GRANARY_SEED ?? 1) % 2147483646n) + 1;
@@ -50,7 +51,10 @@ export function buildWithOutput(
     GRANARY_EDITION: edition,
     GRANARY_LOCALES: JSON.stringify(locales),
   };
-  const { status, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: 'utf8' });
+  const { status, stderr } = cached(SDK, cwd, [files, edition, locales, env.GRANARY_SALT], () => {
+    const { status, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: 'utf8' });
+    return { status, stderr };
+  });
   if (status !== 0) throw new Error(stderr);
   return { modules: path.join(cwd, '.granary/modules'), output: stderr };
 }

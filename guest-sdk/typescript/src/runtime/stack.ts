@@ -41,8 +41,8 @@ function translate(stack: string): string {
 
 export function translateStacks(files: string[]): void {
   sources = files;
-  // The SDK's frames count towards the limit too.
-  Error.stackTraceLimit = 16;
+  // The SDK's frames count towards the limit too. A project's types do not declare this property.
+  Object.assign(Error, { stackTraceLimit: 16 });
   const { get, set } = Object.getOwnPropertyDescriptor(Error.prototype, 'stack') ?? {};
   Object.defineProperty(Error.prototype, 'stack', {
     get() {

@@ -132,7 +132,7 @@ export class Event {
 export class CustomEvent extends Event {
   readonly #detail: unknown;
 
-  constructor(...args: [type: string, init?: CustomEventInit]) {
+  constructor(...args: [type: string, init?: EventInit & { detail?: unknown }]) {
     super(...args);
     this.#detail = args[1]?.detail ?? null;
   }
