@@ -22,7 +22,7 @@ use crate::workspace::{Workspace, printed};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The shells that get a file with completions.
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
-const USAGE: &str = "`cargo xtask package` takes `--cross`, `--binary FILE`, `--out DIR` and `--test`";
+const USAGE: &str = "`cargo xtask package` takes `--cross`, `--npm`, `--binary FILE`, `--out DIR` and `--test`";
 
 /// What all packages are made of.
 #[derive(Debug)]
@@ -52,6 +52,7 @@ struct Platform<'a> {
 /// Makes the packages, and tries them if asked to.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     let (mut out, mut binaries, mut is_cross, mut is_test) = (None, Vec::new(), false, false);
+    let mut is_npm_only = false;
     let mut args = args.iter().copied();
     while let Some(flag) = args.next() {
         let mut path = || std::path::absolute(args.next().ok_or(USAGE)?).map_err(|_| USAGE);
@@ -63,6 +64,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
                     .and_then(|file| Ok((Arch::of_binary(&file)?, file)))?,
             ),
             "--cross" => is_cross = true,
+            "--npm" => is_npm_only = true,
             "--test" => is_test = true,
             _ => return Err(USAGE.to_owned()),
         }
@@ -79,17 +81,28 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     let mut installable = Vec::new();
     for (arch, binary) in &binaries {
         let platform = Platform::prepare(&release, *arch, binary)?;
+        let npm = registries::npm_binaries(&platform)?;
+        npm.iter().try_for_each(|package| release.tell(package, None))?;
+        if is_npm_only {
+            continue;
+        }
         let (deb, libraries) = deb::make(&platform)?;
         release.tell(&deb, Some(&libraries))?;
         let (archive, glibc) = archive::make(&platform)?;
         release.tell(&archive, Some(&glibc))?;
-        release.tell(&registries::npm_binary(&platform)?, Some(&glibc))?;
         installable.extend(arch.is_native().then_some([deb, archive]).into_iter().flatten());
     }
-    for package in registries::portable(&release)? {
-        release.tell(&package, None)?;
-    }
+    release.tell(&registries::npm_launcher(&release)?, None)?;
     if is_test {
+        let mut installers = Command::new("node");
+        installers.arg(release.packaging("npm/installers.test.mjs"));
+        run_quietly("npm 10 and 11, npx and pnpm", installers.arg(&release.out).arg(VERSION))?;
+    }
+    if !is_npm_only {
+        let portable = registries::portable(&release)?;
+        portable.iter().try_for_each(|package| release.tell(package, None))?;
+    }
+    if is_test && !is_npm_only {
         test(&release.workspace, &installable)?;
         let mut script = Command::new(release.packaging("test-registries"));
         let said = printed("test-registries", script.arg(&release.out).arg(VERSION))?;

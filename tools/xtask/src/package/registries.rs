@@ -15,10 +15,10 @@ use crate::workspace::printed;
 const CRATES: [&str; 4] = ["granary-sdk-macros", "granary-sdk", "granary-testkit", "granary-client"];
 const CLI: &str = "granary-cli";
 
-/// Makes the packages that are the same for all architectures.
+/// Makes the packages of the SDK and the clients.
 pub(super) fn portable(release: &Release) -> Result<Vec<PathBuf>, String> {
     let mut packages = crates(release)?;
-    packages.extend([wheel(release)?, npm_client(release)?, npm_launcher(release)?]);
+    packages.extend([wheel(release)?, npm_client(release)?]);
     Ok(packages)
 }
 
@@ -55,37 +55,63 @@ fn npm_client(release: &Release) -> Result<PathBuf, String> {
     pack(release, &sources)
 }
 
-/// npm installs only that optional dependency whose `os` and `cpu` fit the machine.
-fn npm_launcher(release: &Release) -> Result<PathBuf, String> {
-    let binaries = arch::ALL.map(|arch| (binary_package(arch), json!(VERSION)));
-    let fields = json!({"name": CLI, "optionalDependencies": Value::from_iter(binaries), "engines": {"node": ">=20"}});
-    let (directory, mut tree) = npm_package(release, fields)?;
+/// The package that provides the command from a registry.
+pub(super) fn npm_launcher(release: &Release) -> Result<PathBuf, String> {
+    let (directory, mut tree) = npm_package(release, launcher_manifest())?;
     tree.copy("granary", 0o755, &release.packaging("npm/granary"))?;
     pack(release, &directory)
 }
 
-/// The binary and its JavaScript engine. The package also works without the launcher.
-pub(super) fn npm_binary(platform: &Platform<'_>) -> Result<PathBuf, String> {
+/// The binary and its JavaScript engine: for the launcher, and for installing from one file.
+pub(super) fn npm_binaries(platform: &Platform<'_>) -> Result<Vec<PathBuf>, String> {
     let Platform { release, arch, .. } = platform;
-    let fields = json!({"name": binary_package(*arch), "os": ["linux"], "cpu": [arch.npm], "libc": ["glibc"]});
-    let (directory, mut tree) = npm_package(release, fields)?;
-    tree.copy("granary", 0o755, &platform.binary())?;
-    tree.copy_all("engine", &release.folder.join("engine"))?;
-    tree.write("THIRD-PARTY", 0o644, &platform.notices)?;
-    pack(release, &directory)
+    let make = |manifest| {
+        let (directory, mut tree) = npm_package(release, manifest)?;
+        tree.copy("granary", 0o755, &platform.binary())?;
+        tree.copy_all("engine", &release.folder.join("engine"))?;
+        tree.write("THIRD-PARTY", 0o644, &platform.notices)?;
+        pack(release, &directory)
+    };
+    [dependency_manifest(*arch), standalone_manifest(*arch)]
+        .into_iter()
+        .map(make)
+        .collect()
 }
 
-fn binary_package(arch: Arch) -> String {
-    format!("{CLI}-linux-{}", arch.npm)
+/// npm installs only that optional dependency whose `os` and `cpu` fit the machine.
+fn launcher_manifest() -> Value {
+    let binaries = arch::ALL.map(|arch| (dependency_name(arch), json!(VERSION)));
+    json!({
+        "name": CLI,
+        "bin": {"granary": "granary"},
+        "optionalDependencies": Value::from_iter(binaries),
+        "engines": {"node": ">=20"},
+    })
 }
 
-/// Begins a package that provides the command `granary`.
+/// It has no `bin`. When npm 10 skips an optional dependency, it deletes the links to that package's commands, and with
+/// them the launcher's link of the same name.
+fn dependency_manifest(arch: Arch) -> Value {
+    json!({"name": dependency_name(arch), "os": ["linux"], "cpu": [arch.npm], "libc": ["glibc"]})
+}
+
+fn dependency_name(arch: Arch) -> String {
+    format!("{CLI}-binary-linux-{}", arch.npm)
+}
+
+fn standalone_manifest(arch: Arch) -> Value {
+    let mut manifest = dependency_manifest(arch);
+    manifest["name"] = json!(format!("{CLI}-linux-{}", arch.npm));
+    manifest["bin"] = json!({"granary": "granary"});
+    manifest
+}
+
+/// Begins one of the packages of the command `granary`.
 fn npm_package(release: &Release, mut manifest: Value) -> Result<(PathBuf, Tree), String> {
     let directory = release.folder.join(manifest["name"].as_str().unwrap_or_default());
     manifest["version"] = json!(VERSION);
     manifest["description"] = json!("The Granary host and command line");
     manifest["license"] = json!("Apache-2.0");
-    manifest["bin"] = json!({"granary": "granary"});
     let mut tree = Tree::create(directory.clone())?;
     tree.write("package.json", 0o644, format!("{manifest:#}\n"))?;
     tree.copy("README.md", 0o644, &release.packaging("npm/README.md"))?;
@@ -115,4 +141,22 @@ fn pack(release: &Release, directory: &Path) -> Result<PathBuf, String> {
     Ok(release
         .out
         .join(said.lines().last().ok_or("npm pack has named no file")?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_dependency_of_the_launcher_has_a_command() {
+        let launcher = launcher_manifest();
+        let dependencies = launcher["optionalDependencies"].as_object().unwrap();
+        let all = arch::ALL
+            .into_iter()
+            .flat_map(|arch| [dependency_manifest(arch), standalone_manifest(arch)]);
+        for manifest in all {
+            let is_dependency = dependencies.contains_key(manifest["name"].as_str().unwrap());
+            assert_eq!(manifest["bin"].is_null(), is_dependency, "{manifest}");
+        }
+    }
 }
