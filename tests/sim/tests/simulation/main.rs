@@ -1,0 +1,5 @@
+//! The simulator's tests, in one binary so that its generic code is optimized once.
+
+mod seeds;
+mod toy;
+mod whole;
