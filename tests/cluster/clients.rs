@@ -11,7 +11,7 @@ mod typed;
 use std::net::TcpListener;
 use std::time::SystemTime;
 
-use granary_tests::openssl::{Keys, user_flags};
+use granary_tests::keys::{Keys, user_flags};
 use granary_tests::{Cluster, Host, Request, port, wait};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use granary_tests::courier::{self, call, check_numbered, read, until_received};
-use granary_tests::openssl::Keys;
+use granary_tests::keys::Keys;
 use granary_tests::postgres::{self, PASSWORD, Postgres};
 use granary_tests::streams::{Events, redeploy};
 use granary_tests::{Cluster, Host, Reply, Request, built, cli, query, recovery, wait};

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use granary_tests::openssl::{Keys, user_flags};
+use granary_tests::keys::{Keys, user_flags};
 use granary_tests::streams::{Events, Socket};
 use granary_tests::{Client, Cluster, Host, Request, courier, wait};
 use serde_json::{Value, json};

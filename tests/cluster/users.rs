@@ -1,7 +1,7 @@
 //! End users in a cluster: every request comes in at a host that does not have the grain.
 
 use granary_tests::courier::{self, until_received};
-use granary_tests::openssl::{Keys, user_flags};
+use granary_tests::keys::{Keys, user_flags};
 use granary_tests::{Client, Cluster, Host, Reply, Request, built, wait};
 use serde_json::{Value, json};
 

@@ -6,12 +6,12 @@ use std::process::Command;
 use granary_tests::bucket::{self, BUCKET, Bucket, READER, WRITER, text};
 use granary_tests::cli::{Ended, granary, run};
 use granary_tests::fetcher::{fetch, results};
-use granary_tests::openssl::{Keys, user_flags};
+use granary_tests::keys::{Keys, user_flags};
 use granary_tests::recovery::{archive, next_point, start_restored};
 use granary_tests::secrets::{self, Key, SECRET};
 use granary_tests::streams::{Events, Socket};
 use granary_tests::web_server::WebServer;
-use granary_tests::{Host, Request, built, courier, tool, wait};
+use granary_tests::{Host, Request, built, courier, tool, wait, xz};
 use serde_json::{Value, json};
 
 fn offline(words: &[&str]) -> Ended {
@@ -253,7 +253,7 @@ fn an_archive_of_format_1_is_restored() {
     let (scratch, key) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
     fs::write(&key, "b".repeat(64)).unwrap();
     let fixture = built::repository().join("tests/releases/archive-1.tar.xz");
-    run(Command::new("tar").arg("-xf").arg(fixture).current_dir(&scratch)).ok();
+    xz::unpack(&fixture, scratch.path()).unwrap();
     for (name, flags) in [
         ("plain", &[][..]),
         ("encrypted", &["--archive-key-file", text(key.path())]),

@@ -13,14 +13,14 @@ fn the_client_passes_its_lints_type_checks_and_unit_tests() {
 
 #[test]
 fn chat_and_the_dashboard_work_in_chromium() {
-    if has_tools("browser::chat_and_the_dashboard", &["node", "npm", "chromium"]) {
+    if has_tools("browser::chat_and_the_dashboard", &["chromium", "node", "npm"]) {
         run("short");
     }
 }
 
 #[test]
 fn the_react_template_works_in_chromium() {
-    if has_tools("browser::the_react_template", &["node", "npm", "chromium"]) {
+    if has_tools("browser::the_react_template", &["chromium", "node", "npm"]) {
         run("react");
     }
 }

@@ -6,6 +6,7 @@ use granary_tests::{Host, Request, built, wait};
 
 mod effects;
 mod sources;
+mod tasks;
 
 #[test]
 fn released_directories_open_whole() {

@@ -1,7 +1,7 @@
 //! HTTP handlers, their mounts and the application's listener.
 
+use granary_tests::keys::{Keys, user_flags};
 use granary_tests::mounts::{APP, address, mount};
-use granary_tests::openssl::{Keys, user_flags};
 use granary_tests::streams::Socket;
 use granary_tests::{Client, Host, Reply, Request, cli, wait};
 use serde_json::{Value, json};

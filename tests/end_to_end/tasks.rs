@@ -6,7 +6,7 @@ use std::fs;
 
 use granary_tests::bucket::text;
 use granary_tests::cli::{Ended, granary, granary_in};
-use granary_tests::openssl::{Keys, user_flags};
+use granary_tests::keys::{Keys, user_flags};
 use granary_tests::streams::Socket;
 use granary_tests::tasks::{
     break_upgrade_cycles, control, read, result, start, survive_migration_and_fail_over, until_waiting, view,

@@ -9,7 +9,7 @@ use std::{fs, thread};
 use granary_tests::cli::{granary, run};
 use granary_tests::collector::Collector;
 use granary_tests::host::signal;
-use granary_tests::openssl::{Keys, user_flags};
+use granary_tests::keys::{Keys, user_flags};
 use granary_tests::{Client, Host, built, port, tool, wait};
 use serde_json::{Value, json};
 
@@ -30,7 +30,10 @@ fn curl(keys: &Keys, words: &[&str]) -> Command {
 
 #[test]
 fn a_host_serves_https_through_a_reload_and_a_restart() {
-    let (keys, next) = (Keys::generate(), Keys::generate());
+    if !tool::is_there("a_host_serves_https_through_a_reload_and_a_restart", "curl") {
+        return;
+    }
+    let (keys, next) = (Keys::generate(), Keys::ecdsa());
     let (certificate, key) = (keys.path("cert.pem"), keys.path("key.pem"));
     let host = Host::start_with(&["--tls-cert", &certificate, "--tls-key", &key]);
     assert_eq!(host.view()["url"], host.url());
@@ -87,6 +90,9 @@ struct Nginx {
 impl Nginx {
     /// `more` goes into the recipe's `server` block.
     fn start(keys: &Keys, address: SocketAddr, upstream: SocketAddr, more: &str) -> Option<Nginx> {
+        if tool::is_left_out("nginx") {
+            return None;
+        }
         let runs = |program: &&str| Command::new(program).arg("-v").output().is_ok();
         let Some(program) = ["nginx", "/usr/sbin/nginx"].into_iter().find(runs) else {
             tool::skip("the nginx recipe", "nginx");

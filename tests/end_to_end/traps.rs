@@ -1,7 +1,7 @@
 //! Who gets to see a trap's message and stack.
 
 use granary_tests::cli::granary;
-use granary_tests::openssl::{Keys, user_flags};
+use granary_tests::keys::{Keys, user_flags};
 use granary_tests::streams::{Events, Socket};
 use granary_tests::{Client, Host, Request, courier, wait};
 use serde_json::{Value, json};

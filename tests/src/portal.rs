@@ -11,8 +11,8 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::{self, HandshakeError, Message, WebSocket};
 
+use crate::keys::hmac;
 use crate::mounts::{address, mount};
-use crate::openssl::hmac;
 use crate::{Client, Host, Reply, Request, built, cli, wait};
 
 const HANDLERS: &str = "socket private_socket stripe github standard brief patient download login me members anybody";

@@ -206,6 +206,7 @@ impl Postgres {
     }
 
     fn prepared() -> Postgres {
+        assert!(!crate::tool::is_left_out("initdb"), "ask `postgres::is_there` first");
         // Not below `TMPDIR`, which another user may be unable to enter.
         let directory = tempfile::Builder::new()
             .prefix("granary-pg-")

@@ -1,17 +1,17 @@
 //! Fixtures of earlier releases, from `tests/releases`. See docs/compatibility.md for the layout.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{Host, Reply, Request, built, cli, wait};
+use crate::{Host, Reply, Request, built, wait, xz};
 
 pub mod effects;
 mod fixture;
 mod routes;
 pub mod surface;
+pub mod tasks;
 
 pub use fixture::Fixture;
 
@@ -35,6 +35,11 @@ pub fn with_effects() -> Vec<Release> {
     all().split_off(2)
 }
 
+/// The releases that have the `tasks` fixture: those since 0.4.0.
+pub fn with_tasks() -> Vec<Release> {
+    all().split_off(3)
+}
+
 impl Release {
     /// The path of one of the release's fixtures.
     pub fn path(&self, name: &str) -> PathBuf {
@@ -50,14 +55,7 @@ impl Release {
     pub fn extract(&self, name: &str) -> TempDir {
         println!("release {}, fixture `{name}`", self.0);
         let directory = tempfile::tempdir().unwrap();
-        let archive = self.path(&format!("{name}.tar.xz"));
-        let mut tar = Command::new("tar");
-        cli::run(
-            tar.args(["--no-same-owner", "-xmJf"])
-                .arg(archive)
-                .current_dir(&directory),
-        )
-        .ok();
+        xz::unpack(&self.path(&format!("{name}.tar.xz")), directory.path()).unwrap();
         directory
     }
 }

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use granary_tests::{built, cli, wait};
+use granary_tests::{built, cli, tool, wait};
 use serde_json::{Value, json};
 
 use super::rust;
@@ -27,13 +27,8 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    /// Starts all clients with these settings: `urls`, and optionally `tokens`, `is_fixed`, `ca_file` and `attempt_timeout_ms`.
+    /// Starts all clients that can run, with these settings: `urls`, and optionally `tokens`, `is_fixed`, `ca_file` and `attempt_timeout_ms`.
     pub(super) fn all(settings: &Value) -> Vec<Driver> {
-        let scripts = built::repository().join("tests/scenarios");
-        let mut node = Command::new("node");
-        node.arg(scripts.join("driver.mjs"))
-            .arg(installed().join("tools/client"));
-        node.envs(settings["ca_file"].as_str().map(|file| ("NODE_EXTRA_CA_CERTS", file)));
         let (operations, outcomes) = rust::start();
         let rust = Driver {
             name: "rust",
@@ -41,12 +36,19 @@ impl Driver {
             outcomes,
             child: None,
         };
-        let mut all = vec![
-            rust,
-            Driver::script("python", python().arg(scripts.join("driver.py")).arg("sync")),
-            Driver::script("python-async", python().arg(scripts.join("driver.py")).arg("async")),
-            Driver::script("typescript", &mut node),
-        ];
+        let mut all = vec![rust];
+        if has_interpreters() {
+            let scripts = built::repository().join("tests/scenarios");
+            let mut node = Command::new("node");
+            node.arg(scripts.join("driver.mjs"))
+                .arg(installed().join("tools/client"));
+            node.envs(settings["ca_file"].as_str().map(|file| ("NODE_EXTRA_CA_CERTS", file)));
+            all.extend([
+                Driver::script("python", python().arg(scripts.join("driver.py")).arg("sync")),
+                Driver::script("python-async", python().arg(scripts.join("driver.py")).arg("async")),
+                Driver::script("typescript", &mut node),
+            ]);
+        }
         for driver in &mut all {
             driver.ok(&super::with(json!({"op": "connect"}), settings));
         }
@@ -141,6 +143,11 @@ impl Drop for Driver {
             let _ = (child.kill(), child.wait());
         }
     }
+}
+
+/// Whether the clients for Python and TypeScript can run.
+pub(super) fn has_interpreters() -> bool {
+    ["python3", "node"].iter().all(|name| tool::is_there("clients::", name))
 }
 
 /// An interpreter that finds the client and its dependencies.

@@ -4,7 +4,7 @@ use granary_client::{Client, Committed, Error};
 use granary_tests::{built, cli};
 use wallet::{Deposit, Refusal, Wallet};
 
-use super::driver::python;
+use super::driver::{has_interpreters, python};
 use super::host_with;
 
 #[tokio::test]
@@ -66,6 +66,9 @@ fn the_rust_client_names_a_wrong_setting() {
 /// `cargo xtask lint` type-checks the example against the generated module.
 #[test]
 fn the_python_example_runs_with_the_types_that_are_generated_today() {
+    if !has_interpreters() {
+        return;
+    }
     let host = host_with(&[]);
     let example = built::repository().join("tools/client-python/example");
     let generated = cli::run(python().args(["-m", "granary_client.generate", "--host", &host.url()]));
@@ -80,6 +83,9 @@ fn the_python_example_runs_with_the_types_that_are_generated_today() {
 
 #[test]
 fn the_python_client_passes_its_unit_tests() {
+    if !has_interpreters() {
+        return;
+    }
     let tests = built::repository().join("tools/client-python/test");
     cli::run(
         python()

@@ -1,4 +1,4 @@
-//! Webhooks, signed by `openssl`, and single-use URLs.
+//! Webhooks, signed by ring, and single-use URLs.
 
 use granary_tests::mounts::address;
 use granary_tests::portal::{app, read, release, until_logged, webhook};

@@ -1,17 +1,17 @@
 //! `record_release RELEASE` writes a release's archives and `surface.json` to `tests/releases/RELEASE`.
 //!
-//! `GRANARY_BIN` and `GRANARY_GUESTS` must name that release's build, and the guests must include `script.wasm`, its
-//! TypeScript counter. Existing fixtures are never overwritten.
+//! `GRANARY_BIN` and `GRANARY_GUESTS` must name that release's build. It needs PostgreSQL, npm and xz. Existing fixtures
+//! are never overwritten.
 #![allow(clippy::unwrap_used, reason = "test tooling fails by panicking")]
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use granary_tests::cluster::prepared_member;
 use granary_tests::postgres::Postgres;
-use granary_tests::releases::{self, Release, effects, surface};
+use granary_tests::releases::{self, Release, effects, surface, tasks};
 use granary_tests::{Cluster, Host, Request, built, cli, past, port, wait};
 use serde_json::{Value, json};
 
@@ -33,6 +33,10 @@ fn main() {
     let with_effects = release.path("effects.tar.xz");
     if !with_effects.exists() {
         record_effects(&with_effects);
+    }
+    let with_tasks = release.path("tasks.tar.xz");
+    if !with_tasks.exists() {
+        record_tasks(&with_tasks);
     }
     if !names.exists() {
         write_json(&names, &json!(surface::observe(&surface::Surface::new())));
@@ -93,7 +97,9 @@ fn record_effects(archive: &Path) {
 
     // Only the directory has the TypeScript module: its engine would be most of every other copy's size too.
     let mut host = Host::start();
-    host.client().deploy("script", &module("script")).expect(201);
+    let scratch = tempfile::tempdir().unwrap();
+    let script = build_script(&new_script(scratch.path(), "script"));
+    host.client().deploy("script", &script).expect(201);
     assert_eq!(effects::add_in_typescript(&host), 41);
     fill(&host);
     effects::assert_still_pending(&host);
@@ -109,6 +115,59 @@ fn record_effects(archive: &Path) {
     std::fs::write(path("database.sql"), server.dump(&database)).unwrap();
 
     compress(staging.path(), archive);
+}
+
+/// An application with tasks, rows, a mount and a secret as a killed host's directory, a backup and a PostgreSQL dump,
+/// and the sources of its TypeScript project.
+fn record_tasks(archive: &Path) {
+    let staging = tempfile::tempdir().unwrap();
+    let path = |name: &str| staging.path().join(name).to_str().unwrap().to_owned();
+    let project = new_script(staging.path(), "project");
+    std::fs::write(project.join("src/index.ts"), tasks::SCRIPT).unwrap();
+    let script = build_script(&project);
+    // The template's tests are those of a counter.
+    for directory in [".granary", "node_modules", "test"] {
+        std::fs::remove_dir_all(project.join(directory)).unwrap();
+    }
+    // It names the registry of the machine that has recorded.
+    std::fs::remove_file(project.join("package-lock.json")).unwrap();
+
+    let key = tasks::key();
+    let start = |more: &[&str]| {
+        let host = Host::start_with(&[&tasks::flags(&key), more].concat());
+        host.client().deploy("account", &script).expect(201);
+        for kind in tasks::RUST_TYPES {
+            host.client().deploy(kind, &module(kind)).expect(201);
+        }
+        tasks::fill(&host);
+        host
+    };
+    let mut host = start(&[]);
+    cli::granary(&host, &["backup", &path("backup")]).ok();
+    host.kill();
+    std::os::unix::fs::symlink(host.data(), path("data")).unwrap();
+
+    let server = Postgres::start();
+    let database = server.create();
+    start(&["--storage", &server.url(&database)]).kill();
+    std::fs::write(path("database.sql"), server.dump(&database)).unwrap();
+
+    compress(staging.path(), archive);
+}
+
+/// A new TypeScript project with its packages.
+fn new_script(parent: &Path, name: &str) -> PathBuf {
+    let mut new = Command::new(built::granary());
+    cli::run(new.args(["new", name, "--lang", "typescript"]).current_dir(parent)).ok();
+    let project = parent.join(name);
+    cli::run(Command::new("npm").arg("install").current_dir(&project)).ok();
+    project
+}
+
+/// The module of a project's one type.
+fn build_script(project: &Path) -> Vec<u8> {
+    let built = cli::run(Command::new(built::granary()).arg("build").current_dir(project));
+    std::fs::read(built.ok()).unwrap()
 }
 
 /// A workload and its expected results. Only the probe's checksum, the revisions and the replies come from the host.

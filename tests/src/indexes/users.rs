@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Members, keys, profile};
-use crate::openssl::{Keys, user_flags};
+use crate::keys::{Keys, user_flags};
 use crate::streams::{Events, Socket};
 use crate::{Client, Host, Request};
 

@@ -2,6 +2,7 @@
 //!
 //! A request's method, path and case are its key in each `surface.json`: add requests, but do not change existing ones.
 
+mod applications;
 mod features;
 
 use std::collections::BTreeSet;
@@ -69,6 +70,7 @@ pub(super) fn observe() -> Surface {
     observer.administration(&cluster);
     drop(cluster);
     observer.features();
+    observer.applications();
     observer.found
 }
 

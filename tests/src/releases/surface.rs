@@ -11,8 +11,9 @@ use crate::{built, cli};
 /// Levels of subcommands, as in `granary authority rotate`.
 const MAX_DEPTH: usize = 2;
 /// The top level and the sections of `granary.toml`.
-const SECTIONS: [&str; 8] = [
+const SECTIONS: [&str; 9] = [
     "",
+    "[app]",
     "[archive]",
     "[cluster]",
     "[http]",
