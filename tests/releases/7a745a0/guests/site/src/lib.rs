@@ -1,0 +1,142 @@
+//! HTTP handlers of every kind. With the feature `door`, the module is their stateless front door instead.
+
+use std::time::Duration;
+
+use granary_sdk::handlers::{Request, Response, forward};
+use granary_sdk::prelude::*;
+use granary_sdk::serde_json::json;
+use granary_sdk::tasks::{Task, WaitError};
+
+/// Counts the requests that have changed it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Site {
+    writes: u64,
+}
+
+#[grain(edition = 2)]
+impl Site {
+    /// Returns the body as it came, or misbehaves as the query says.
+    #[http]
+    pub fn store(&mut self, request: Request) -> Result<Response, &'static str> {
+        self.writes += 1;
+        let response = Response::builder().header("x-writes", self.writes);
+        let response = match request.uri().query() {
+            Some("error") => return Err("no such thing"),
+            Some("status") => response.status(101),
+            Some("header") => response.header("x-name", String::from_utf8_lossy(request.body()).as_ref()),
+            Some("forward") => return Ok(forward::<Site>("other", "show")),
+            Some("large") => return Ok(Response::new(vec![0; 6 << 20])),
+            _ => response
+                .status(201)
+                .header("set-cookie", "a=1")
+                .header("set-cookie", "b=2"),
+        };
+        Ok(response.body(request.into_body()).expect("the headers are valid"))
+    }
+
+    /// Describes the request.
+    #[http]
+    #[read]
+    pub fn show(&self, ctx: &Context, request: Request) -> Response<String> {
+        let headers = request.headers().iter();
+        let headers = headers.map(|(name, value)| format!("{name}: {}", value.as_bytes().escape_ascii()));
+        let (method, url, headers) = (
+            request.method().as_str(),
+            request.uri().to_string(),
+            Vec::from_iter(headers),
+        );
+        let seen = json!({"key": ctx.key(), "caller": ctx.caller(), "method": method, "url": url, "headers": headers});
+        Response::new(seen.to_string())
+    }
+
+    /// Only for the user whose key this is.
+    #[http]
+    #[read]
+    #[users(key = "sub")]
+    pub fn own(&self, ctx: &Context, _request: Request) -> Response<String> {
+        Response::new(ctx.key().to_owned())
+    }
+
+    /// Responds after a sleep, or traps then.
+    #[http]
+    #[task]
+    pub async fn slow(task: Task<Self>, request: Request) -> Result<Response, WaitError> {
+        task.sleep(Duration::from_millis(200)).await?;
+        task.with(|site| site.writes += 1);
+        assert_ne!(request.uri().query(), Some("trap"));
+        Ok(Response::new(request.into_body()))
+    }
+
+    /// An ordinary method.
+    #[read]
+    #[users]
+    pub fn writes(&self) -> u64 {
+        self.writes
+    }
+}
+
+/// Takes the key from the query.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Door;
+
+#[grain(name = "site-door", edition = 2, stateless)]
+impl Door {
+    /// The path's last segment names the handler.
+    #[http]
+    pub fn route(&self, request: Request) -> Response {
+        let mut response = match request.uri().path().rsplit('/').next().unwrap_or_default() {
+            "again" => forward::<Door>("any", "route"),
+            handler => forward::<Site>(request.uri().query().unwrap_or("main"), handler),
+        };
+        let cookie = "door=1".parse().expect("the header is valid");
+        response.headers_mut().insert("set-cookie", cookie);
+        response
+    }
+}
+
+#[cfg(not(feature = "door"))]
+granary_sdk::export!(Site);
+#[cfg(feature = "door")]
+granary_sdk::export!(Door);
+
+#[cfg(all(test, not(feature = "door")))]
+mod tests {
+    use granary_sdk::access::User;
+    use granary_sdk::testing::Host;
+
+    use super::*;
+
+    fn post(path: &str) -> Request<&'static str> {
+        Request::post(path).body("a\r\nb").expect("the path is valid")
+    }
+
+    #[test]
+    fn the_test_host_treats_requests_as_a_real_one_does() {
+        let host = Host::new().with::<Site>().with::<Door>();
+        let through_door = |path| host.request::<Door>("any", "route", post(path));
+        let stored = through_door("/store?ann").unwrap();
+        assert_eq!((stored.status().as_u16(), &stored.body()[..]), (201, &b"a\r\nb"[..]));
+        assert_eq!(
+            Vec::from_iter(stored.headers().get_all("set-cookie")),
+            ["door=1", "a=1", "b=2"]
+        );
+        assert_eq!(through_door("/slow?ann").unwrap().body(), b"a\r\nb");
+        let shown = through_door("/show").unwrap().into_body();
+        assert!(String::from_utf8(shown).unwrap().contains(r#"{"kind":"anonymous"}"#));
+        for (path, code) in [
+            ("/own", "unauthenticated"),
+            ("/again", "chain_too_deep"),
+            ("/writes", "trap"),
+        ] {
+            assert_eq!(through_door(path).unwrap_err().code(), code, "{path}");
+        }
+        for query in ["status", "header", "forward", "large"] {
+            let refused = host.request::<Site>("ann", "store", post(&format!("/?{query}")));
+            assert_eq!(refused.unwrap_err().code(), "trap", "{query}");
+        }
+        assert_eq!(host.grain::<Site>("ann").writes(), Ok(2));
+        let as_user = |name| host.request_as::<Door>(User::new(name), "any", "route", post("/own?ann"));
+        assert_eq!(as_user("ann").unwrap().body(), b"ann");
+        assert_eq!(as_user("bob").unwrap_err().code(), "forbidden");
+    }
+}
