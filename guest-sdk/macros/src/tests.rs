@@ -56,7 +56,7 @@ fn refuses(options: &str, block: &str, expect: &str) {
 }
 
 #[test]
-fn a_grain_expands() {
+fn golden_a_grain_expands() {
     let block = r#"
         /// One counter for each key.
         impl Counter {
@@ -82,7 +82,7 @@ fn a_grain_expands() {
 }
 
 #[test]
-fn a_grain_with_every_option_expands() {
+fn golden_a_grain_with_every_option_expands() {
     let block = r#"
         impl Room {
             fn activate(ctx: &Context) -> Result<Self, RoomError> {
@@ -122,7 +122,7 @@ fn a_grain_without_state_says_so() {
 }
 
 #[test]
-fn migrations_expand() {
+fn golden_migrations_expand() {
     let block = "impl Room { pub fn say(&mut self) {} }";
     golden(
         "migrate",
@@ -169,7 +169,7 @@ fn migrations_have_versions() {
 }
 
 #[test]
-fn derives_expand() {
+fn golden_derives_expand() {
     let item = tokens(
         r#"
         /// A pair.
@@ -188,7 +188,7 @@ fn derives_expand() {
 }
 
 #[test]
-fn a_grain_error_expands() {
+fn golden_a_grain_error_expands() {
     let item = r#"
         #[status(409)]
         pub enum BankError {

@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_of_format_requests_are_those_that_other_hosts_know() {
+    fn golden_forms_of_format_requests_are_those_that_other_hosts_know() {
         WireSchema::default().with::<FormatStatus>().check("format");
     }
 }

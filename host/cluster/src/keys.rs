@@ -352,7 +352,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_key_rpcs_have_their_released_formats() {
+    fn golden_the_key_rpcs_have_their_released_formats() {
         let schema = || {
             let schema = rpcs!(
                 WireSchema::default(),

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_of_messages_are_those_that_other_hosts_know() {
+    fn golden_forms_of_messages_are_those_that_other_hosts_know() {
         WireSchema::default()
             .example(&config())
             .with::<Message>()

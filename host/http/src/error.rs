@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn the_document_for_callers_lists_every_code_as_it_is() {
+    fn golden_the_document_for_callers_lists_every_code_as_it_is() {
         let rows = include_str!("../../../docs/reference/http.md")
             .lines()
             .filter(|line| line.starts_with("| `"));

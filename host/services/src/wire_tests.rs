@@ -36,7 +36,7 @@ async fn check(topic: Topic, (golden, enums): (&str, [&str; 2]), schema: fn() ->
 }
 
 #[tokio::test]
-async fn the_service_rpcs_have_their_released_formats() {
+async fn golden_the_service_rpcs_have_their_released_formats() {
     let schema = || {
         let enums = query::with_enums(WireSchema::default())
             .with::<Way>()
@@ -110,14 +110,14 @@ fn the_api_structs_in_responses_leave_out_no_field() {
 }
 
 #[test]
-fn the_response_to_a_restart_has_its_released_format() {
+fn golden_the_response_to_a_restart_has_its_released_format() {
     let encoded = |response: <restart::Restart as Rpc>::Response| encode(&response);
     assert_eq!(encoded(Ok(("/g".to_owned(), true))), b"\x00\x02/g\x01"[..]);
     assert_eq!(encoded(Err("no".to_owned())), b"\x01\x02no"[..]);
 }
 
 #[tokio::test]
-async fn the_tape_rpcs_have_their_released_formats() {
+async fn golden_the_tape_rpcs_have_their_released_formats() {
     let schema = || {
         let schema = rpcs!(
             WireSchema::default(),

@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn the_revision_rpcs_have_their_released_formats() {
+    fn golden_the_revision_rpcs_have_their_released_formats() {
         let schema = || {
             rpcs!(
                 WireSchema::default(),

@@ -1,7 +1,7 @@
 //! Compares the schemas of peer messages with golden files. An accidental change would split a cluster during a
 //! rolling upgrade.
 //!
-//! `GRANARY_WRITE_GOLDEN=1 cargo xtask test formats forms` updates the files; review the diff. A new RPC only adds lines.
+//! `GRANARY_WRITE_GOLDEN=1 cargo xtask test golden_` updates the files; review the diff. A new RPC only adds lines.
 //! Any other change needs a new `WireVersion`, and a translation for hosts of the previous version.
 
 mod rpcs;

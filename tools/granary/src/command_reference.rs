@@ -187,7 +187,7 @@ fn escape(text: &str) -> String {
 }
 
 #[test]
-fn the_committed_page_is_current() {
+fn golden_the_committed_page_is_current() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(PAGE);
     let generated = page();
     if fs::read_to_string(path).unwrap() != generated {

@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_of_calls_are_those_that_other_hosts_know() {
+    fn golden_forms_of_calls_are_those_that_other_hosts_know() {
         WireSchema::default()
             .with::<GrainRequest<SentEnvelope>>()
             .with::<SentWork>()

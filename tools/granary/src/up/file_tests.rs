@@ -127,7 +127,7 @@ fn the_sample_changes_nothing_as_shipped() {
 }
 
 #[test]
-fn the_sample_has_every_setting_with_its_default() {
+fn golden_the_sample_has_every_setting_with_its_default() {
     let is_setting = |line: &&str| line.starts_with(char::is_lowercase);
     let lines = SAMPLE
         .lines()

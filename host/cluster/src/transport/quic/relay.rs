@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn link_messages_keep_their_encoding() {
+    fn golden_link_messages_keep_their_encoding() {
         WireSchema::default().with::<LinkMessage>().check("links");
     }
 

@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forms_of_the_secret_exchange_are_those_that_other_hosts_know() {
+    fn golden_forms_of_the_secret_exchange_are_those_that_other_hosts_know() {
         WireSchema::default()
             .with::<SocketAddr>()
             .with::<Answer>()
