@@ -5,35 +5,21 @@ use std::time::Instant;
 use crate::test::TOGETHER;
 use crate::work::{all, in_words, run_quietly};
 use crate::workspace::{GUEST_TARGET, Workspace};
-use crate::{counts, features, guests, lint, plugin, tidy};
+use crate::{counts, guests, lint, plugin, quick};
 
 /// The packages that [`TOGETHER`] leaves out.
 const SEPARATE: [&str; 3] = ["--profile=tools", "--package=granary-sim", "--package=bindings"];
 
-/// Runs the checks that compile nothing and, if they pass, the others. Each stage reports all of its failures.
+/// Runs the checks that take seconds and, if they pass, the others. Each stage reports all of its failures.
 pub(crate) fn run() -> Result<(), String> {
     let started = Instant::now();
     let workspace = &Workspace::find()?;
-    let bindings = [
-        "run",
-        "--profile=tools",
-        "--locked",
-        "--package=bindings",
-        "--",
-        "--check",
-    ];
-    all([
-        run_quietly("format", &mut workspace.cargo(&["fmt", "--all", "--check"])),
-        tidy::run(),
-        features::check(workspace),
-        lint::run(false),
-    ])?;
+    all([quick::sources(workspace), lint::run(false)])?;
     all([
         deny(workspace),
         lint_rust(workspace, "workspace", &TOGETHER),
         lint_rust(workspace, "simulator and bindings generator", &SEPARATE),
         lint_guests(workspace),
-        run_quietly("bindings", &mut workspace.cargo(&bindings)),
         counts::run(false),
     ])?;
     println!("  all checks passed in {}", in_words(started.elapsed()));

@@ -1,15 +1,21 @@
-//! `cargo demo`: shows Granary's purpose in a minute: call a grain, kill the host, lose nothing.
+//! `cargo demo`: shows Granary's purpose: call a grain, kill the host, lose nothing.
 //!
 //! **Not here:** anything a user couldn't do by hand; each step is shown as the command that does it.
 
 mod burst;
 
 use std::path::Path;
+use std::time::Instant;
 
 use crate::host::{self, DataFolder, Host};
-use crate::http;
 use crate::work::in_words;
 use crate::workspace::Workspace;
+use crate::{guests, http};
+
+/// See "Build times" in docs/performance.md.
+const FIRST_BUILD_CPU_MINUTES: usize = 20;
+/// The host's crates form a chain, so more cores than this are mostly idle.
+const USEFUL_CORES: usize = 4;
 
 /// Shows the demo; with `once` it ends after the last step, otherwise it serves until Ctrl-C.
 pub(crate) fn run(once: bool) -> Result<(), String> {
@@ -33,9 +39,16 @@ pub(crate) fn run(once: bool) -> Result<(), String> {
 fn build(workspace: &Workspace) -> Result<(), String> {
     headline("Build");
     if !workspace.granary().exists() {
-        println!("  The first build compiles wasmtime and takes several minutes. Later builds take seconds.");
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let minutes = FIRST_BUILD_CPU_MINUTES.div_ceil(cores.min(USEFUL_CORES));
+        println!("  The first build compiles wasmtime, and takes about {minutes} minutes on {cores} cores of 2 GHz.");
+        println!("  Later runs take seconds.");
     }
-    host::build(workspace)
+    let started = Instant::now();
+    guests::build_one(workspace, "counter")?;
+    host::build_alone(workspace)?;
+    println!("  built in {}", in_words(started.elapsed()));
+    Ok(())
 }
 
 fn start_first(workspace: &Workspace, data: &Path, once: bool) -> Result<Host, String> {

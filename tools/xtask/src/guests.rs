@@ -33,12 +33,21 @@ pub(crate) fn build(workspace: &Workspace) -> Result<(), String> {
         .try_for_each(|caller| build_together(workspace, &[caller], GUEST_TARGET, &directory))
 }
 
+/// Builds one guest that calls no other.
+pub(crate) fn build_one(workspace: &Workspace, name: &str) -> Result<(), String> {
+    build_named(workspace, name, GUEST_TARGET)
+}
+
 /// Builds the one guest that the tests also deploy as a component.
 pub(crate) fn build_component(workspace: &Workspace) -> Result<(), String> {
-    add_target(COMPONENT_TARGET)?;
+    build_named(workspace, "system", COMPONENT_TARGET)
+}
+
+fn build_named(workspace: &Workspace, name: &str, target: &str) -> Result<(), String> {
+    add_target(target)?;
     let mut guests = workspace.guests();
-    guests.retain(|guest| guest.name == "system");
-    build_together(workspace, &guests, COMPONENT_TARGET, &workspace.target)
+    guests.retain(|guest| guest.name == name);
+    build_together(workspace, &guests, target, &workspace.target)
 }
 
 fn build_together(

@@ -128,6 +128,11 @@ impl Drop for Host {
 /// Builds the guests and the host.
 pub(crate) fn build(workspace: &Workspace) -> Result<(), String> {
     guests::build(workspace)?;
+    build_alone(workspace)
+}
+
+/// Builds the host without the guests.
+pub(crate) fn build_alone(workspace: &Workspace) -> Result<(), String> {
     run_quietly(
         "host",
         &mut workspace.cargo(&["build", "--locked", "--package", "granary"]),

@@ -24,12 +24,16 @@ mod openapi;
 mod package;
 mod pgo;
 mod plugin;
+mod quick;
 mod simulate;
 mod soak;
 mod test;
 mod tidy;
 mod work;
 mod workspace;
+#[path = "../../../tests/src/xz.rs"]
+#[allow(unreachable_pub, reason = "the tests' library exports it")]
+mod xz;
 
 use std::process::ExitCode;
 
@@ -37,7 +41,9 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   demo [--once]   start a host, call a counter, kill -9 the host and verify the state (alias: `cargo demo`)
-  test [NAME]...  run all tests, or those whose name contains NAME: -p PACKAGE, --test BINARY, --jobs N
+  test            run the tests that need only Rust and a C compiler; --left-out runs the others, and --all both
+  test NAME...    run the tests whose name contains NAME: -p PACKAGE, --test BINARY, --jobs N
+  quick           run the check before a commit: format, tidy, import cycles, goldens, generated references
   test-shipped    run the `faults` and `cluster` tests against the `dist` binary
   guests          build the example and test guests for wasm32-wasip1
   check           run the pre-merge checks: format, tidy, lint, licences, clippy, rustdoc, bindings, counts
@@ -50,13 +56,13 @@ usage: cargo xtask COMMAND
   openapi         test the OpenAPI document against a live host: --seconds N, --planted
   dashboard       test the dashboard in Chromium: --times N, --screenshots DIR
   browser         test the examples in Chromium while a host is killed: --screenshots DIR
-  package         build the release packages into target/package: --cross, --binary FILE, --out DIR, --test
+  package         build the release packages into target/package: --cross, --npm, --binary FILE, --out DIR, --test
   pgo             build target/pgo/granary with profile-guided optimization; needs llvm-profdata
   bench [ARGS]    run the benchmarks: --quick, --only CASE, --peers
 ";
 
 fn main() -> ExitCode {
-    if let Some(code) = fuzz::around_rustc() {
+    if let Some(code) = fuzz::around_rustc().or_else(test::around_test) {
         return code;
     }
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -67,6 +73,7 @@ fn main() -> ExitCode {
         ["test", rest @ ..] => test::run(rest),
         ["test-shipped"] => soak::test_shipped(),
         ["guests"] => guests::run(),
+        ["quick"] => quick::run(),
         ["check"] => check::run(),
         ["lint"] => lint::run(false),
         ["lint", "--fix"] => lint::run(true),

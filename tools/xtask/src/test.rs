@@ -2,22 +2,28 @@
 //!
 //! Timeouts and scheduling are in `.config/nextest.toml`.
 
+mod costs;
 mod machine_code;
 mod report;
 mod run;
+mod runner;
 mod selection;
+mod suites;
 
 use std::process::Command;
 
 use self::report::Report;
 use self::run::{Mode, Run};
+pub(crate) use self::runner::around_test;
 use self::selection::Build;
 pub(crate) use self::selection::{ANCHOR, Selection, TOGETHER};
+use self::suites::LeftOut;
 use crate::work::{Failed, run_for_output, run_quietly};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, printed};
 use crate::{guests, host};
 
-const USAGE: &str = "usage: cargo xtask test [-p PACKAGE]... [--test BINARY]... [--jobs N] [--shipped] [NAME]...";
+const USAGE: &str = "usage: cargo xtask test [--all | --left-out] [-p PACKAGE]... [--test BINARY]... [--jobs N] \
+                     [--shipped] [NAME]...";
 
 /// The variable that makes the tests' hosts use PostgreSQL.
 pub(crate) const STORAGE: &str = "GRANARY_TEST_STORAGE";
@@ -26,18 +32,63 @@ pub(crate) const STORAGE: &str = "GRANARY_TEST_STORAGE";
 #[derive(Debug, Default)]
 pub(crate) struct Options {
     pub(crate) selection: Selection,
+    suites: Suites,
     /// The number of concurrent tests. By default two more than there are CPUs.
     pub(crate) jobs: Option<usize>,
     /// Whether the tests start the `dist` binary instead of the `dev` one.
     pub(crate) is_shipped: bool,
 }
 
+/// Whether a run has the tests that need outside programs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Suites {
+    /// None of them: the default without a filter.
+    #[default]
+    RustOnly,
+    /// Only those that the last `RustOnly` run has left out.
+    LeftOut,
+    All,
+}
+
 /// Builds and runs the tests that the command line selects.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     let (workspace, options) = (&Workspace::find()?, &parse(args)?);
-    let mut report = Report::default();
+    if options.suites == Suites::RustOnly {
+        LeftOut::forget(workspace)?;
+    }
+    let report = execute(workspace, options)?;
+    let file = workspace.target.join("test-costs.tsv");
+    std::fs::write(&file, report.costs.table()).map_err(|error| format!("{}: {error}", file.display()))?;
+    print!(
+        "{}",
+        report
+            .costs
+            .summary(if options.selection.is_everything() { 20 } else { 4 })
+    );
+    println!("{} has the times of every test", workspace.shorten(&file));
+    let result = report.finish();
+    if options.suites == Suites::RustOnly {
+        report.left_out.save(workspace)?;
+        print!("{}", report.left_out.summary());
+    }
+    result
+}
+
+/// Runs the tests whose name contains `name`, and prints only their result.
+pub(crate) fn run_named(workspace: &Workspace, name: &str) -> Result<(), String> {
+    execute(workspace, &parse(&[name])?)?.finish()
+}
+
+fn execute(workspace: &Workspace, options: &Options) -> Result<Report, String> {
+    let mut builds = options.selection.builds(workspace)?;
+    // The names select tests but not packages, or cargo would resolve other features and compile again.
+    let mut names = options.selection.names.clone();
+    if options.suites == Suites::LeftOut {
+        names = LeftOut::recorded(workspace)?;
+        builds.retain(|build| build.starts_hosts);
+    }
     let mut runs = Vec::new();
-    for build in options.selection.builds(workspace)? {
+    for build in builds {
         let mode = if std::env::var_os(STORAGE).is_some() {
             Mode::Postgres
         } else if std::env::var_os("GRANARY_SOAK").is_some() {
@@ -48,13 +99,16 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
         } else {
             Mode::Default
         };
-        runs.push(prepare(workspace, &build, options, mode)?);
+        let mut run = prepare(workspace, &build, options, mode)?;
+        run.nextest.args(&names);
+        runs.push(run);
     }
     let background = runs.pop_if(|run| run.mode == Mode::Background);
     std::thread::scope(|scope| {
+        let mut report = Report::default();
         let background = background.map(|run| scope.spawn(|| run.finish(workspace)));
         let mut doctests = None;
-        if options.selection.is_everything() {
+        if options.selection.is_everything() && options.suites != Suites::LeftOut {
             // Built first, or the doctests could hold cargo's lock at their low priority while this build waits for it.
             runs.iter().try_for_each(|run| run.build(workspace))?;
             doctests = Some(scope.spawn(|| run_doctests(workspace)));
@@ -68,10 +122,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
         if let Some(background) = background {
             report.add_junit(&background.join().expect("a run does not panic")?);
         }
-        if options.selection.is_everything() {
-            print!("{}", report.times());
-        }
-        report.finish()
+        Ok(report)
     })
 }
 
@@ -94,6 +145,11 @@ fn prepare(workspace: &Workspace, build: &Build, options: &Options, mode: Mode) 
     let mut run = Run::new(workspace, build, mode)?;
     if build.starts_hosts {
         provide_binaries(workspace, &mut run.nextest)?;
+        if options.suites == Suites::RustOnly {
+            run.nextest.env(suites::RUST_ONLY, suites::stubs(workspace)?);
+        } else if options.selection.is_everything() {
+            build_engine(workspace)?;
+        }
         if options.is_shipped {
             host::build_shipped(workspace)?;
             run.nextest.env("GRANARY_BIN", workspace.shipped());
@@ -101,10 +157,18 @@ fn prepare(workspace: &Workspace, build: &Build, options: &Options, mode: Mode) 
     }
     // A background run gets a small share of the CPU. Concurrent tests would divide it while all their timeouts run.
     let jobs = if mode == Mode::Background { 1 } else { options.jobs() };
-    run.nextest
-        .arg(format!("--test-threads={jobs}"))
-        .args(&options.selection.names);
+    run.nextest.arg(format!("--test-threads={jobs}"));
     Ok(run)
+}
+
+/// Builds the TypeScript SDK's engine, whose first build would take most of a test's time limit.
+pub(crate) fn build_engine(workspace: &Workspace) -> Result<(), String> {
+    // Without Node.js, its tests report themselves as skipped.
+    if printed("node", Command::new("node").arg("--version")).is_err() {
+        return Ok(());
+    }
+    let script = workspace.root.join("guest-sdk/typescript/engine/build.mjs");
+    run_quietly("the JavaScript engine", Command::new("node").arg(script))
 }
 
 fn provide_binaries(workspace: &Workspace, nextest: &mut Command) -> Result<(), String> {
@@ -130,10 +194,19 @@ fn parse(args: &[&str]) -> Result<Options, String> {
                 let jobs = value()?.parse().ok().filter(|jobs| *jobs > 0);
                 options.jobs = Some(jobs.ok_or("--jobs needs a number above 0")?);
             }
+            "--all" => options.suites = Suites::All,
+            "--left-out" => options.suites = Suites::LeftOut,
             "--shipped" => options.is_shipped = true,
             flag if flag.starts_with('-') => return Err(format!("unknown flag `{flag}`\n{USAGE}")),
             name => options.selection.names.push(name.to_owned()),
         }
+    }
+    if options.suites == Suites::LeftOut && !options.selection.is_everything() {
+        return Err(format!("--left-out takes no filter\n{USAGE}"));
+    }
+    if options.suites == Suites::RustOnly && (!options.selection.is_everything() || std::env::var_os(STORAGE).is_some())
+    {
+        options.suites = Suites::All;
     }
     Ok(options)
 }
@@ -157,6 +230,16 @@ mod tests {
         assert_eq!(options.jobs(), 3);
         assert_eq!(options.selection.names, ["deaths", "log::"]);
         assert!(parse(&[]).unwrap().selection.is_everything());
+    }
+
+    #[test]
+    fn a_filter_may_select_tests_of_any_suite() {
+        assert_eq!(parse(&["typescript::"]).unwrap().suites, Suites::All);
+        assert!(
+            parse(&["--left-out", "typescript::"])
+                .unwrap_err()
+                .contains("no filter")
+        );
     }
 
     #[test]

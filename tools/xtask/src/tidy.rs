@@ -9,6 +9,7 @@ mod code;
 mod documents;
 mod files;
 mod manifests;
+mod targets;
 mod unsafety;
 mod versions;
 
@@ -42,11 +43,16 @@ struct Source {
 /// Checks all rules, prints hints, and fails when a rule is broken.
 pub(crate) fn run() -> Result<(), String> {
     let workspace = Workspace::find()?;
-    let sources = read_sources(&workspace.root)?;
-    for hint in files::hints(&sources) {
+    for hint in files::hints(&read_sources(&workspace.root)?) {
         println!("  hint: {}: {}", hint.place, hint.message);
     }
-    let findings = findings(&workspace, &sources)?;
+    check(&workspace)
+}
+
+/// Fails when a rule is broken.
+pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
+    let sources = read_sources(&workspace.root)?;
+    let findings = findings(workspace, &sources)?;
     if findings.is_empty() {
         println!("  ✓ tidy  {} files", sources.len());
         return Ok(());
@@ -66,6 +72,7 @@ fn findings(workspace: &Workspace, sources: &[Source]) -> Result<Vec<Finding>, S
     findings.extend(documents::check(&workspace.root, sources)?);
     findings.extend(unsafety::check(sources));
     findings.extend(manifests::check(workspace)?);
+    findings.extend(targets::check(workspace, sources));
     findings.extend(versions::check(workspace)?);
     Ok(findings)
 }

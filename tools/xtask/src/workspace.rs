@@ -33,6 +33,21 @@ pub(crate) struct Package {
     pub(crate) dependencies: Vec<String>,
     /// The cargo flags that select its targets with tests, such as `--lib` and `--test=cluster`.
     pub(crate) test_targets: Vec<String>,
+    /// Its library and binaries.
+    pub(crate) targets: Vec<Target>,
+}
+
+/// A library or a binary.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(crate) name: String,
+    /// Its root source file.
+    pub(crate) root: PathBuf,
+    /// Whether rustdoc can test it, which it cannot for a binary or a bare `cdylib`.
+    pub(crate) is_library: bool,
+    /// The manifest's settings of these names.
+    pub(crate) test: bool,
+    pub(crate) doctest: bool,
 }
 
 impl Workspace {
@@ -151,7 +166,21 @@ fn package(value: &Value) -> Package {
         is_guest: is_cdylib && dependencies.iter().any(|name| name == "granary-sdk"),
         dependencies,
         test_targets: targets.into_iter().flatten().filter_map(test_flag).collect(),
+        targets: targets.into_iter().flatten().filter_map(target).collect(),
     }
+}
+
+fn target(value: &Value) -> Option<Target> {
+    let kinds: Vec<&str> = value["kind"].as_array()?.iter().map(text).collect();
+    let is_library = kinds.iter().any(|kind| ["lib", "rlib", "proc-macro"].contains(kind));
+    (is_library || kinds == ["bin"] || kinds == ["cdylib"]).then(|| Target {
+        name: text(&value["name"]).to_owned(),
+        // A path that leads out of the package must not seem to be within it.
+        root: Path::new(text(&value["src_path"])).canonicalize().unwrap_or_default(),
+        is_library,
+        test: value["test"] == true,
+        doctest: value["doctest"] == true,
+    })
 }
 
 fn test_flag(target: &Value) -> Option<String> {

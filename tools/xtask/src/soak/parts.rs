@@ -157,7 +157,7 @@ fn suites(options: &Options) -> Vec<Part> {
     for (name, storage) in [("postgres-direct", "postgres"), ("postgres-pgbouncer", "pgbouncer")] {
         let summary = format!("the `end_to_end` and `cluster` tests with {}={storage}", test::STORAGE);
         parts.push(Part::new(name, &summary, tools::TESTS, move |session| {
-            survey::build_engine(session.workspace)?;
+            test::build_engine(session.workspace)?;
             let variables = [(test::STORAGE, storage.to_owned())];
             session.xtask(&variables, "test --test end_to_end --test cluster");
             Ok(())

@@ -6,15 +6,13 @@
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::process::Command;
 
 use super::runner::{Session, Variable};
-use crate::work::run_quietly;
-use crate::workspace::Workspace;
+use crate::test;
 
 /// `filter` has arguments of `cargo xtask test`. `durations` apply only to the tests that run alone.
 pub(super) fn run(session: &mut Session<'_>, filter: &str, durations: &[Variable]) -> Result<(), String> {
-    build_engine(session.workspace)?;
+    test::build_engine(session.workspace)?;
     let registry = session.workspace.target.join("soak/survey");
     let at_registry = |error: io::Error| format!("{}: {error}", registry.display());
     if registry.exists() {
@@ -28,7 +26,7 @@ pub(super) fn run(session: &mut Session<'_>, filter: &str, durations: &[Variable
         ("NEXTEST_SUCCESS_OUTPUT", "never".to_owned()),
         ("NEXTEST_STATUS_LEVEL", "slow".to_owned()),
     ];
-    session.xtask(&variables, &format!("test {filter}"));
+    session.xtask(&variables, &format!("test --all {filter}"));
 
     let binaries = entries(&registry).map_err(at_registry)?;
     if binaries.is_empty() && filter.is_empty() {
@@ -50,12 +48,6 @@ pub(super) fn run(session: &mut Session<'_>, filter: &str, durations: &[Variable
 /// The variable that turns soak sizes and measurements on.
 pub(super) fn soak_size() -> Variable {
     ("GRANARY_SOAK", "1".to_owned())
-}
-
-/// Builds the TypeScript SDK's engine, whose first build would take most of a test's time limit.
-pub(super) fn build_engine(workspace: &Workspace) -> Result<(), String> {
-    let script = workspace.root.join("guest-sdk/typescript/engine/build.mjs");
-    run_quietly("the JavaScript engine", Command::new("node").arg(script))
 }
 
 /// The flags that select a nextest binary ID: `PACKAGE`, `PACKAGE::TEST` or `PACKAGE::bin/NAME`, with `+` for the slash.

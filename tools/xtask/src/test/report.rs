@@ -3,41 +3,48 @@
 //! A test that lacks an external tool prints `skipped: NAME wants TOOL` and succeeds. nextest has no notion of skipping
 //! at run time, so such tests are found in its JUnit report.
 
-use std::collections::BTreeMap;
-
+use super::costs::{Cost, Costs};
+use super::runner::CPU_LINE;
+use super::suites::LeftOut;
 use crate::work::Failed;
-
-/// How many tests and binaries [`Report::times`] lists.
-const SLOWEST_TESTS: usize = 25;
-const SLOWEST_BINARIES: usize = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Report {
     passed: usize,
     failed: usize,
     skipped: Vec<String>,
-    timed: Vec<Timed>,
-}
-
-#[derive(Debug)]
-struct Timed {
-    binary: String,
-    name: String,
-    seconds: f64,
+    pub(super) left_out: LeftOut,
+    pub(super) costs: Costs,
 }
 
 impl Report {
     pub(super) fn add_junit(&mut self, xml: &str) {
         // Test output is escaped, so every `<` starts a tag.
         for case in xml.split("<testcase ").skip(1) {
-            self.timed.extend(Timed::read(case));
+            let line = |start: &str| {
+                case.split(['\n', '<', '>'])
+                    .rev()
+                    .find_map(|line| line.strip_prefix(start))
+            };
+            let name = attribute(case, "name").unwrap_or_default().to_owned();
+            let left_out = line("left out: ").map(|program| (name.clone(), program.to_owned()));
             if case.contains("<failure") || case.contains("<error") {
                 self.failed += 1;
-            } else if let Some(line) = case.split(['\n', '<', '>']).find(|line| line.starts_with("skipped: ")) {
-                self.skipped.push(line.replace("&gt;", ">").replace("&apos;", "'"));
-            } else {
+            } else if let Some(reason) = line("skipped: ") {
+                let reason = reason.replace("&gt;", ">").replace("&apos;", "'");
+                self.skipped.push(format!("skipped: {reason}"));
+            } else if left_out.is_none() {
                 self.passed += 1;
             }
+            self.left_out.0.extend(left_out);
+            self.costs.add(Cost {
+                binary: attribute(case, "classname").unwrap_or_default().to_owned(),
+                name,
+                cpu_s: line(CPU_LINE).and_then(|seconds| seconds.parse().ok()),
+                elapsed_s: attribute(case, "time")
+                    .and_then(|seconds| seconds.parse().ok())
+                    .unwrap_or_default(),
+            });
         }
     }
 
@@ -53,21 +60,6 @@ impl Report {
                 self.failed += 1;
             }
         }
-    }
-
-    /// Lists where the wall time went. Tests run concurrently, so the sums exceed the time of the run.
-    pub(super) fn times(&self) -> String {
-        let mut binaries: BTreeMap<String, f64> = BTreeMap::new();
-        for test in &self.timed {
-            *binaries.entry(test.binary.clone()).or_default() += test.seconds;
-        }
-        let tests = self.timed.iter();
-        let tests = tests.map(|test| (format!("{} {}", test.binary, test.name), test.seconds));
-        format!(
-            "slowest test binaries, summed over their tests:\n{}slowest tests:\n{}",
-            slowest(binaries.into_iter().collect(), SLOWEST_BINARIES),
-            slowest(tests.collect(), SLOWEST_TESTS)
-        )
     }
 
     /// Prints the summary. Fails if a test failed or none ran.
@@ -87,26 +79,11 @@ impl Report {
     }
 }
 
-impl Timed {
-    /// Reads the attributes that follow `<testcase `.
-    fn read(case: &str) -> Option<Timed> {
-        let (tag, _) = case.split_once('>')?;
-        let tag = format!(" {tag}");
-        let attribute = |name: &str| Some(tag.split_once(&format!(" {name}=\""))?.1.split_once('"')?.0);
-        Some(Timed {
-            binary: attribute("classname")?.to_owned(),
-            name: attribute("name")?.to_owned(),
-            seconds: attribute("time")?.parse().ok()?,
-        })
-    }
-}
-
-fn slowest(mut times: Vec<(String, f64)>, count: usize) -> String {
-    times.sort_by(|a, b| b.1.total_cmp(&a.1));
-    let lines = times.iter().take(count);
-    lines
-        .map(|(name, seconds)| format!("{seconds:8.1} s  {name}\n"))
-        .collect()
+/// One of the attributes that follow `<testcase `.
+fn attribute<'a>(case: &'a str, name: &str) -> Option<&'a str> {
+    let mut parts = case.split_once('>')?.0.split('"');
+    parts.find(|part| part.trim().strip_suffix('=') == Some(name))?;
+    parts.next()
 }
 
 #[cfg(test)]
@@ -128,15 +105,34 @@ mod tests {
     }
 
     #[test]
-    fn times_are_listed_slowest_first() {
+    fn a_test_that_is_left_out_is_recorded_and_has_not_passed() {
         let mut report = Report::default();
         report.add_junit(
-            r#"<testcase name="a" classname="x" timestamp="2026-01-01T00:00:00Z" time="1.5"></testcase>
-            <testcase name="b" classname="y" time="2.0"/><testcase name="c" classname="x" time="1.0"/>"#,
+            "<testcase name=\"a\"><system-out>\nleft out: node\n</system-out></testcase>\
+             <testcase name=\"b\"><failure/><system-out>\nleft out: initdb\n</system-out></testcase>",
         );
-        let times = report.times();
-        let lines: Vec<&str> = times.lines().map(str::trim).collect();
-        assert_eq!(lines[1..3], ["2.5 s  x", "2.0 s  y"]);
-        assert_eq!(lines[4..], ["2.0 s  y b", "1.5 s  x a", "1.0 s  x c"]);
+        assert_eq!((report.passed, report.failed), (0, 1));
+        assert_eq!(Vec::from_iter(report.left_out.0.keys()), ["a", "b"]);
+    }
+
+    #[test]
+    fn costs_are_recorded_and_the_highest_are_listed() {
+        let mut report = Report::default();
+        report.add_junit(
+            r#"<testcase name="a" classname="x" time="1.5"><system-err>CPU seconds: 3.00</system-err></testcase>
+            <testcase name="b" classname="y" time="9.0"><failure type="test timeout"/></testcase>
+            <testcase name="c" classname="x" time="1.0"><system-err>CPU seconds: 4.00</system-err></testcase>"#,
+        );
+        let table = report.costs.table();
+        assert!(
+            table.ends_with("3.00\t1.50\tx\ta\n\t9.00\ty\tb\n4.00\t1.00\tx\tc\n"),
+            "{table}"
+        );
+        let summary = report.costs.summary(2);
+        let rows = summary.lines().filter(|line| !line.contains("CPU s"));
+        let rows: Vec<String> = rows
+            .map(|line| Vec::from_iter(line.split_whitespace()).join(" "))
+            .collect();
+        assert_eq!(rows, ["7.0 11.5 all", "4.0 1.0 x c", "3.0 1.5 x a", "0.0 9.0 y b"]);
     }
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 
+use super::runner;
 use super::selection::Build;
 use crate::plugin;
 use crate::work::run_quietly;
@@ -53,6 +54,7 @@ impl Run {
         }
         nextest
             .args(["run", "--locked", "--no-tests=pass", "--profile", mode.profile()])
+            .arg(runner::flag()?)
             .args(&build.args);
         let selected = build.args.clone();
         Ok(Run {
