@@ -313,6 +313,9 @@ fn dev_builds_all_types_at_once_and_deploy_reuses_its_dependencies() {
     assert_eq!(client.call("market-stock/tea/free", "[]").integer(), 3);
     drop(dev);
 
+    let modules = target().join("wasm32-wasip1/release/market.types");
+    fs::create_dir_all(&modules).unwrap();
+    fs::write(modules.join("removed.wasm"), "").unwrap();
     let host = Host::start();
     let deployed = granary_in(&market, &host, &["deploy"], &[("CARGO_TARGET_DIR", &target())]);
     assert_eq!(deployed.ok().matches("revision 1 deployed").count(), 3);
@@ -322,6 +325,10 @@ fn dev_builds_all_types_at_once_and_deploy_reuses_its_dependencies() {
         .filter_map(|line| line.trim().strip_prefix("Compiling "));
     let names: Vec<&str> = crates.filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(names, ["market"; 3], "{deployed:?}");
+    assert!(!modules.join("removed.wasm").exists());
+    let [of_dev, of_deploy] =
+        [modules.with_extension("dev"), modules].map(|it| fs::read(it.join("tariff.wasm")).unwrap());
+    assert!(of_deploy.len() < of_dev.len(), "each has its own directory");
 }
 
 const LOGIN: &str = r#"

@@ -22,13 +22,13 @@ fn released_effects_survive_in_a_directory_a_backup_an_archive_and_a_database() 
         std::fs::rename(path("data"), host.data()).unwrap();
         host.take_machine_code();
         host.start_again();
-        effects::check(&host);
+        effects::check(&host, &release);
         check_typescript(&mut host);
 
         let backup = restore(&path("backup"), &host);
-        effects::check(&backup);
+        effects::check(&backup, &release);
         check_import(&backup, &path("export.jsonl"));
-        effects::check(&restore(&path("archive"), &host));
+        effects::check(&restore(&path("archive"), &host), &release);
 
         if let Some(server) = &server {
             let database = server.create();
@@ -36,7 +36,7 @@ fn released_effects_survive_in_a_directory_a_backup_an_archive_and_a_database() 
             let mut on_postgres = Host::prepared(&["--storage", &server.url(&database)]);
             on_postgres.take_machine_code_of(&host);
             on_postgres.start_again();
-            effects::check(&on_postgres);
+            effects::check(&on_postgres, &release);
         }
         check_open_orders(&host);
     }
@@ -54,7 +54,7 @@ fn check_typescript(host: &mut Host) {
     assert_eq!(releases::get(host, "/v1/grains/script/a/get"), 42);
 }
 
-/// The release's orders have no task, and must finish when today's example is deployed over them.
+/// The release's open orders must finish when today's example is deployed over them.
 fn check_open_orders(host: &Host) {
     let server = WebServer::start(|_, _| (402, Vec::new()));
     server.allow(host, "checkout-order");

@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use super::{get, keyed_call, send};
+use super::{Release, get, keyed_call, send};
 use crate::{Host, Request, cli, courier, wait};
 
 /// The guests that [`fill`] expects to be deployed.
@@ -16,7 +16,7 @@ const NEVER_S: u64 = 100 * 365 * 86_400;
 const SOON_S: u64 = 20;
 const PAYMENTS: &str = "https://payments.example";
 
-/// Creates configuration, a schedule, a cached reply, a dead letter and two pending messages.
+/// Creates configuration, an order that will expire, a cached reply, a dead letter and two pending messages.
 pub fn fill(host: &Host) {
     let hold = NEVER_S.to_string();
     cli::granary(host, &["config", "set", "checkout-order", "hold-seconds", &hold]).ok();
@@ -40,7 +40,7 @@ pub fn assert_still_pending(host: &Host) {
 }
 
 /// Checks everything that [`fill`] stored, and that the release's modules still send messages and read configuration.
-pub fn check(host: &Host) {
+pub fn check(host: &Host, release: &Release) {
     wait::until_equal("the overdue message is delivered", 5, || available(host, "soon"));
     assert_eq!(effects(host, "checkout-stock/later")["message_count"], 1);
     assert_eq!(available(host, "later"), 0);
@@ -60,6 +60,13 @@ pub fn check(host: &Host) {
     place_order(host, "2", 1);
     assert_eq!(available(host, "tea"), 6);
     for order in ["checkout-order/1", "checkout-order/2"] {
+        // Since 0.4.0 an order waits for its expiry in a task.
+        if release.0 != "b32cbec" {
+            let tasks = get(host, &format!("/v1/tasks/{order}"))["tasks"].take();
+            assert_eq!(tasks.as_array().unwrap().len(), 1, "{tasks}");
+            assert_eq!([&tasks[0]["method"], &tasks[0]["state"]], ["fulfil", "waiting"]);
+            continue;
+        }
         let schedules = effects(host, order)["schedules"].take();
         assert_eq!(schedules.as_array().unwrap().len(), 1, "{schedules}");
         assert_eq!(schedules[0]["name"], "expiry");

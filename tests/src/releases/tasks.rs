@@ -59,7 +59,7 @@ pub fn check(host: &Host) {
     keyed_call(host, "approval/trip/decide", "[true]", "decide").expect(200);
     assert_eq!(host.client().call("approval/trip/submit", "[9000]").value(), "Approved");
 
-    assert_eq!([SECRET, SECRET, "wrong"].map(|key| deliver(host, key)), [200, 200, 400]);
+    assert_eq!([SECRET, SECRET, "wrong"].map(|key| deliver(host, key)), [200, 200, 401]);
     assert_eq!(get(host, "/v1/grains/account/hooks/counts"), json!([0, 1]));
 }
 

@@ -151,8 +151,10 @@ fn modules_of_crate(guest: &Guest, package: &Package, aim: Aim) -> Result<Vec<Pa
         let what = format!("`{}` exports two types named `{kind}`: rename one", guest.name);
         return Err(Failure::Usage(what));
     }
-    // cargo writes each build to the same file, so the modules are copied to a directory beside it.
-    let folder = built.with_extension("types");
+    // cargo writes each build to the same file, so the modules are copied to a directory beside it. `granary dev` has its
+    // own, or a save would replace the modules that `granary build` has named.
+    let folder = built.with_extension(if aim == Aim::ShortBuild { "dev" } else { "types" });
+    remove_others(&folder, &kinds)?;
     let build = |kind: &String| {
         GrainType::new(kind).map_err(|error| Failure::Refused(format!("invalid grain type name `{kind}`: {error}")))?;
         let mut module = match crate_types::select(&first, kind) {
@@ -167,6 +169,23 @@ fn modules_of_crate(guest: &Guest, package: &Package, aim: Aim) -> Result<Vec<Pa
         Ok(file)
     };
     kinds.iter().map(build).collect()
+}
+
+/// Removes the modules of types that the crate no longer has, which `granary deploy DIR/*.wasm` would deploy.
+fn remove_others(directory: &Path, kinds: &[String]) -> Result<(), Failure> {
+    for file in fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+    {
+        let kind = file.file_name().and_then(|name| name.to_str()?.strip_suffix(".wasm"));
+        if kind.is_some_and(|kind| !kinds.iter().any(|known| known == kind)) {
+            let removed = fs::remove_file(&file);
+            removed.map_err(|error| Failure::Refused(format!("cannot remove {}: {error}", file.display())))?;
+        }
+    }
+    Ok(())
 }
 
 fn read(module: &Path) -> Result<Vec<u8>, Failure> {

@@ -203,6 +203,7 @@ impl Up {
             .map(tls::read_roots)
             .transpose()
             .map_err(usage)?;
+        config.wasm.shared_cache = script::machine_code_cache(&config.data);
         config.sampling = collector.as_ref().map(|collector| collector.sampling);
         let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         Ok(Settings {
@@ -219,7 +220,6 @@ impl Up {
     fn config(self, file: File) -> Result<HostConfig, String> {
         let data = self.data.or(file.data).unwrap_or("granary-data".into());
         let mut config = HostConfig::new(data);
-        config.wasm.shared_cache = script::machine_code_cache(&config.data);
         config.wasm.compiler.place = CompilerPlace::Child {
             // This very program, also when another has taken its place on the disk meanwhile.
             program: "/proc/self/exe".into(),

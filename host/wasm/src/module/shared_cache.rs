@@ -32,15 +32,17 @@ pub(crate) fn open_shared(directory: &Path) -> Option<Cache> {
 /// and would be left with directories that only root can write to.
 fn create_as_own(directory: &Path) -> io::Result<()> {
     let is_own = |found: &fs::Metadata| found.uid() == rustix::process::geteuid().as_raw();
-    let foreign = || io::Error::other("it belongs to another user");
+    let foreign = |path: &Path| Err(io::Error::other(format!("{} belongs to another user", path.display())));
     // In a sticky directory such as /tmp, nobody else can replace what this user creates.
-    let nearest = directory.ancestors().find_map(|path| fs::metadata(path).ok());
-    if nearest.is_some_and(|found| !is_own(&found) && found.mode() & STICKY == 0) {
-        return Err(foreign());
+    let nearest = directory
+        .ancestors()
+        .find_map(|path| Some((path, fs::metadata(path).ok()?)));
+    if let Some((path, _)) = nearest.filter(|(_, found)| !is_own(found) && found.mode() & STICKY == 0) {
+        return foreign(path);
     }
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     match is_own(&fs::metadata(directory)?) {
         true => Ok(()),
-        false => Err(foreign()),
+        false => foreign(directory),
     }
 }
