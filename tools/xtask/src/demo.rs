@@ -13,7 +13,7 @@ use crate::workspace::Workspace;
 use crate::{guests, http};
 
 /// See "Build times" in docs/performance.md.
-const FIRST_BUILD_CPU_MINUTES: usize = 20;
+const FIRST_BUILD_CPU_MINUTES: usize = 24;
 /// The host's crates form a chain, so more cores than this are mostly idle.
 const USEFUL_CORES: usize = 4;
 
