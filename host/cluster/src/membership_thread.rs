@@ -250,6 +250,7 @@ impl MembershipThread {
     fn port_closed(&mut self, host: HostId) {
         tracing::info!(%host, "a silent host's cluster port is closed, so its process has ended");
         self.step(Input::PortClosed(host));
+        // This host may have heard of the death without the suspicion.
         if self.machine.view().status(host) == Some(MemberStatus::Down) {
             self.transport.abandon(host);
         }
@@ -264,17 +265,21 @@ impl MembershipThread {
         }
     }
 
-    fn changed(&mut self, change: MemberChange) {
+    /// While this host `is_blocked`, it ignores responses and so suspects everybody.
+    fn changed(&mut self, change: MemberChange, is_blocked: bool) {
         let (host, address) = (change.now.host, change.now.address);
         tracing::info!(%host, %address, standing = ?change.now.status, "host status changed");
         *self.shared.view.lock().expect("no panic under this lock") = self.machine.view().clone();
         self.cluster_task.seen(change);
         if change.now.status.is_active() {
             self.note_peer(host, address);
+        } else if !is_blocked && change.was.is_some_and(|was| was.status == MemberStatus::Suspect) {
+            // It has responded to nobody, so its RPCs would only keep their callers from its successors.
+            self.transport.abandon(host);
         } else {
+            // A host that stops gracefully is also down, but still completes its RPCs.
             self.transport.declared_dead(host);
         }
-        // A host that stops gracefully is also down, but still completes its RPCs. Only a closed port ends those.
         let was_active = change.was.is_some_and(|was| was.status.is_active());
         if was_active && matches!(change.now.status, MemberStatus::Suspect | MemberStatus::Down) {
             self.transport.check_port(host);
@@ -320,7 +325,7 @@ impl MembershipThread {
                     let known = peers.chain([self.machine.identity().address]).collect();
                     self.seeds.dial(seed, known);
                 }
-                Output::Changed(change) => self.changed(change),
+                Output::Changed(change) => self.changed(change, is_blocked),
                 Output::Renewed { renewal } => {
                     tracing::warn!(renewal, "other hosts had declared this host dead");
                 }

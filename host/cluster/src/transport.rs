@@ -33,7 +33,7 @@ pub(crate) trait Transport: Send + Sync {
     /// Notes that `host` has been declared dead. RPCs that are waiting for a connection to it fail unsent.
     fn declared_dead(&self, _host: HostId) {}
 
-    /// Fails all RPCs to `host`, whose process has crashed.
+    /// Fails all RPCs to `host`, which will not respond to them.
     fn abandon(&self, _host: HostId) {}
 
     /// Finds out whether the process of a silent host is gone, which is told as an event.

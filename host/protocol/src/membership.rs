@@ -4,7 +4,7 @@
 //! responds to nobody is suspected, and everybody hears of the suspicion. Unless the member objects, it's called down
 //! (Das, Gupta, Motivala: "SWIM", 2002). foca does that part. This machine adds:
 //!
-//! - `Health`: a host that is in trouble itself gives others more time to object.
+//! - `Health`: a host that is in trouble itself, or has seen delays, gives others more time to object.
 //! - `Timers`: time in which this host didn't run isn't counted against anybody.
 //! - `Reconnect`: missing hosts are called until they are back, so every partition heals, one of two hosts included.
 //! - `anti_entropy`: comparing with a random member finds news that gossip has dropped, and suspects are told of the
@@ -94,6 +94,8 @@ pub struct Membership {
     reconnect: Reconnect,
     /// Host and number of the running probe, until its response arrives.
     probing: Option<(HostId, u8)>,
+    /// When that response is late.
+    probe_due: Time,
     /// From when on the next death may be passed on at once.
     alarm_at: Time,
     /// When to compare member lists next.
@@ -127,6 +129,7 @@ impl Membership {
             view: MembershipView::default(),
             reconnect: Reconnect::new(now),
             probing: None,
+            probe_due: now,
             alarm_at: now,
             anti_entropy_at: now.plus_nanos(settings.anti_entropy_nanos),
             leaving: None,
@@ -142,6 +145,7 @@ impl Membership {
         }
         if self.timers.notice_sleep(now, self.health) {
             self.health.worsen();
+            self.health.note_delay();
         }
         match input {
             Input::Wake => {}
@@ -243,6 +247,10 @@ impl Membership {
                 continue;
             }
             let ends_direct_probe = matches!(timer, Timer::SendIndirectProbe { .. });
+            if matches!(timer, Timer::PeriodicGossip(_)) {
+                // A suspect that has just become reachable again has little time left to object.
+                self.accuse(|host| self.timers.is_timing(host), out);
+            }
             let mut said = Said::default();
             // An error here is foca's note that a probe's timers came in another order than it likes; it goes on.
             let _ = self.foca.handle_timer(timer, &mut said);
@@ -265,10 +273,17 @@ impl Membership {
     /// Whether a suspicion ends whose suspect has objected. foca would call nobody down, but tell the member that it's
     /// down all the same, and the member would give up its grains.
     fn has_objected(&self, timer: &Timer<Identity>) -> bool {
-        let Timer::ChangeSuspectToDown { member_id, .. } = timer else {
+        let Timer::ChangeSuspectToDown {
+            member_id, incarnation, ..
+        } = timer
+        else {
             return false;
         };
-        self.view.status(member_id.host) == Some(MemberStatus::Alive)
+        // Another host may suspect it again by now, which has its own time.
+        other_members(&self.foca).any(|member| {
+            member.id().host == member_id.host
+                && (member.state() == State::Alive || member.incarnation() > *incarnation)
+        })
     }
 
     fn say_goodbye(&mut self, now: Time, out: &mut Vec<Output>) {
@@ -333,6 +348,7 @@ impl Membership {
         }
         if let Some(probe) = said.pinged {
             self.probing = Some(probe);
+            self.probe_due = now.plus_nanos(self.settings.rtt_nanos);
         }
         if let Some(failed) = said.failed
             // A suspect that fails again says nothing new about this host.
@@ -343,6 +359,9 @@ impl Membership {
         if said.acked.is_some() && said.acked == self.probing {
             self.probing = None;
             self.health.improve();
+            if now > self.probe_due {
+                self.health.note_delay();
+            }
         }
         out.extend(said.sent.into_iter().map(|(to, datagram)| Output::Send {
             to: to.host,
@@ -376,6 +395,10 @@ impl Membership {
                     self.anti_entropy_at = self
                         .anti_entropy_at
                         .min(now.plus_nanos(self.settings.hurried_anti_entropy_nanos));
+                }
+                let was_suspect = change.was.is_some_and(|was| was.status == MemberStatus::Suspect);
+                if was_suspect && !change.is_death() {
+                    self.health.note_delay();
                 }
                 has_death |= change.is_death();
                 out.push(Output::Changed(change));

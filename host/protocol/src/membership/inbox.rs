@@ -182,7 +182,7 @@ impl Membership {
             // 0 would ask for the page in any case.
             self.ask_anti_entropy(whom, anti_entropy::START, self.sum().max(1), out);
         }
-        self.accuse(out);
+        self.accuse(|_| true, out);
     }
 
     /// Tells suspects that they are suspected, so that they object.
@@ -190,9 +190,9 @@ impl Membership {
     /// foca tells of a suspicion a bounded number of times, maybe while the suspect can't be reached. When this host
     /// takes a new identity, foca drops the timers that would call suspects down. A suspect that goes on responding
     /// would stay one for ever.
-    fn accuse(&self, out: &mut Vec<Output>) {
+    pub(super) fn accuse(&self, is_meant: impl Fn(HostId) -> bool, out: &mut Vec<Output>) {
         let states = self.foca.iter_membership_state();
-        let suspects = states.filter(|member| member.state() == State::Suspect);
+        let suspects = states.filter(|member| member.state() == State::Suspect && is_meant(member.id().host));
         for suspect in suspects.take(self.settings.reconnect_members) {
             let to = suspect.id();
             let page = std::slice::from_ref(suspect);

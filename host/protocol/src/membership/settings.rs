@@ -14,7 +14,7 @@ pub struct Settings {
     pub probe_nanos: u64,
     /// A direct response is awaited for this long, then others are asked to try.
     pub rtt_nanos: u64,
-    /// How long a suspect has to object, if this host is healthy.
+    /// How long a suspect has to object, if this host is healthy. It has half of that if responses have been prompt.
     pub suspicion_nanos: u64,
     /// The highest health score. A suspect has up to 1 more times the suspicion's length.
     pub score_most: u8,

@@ -1,6 +1,7 @@
 //! Tests of membership, on a network in virtual time. With `--nocapture` the tests print their results.
 #![allow(clippy::print_stdout, reason = "results are shown when somebody asks for them")]
 
+mod delays;
 mod net;
 
 use self::net::{MILLI, Net, SECOND, address, host_id, percentile};

@@ -23,8 +23,8 @@ use super::identity::Identity;
 struct Suspicion {
     /// Waking nanoseconds when the suspicion was raised.
     raised: u64,
-    /// The health score when the suspicion was raised.
-    score: u8,
+    /// This host's health when the suspicion was raised.
+    health: Health,
     incarnation: u16,
     timer: Timer<Identity>,
 }
@@ -83,7 +83,7 @@ impl Timers {
                 if !again {
                     let suspicion = Suspicion {
                         raised: waking,
-                        score: health.score(),
+                        health,
                         incarnation: *incarnation,
                         timer: timer.clone(),
                     };
@@ -116,6 +116,11 @@ impl Timers {
                 self.due.insert((end, key.1, key.2), timer);
             }
         }
+    }
+
+    /// Whether this host will call that one down, unless it objects.
+    pub(super) fn is_timing(&self, host: HostId) -> bool {
+        self.suspicions.contains_key(&host)
     }
 
     /// Takes a timer that is due.
@@ -152,10 +157,13 @@ impl Timers {
     }
 
     fn end_of(&self, suspicion: &Suspicion, health: Health) -> u64 {
-        let factor = 1 + u64::from(health.since(suspicion.score));
-        suspicion
-            .raised
-            .saturating_add(self.suspicion_nanos.saturating_mul(factor))
+        let score = health.since(suspicion.health.score());
+        let length = if score > 0 || health.has_seen_delay() || suspicion.health.has_seen_delay() {
+            self.suspicion_nanos.saturating_mul(1 + u64::from(score))
+        } else {
+            self.suspicion_nanos / 2
+        };
+        suspicion.raised.saturating_add(length)
     }
 
     fn waking(&self, now: Time) -> u64 {

@@ -184,7 +184,7 @@ impl PeerConnection {
         });
     }
 
-    /// Closes the connection to a host that has crashed. The RPCs on it would otherwise wait for the
+    /// Closes the connection to a host that will not respond. The RPCs on it would otherwise wait for the
     /// watchdog, and later ones for a dial.
     pub(super) fn abandon(&self) {
         let failed = ConnectionState::Failed("the host has been declared dead".to_owned());

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
+use std::ops::Range;
 
 use granary_core::id::HostId;
 use granary_core::rng::Rng;
@@ -45,6 +46,8 @@ pub(super) struct Net {
     pub(super) rng: Rng,
     /// How many of a thousand datagrams get lost.
     pub(super) loss_permille: u64,
+    /// How long a datagram takes, in nanoseconds.
+    pub(super) delay: Range<u64>,
     settings: Settings,
     queue: BTreeMap<(Time, u64), Event>,
     queued: u64,
@@ -86,6 +89,7 @@ impl Net {
             hosts: Vec::new(),
             rng: Rng::new(seed),
             loss_permille: 0,
+            delay: 200_000..1_500_000,
             settings,
             queue: BTreeMap::new(),
             queued: 0,
@@ -219,7 +223,8 @@ impl Net {
                 let lost = self.rng.below(1_000) < self.loss_permille;
                 let lost = lost || self.mute.contains(&index) || self.deaf.contains(&to);
                 if !lost && self.side[index] == self.side[to] {
-                    let at = self.now.plus_nanos(200_000 + self.rng.below(1_300_000));
+                    let Range { start, end } = self.delay;
+                    let at = self.now.plus_nanos(start + self.rng.below(end - start));
                     let from = index;
                     self.push(at, Event::Deliver { to, from, datagram });
                 }
