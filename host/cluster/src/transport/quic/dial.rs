@@ -16,12 +16,13 @@ use super::Quic;
 use super::known::OTHER_DATABASE;
 use super::lane::Lane;
 use super::link::{Link, Path};
+use super::message::close_if_open;
 use crate::wire::WireVersion;
 
 /// How long a dial may take, over all paths.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Head start of the direct path, which covers two lost handshake packets.
-const HEAD_START: Duration = Duration::from_millis(500);
+const HEAD_START: Duration = Duration::from_millis(300);
 /// Time between two searches for a relay.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(400);
 /// Unacknowledged bytes of a long or huge lane. Bounds the queues that a transfer builds up in the network and in the
@@ -83,6 +84,10 @@ impl Dialler {
                 };
                 // A peer that was only paused acknowledges again, and keeps its connection.
                 if let Some(dialled) = dialled.filter(|_| check()) {
+                    // The peer responds on another path, so this one is broken and its RPCs would only time out.
+                    if dialled.link.via() != link.via() {
+                        close_if_open(&link.connection);
+                    }
                     return dialled;
                 }
             } else if link.via().is_some()
