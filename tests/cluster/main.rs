@@ -52,6 +52,7 @@ mod routine;
 mod serving;
 mod sessions;
 mod sharers;
+mod slowness;
 mod stalls;
 mod stopping;
 mod streams;

@@ -119,6 +119,11 @@ impl Server {
         Ok(())
     }
 
+    /// Sends SIGSTOP. To its peers, the process is like a machine that has lost its power or its network.
+    pub(crate) fn freeze(&mut self) -> Outcome<()> {
+        Ok(kill_process(Pid::from_child(&self.child), Signal::STOP)?)
+    }
+
     /// Starts the process again on the same folder, after a kill.
     pub(crate) fn start_again(&mut self) -> Outcome<()> {
         (self.child, self.address) = spawn(&mut self.command)?;
