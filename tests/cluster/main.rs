@@ -40,6 +40,7 @@ mod portal;
 mod postgres;
 mod postgres_operations;
 mod postgres_rows;
+mod power_cuts;
 mod presence;
 mod queries;
 mod query_model;

@@ -172,25 +172,6 @@ fn disks_that_all_hang_move_nothing() {
 }
 
 #[test]
-fn noise_in_the_sectors_that_three_hosts_were_writing_loses_nothing() {
-    let (mut cluster, mut random) = (Cluster::start(3), Random::new(seed::of_this_run()));
-    cluster.deploy("counter");
-    for round in 0..3 {
-        for add in 1..=20 {
-            let reply = cluster.hosts[add % 3].served("counter/a/add", "[1]");
-            assert_eq!(reply.integer(), (20 * round + add) as i64);
-        }
-        cluster.hosts.iter_mut().for_each(Host::kill);
-        for host in &mut cluster.hosts {
-            disk::garble_next_sectors(host, &mut random);
-            host.start_again();
-        }
-        cluster.settle();
-    }
-    assert_eq!(cluster.hosts[0].served("counter/a/get", "[]").integer(), 60);
-}
-
-#[test]
 fn a_host_whose_database_connection_crawls_withdraws_and_returns() {
     if !postgres::is_there("a_host_whose_database_connection_crawls_withdraws_and_returns") {
         return;

@@ -16,26 +16,51 @@ pub const SECTOR: usize = 4096;
 
 /// Lets [`slow_down`] work on a host from its next start on.
 pub fn prepare(host: &mut Host) {
-    let (library, settings) = (host.scratch().join("slow_disk.so"), host.scratch().join("slow_disk"));
+    preload(host, "slow_disk", "SLOW_DISK");
+}
+
+/// Lets [`cut_power`] work on a host from its next start on.
+pub fn prepare_power_cuts(host: &mut Host) {
+    preload(host, "power_cut", "POWER_CUT");
+    let data = host.data().canonicalize().unwrap();
+    host.set_variable("POWER_CUT_DATA", data.display().to_string().leak());
+}
+
+/// Compiles `NAME.c` for a host. `variable` tells the library where its settings are.
+fn preload(host: &mut Host, name: &str, variable: &'static str) {
+    let settings = host.scratch().join(name);
+    let library = settings.with_extension("so");
     let mut compiler = Command::new("cc");
     compiler
         .args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-o"])
         .arg(&library);
-    compiler.arg(built::repository().join("tests/src/slow_disk.c"));
+    compiler.arg(built::repository().join(format!("tests/src/{name}.c")));
     assert!(compiler.status().unwrap().success(), "{compiler:?}");
     host.set_variable("LD_PRELOAD", library.display().to_string().leak());
-    host.set_variable("SLOW_DISK", settings.display().to_string().leak());
+    host.set_variable(variable, settings.display().to_string().leak());
+}
+
+/// Writes a library's settings: a number, and a path of the data directory.
+fn set(host: &Host, name: &str, number: u128, below: &str) {
+    let settings = host.scratch().join(name);
+    let (new, prefix) = (settings.with_extension("new"), host.data().canonicalize().unwrap());
+    fs::write(&new, format!("{number}\n{}\n", prefix.join(below).display())).unwrap();
+    fs::rename(new, settings).unwrap();
+}
+
+/// Ends a host at its next sync below a path of the data directory, with noise in sectors that are not yet durable.
+pub fn cut_power(host: &Host, below: &str, random: &mut Random) {
+    set(host, "power_cut", random.below(1 << 31).into(), below);
+}
+
+/// Ends [`cut_power`].
+pub fn restore_power(host: &Host) {
+    fs::remove_file(host.scratch().join("power_cut")).unwrap();
 }
 
 /// Makes each sync below a path of the data directory take so long, also those that are waiting.
 pub fn slow_down(host: &Host, below: &str, delay: Duration) {
-    let (new, prefix) = (
-        host.scratch().join("slow_disk.new"),
-        host.data().canonicalize().unwrap(),
-    );
-    let prefix = prefix.join(below);
-    fs::write(&new, format!("{}\n{}\n", delay.as_millis(), prefix.display())).unwrap();
-    fs::rename(new, host.scratch().join("slow_disk")).unwrap();
+    set(host, "slow_disk", delay.as_millis(), below);
 }
 
 /// Ends [`slow_down`].
