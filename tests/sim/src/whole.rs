@@ -266,6 +266,7 @@ impl Whole {
     fn start(&mut self, at: usize) {
         let (seed, rule) = (self.dice.roll(), self.broken_rule);
         self.hosts[at].disk.compares_numbers = rule == Some(Rule::SameNumber);
+        self.hosts[at].disk.shares_sectors = rule == Some(Rule::SharedSector);
         if let Err(what) = self.hosts[at].start(self.now, seed, rule) {
             let host = self.hosts[at].id;
             self.hold(|_| Err(format!("a host starts with what it has: {host:?}: {what}")));

@@ -1,8 +1,8 @@
 //! A simulated host's three files: the commit log, the journal, and the images that a checkpoint makes out of the log.
 //!
 //! Each file becomes durable on its own, in the order of its writes. A crash leaves all durable data, and of the rest
-//! of each file a front part of any length. Of a checkpoint under way a crash leaves any of the images, and the whole
-//! log. A start reads nothing else.
+//! of each file a front part of any length. A write to the log that is under way can leave a whole sector as noise. Of a
+//! checkpoint under way a crash leaves any of the images, and the whole log. A start reads nothing else.
 //!
 //! The guest of these grains has a memory of one global, which each commit writes: the last commit has the whole state.
 
@@ -17,6 +17,9 @@ use granary_protocol::replication::messages::{Accepted, CommitHash, GrainState};
 use granary_protocol::replication::record;
 
 use crate::dice::Dice;
+
+/// Commits in one sector of the log.
+const SECTOR_COMMITS: u64 = 8;
 
 /// A grain in storage.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,6 +71,8 @@ pub(super) struct Disk {
     pub(super) noted: Vec<Noted>,
     /// A broken rule, for a mutation: an image is taken for another one of the same number.
     pub(super) compares_numbers: bool,
+    /// A broken rule, for a mutation: a write to the log begins in the sector in which the previous one ended.
+    pub(super) shares_sectors: bool,
 }
 
 /// An event in the files.
@@ -227,7 +232,17 @@ impl Disk {
             }
         }
         let spared = dice.below(self.end() - self.log_durable + 1);
-        self.log.truncate((self.log_durable + spared - self.freed) as usize);
+        let mut kept = self.log_durable + spared;
+        if self.log_syncs.is_some_and(|written| kept < written) {
+            // Noise takes the whole sector of the first commit that is lost.
+            let aligned = if self.shares_sectors {
+                self.freed
+            } else {
+                self.log_durable
+            };
+            kept -= (kept - aligned) % SECTOR_COMMITS;
+        }
+        self.log.truncate((kept - self.freed) as usize);
         let spared = dice.below((self.journal.len() - self.journal_durable) as u64 + 1);
         self.journal.truncate(self.journal_durable + spared as usize);
         let records = self.records().into_iter();

@@ -23,6 +23,8 @@ pub enum Rule {
     OldImage,
     /// A checkpoint takes an image for another one of the same number.
     SameNumber,
+    /// A write to the log shares its first sector with durable commits.
+    SharedSector,
     /// A host that has lost a part of its memory votes on as before.
     KeptIdentity,
     /// A replica never catches up by itself.
@@ -33,7 +35,7 @@ pub enum Rule {
 
 impl Rule {
     /// All rules, by their names on the command line.
-    pub const ALL: [(&str, Rule); 12] = [
+    pub const ALL: [(&str, Rule); 13] = [
         ("journal-ahead", Rule::JournalAhead),
         ("taken-out-first", Rule::TakenOutFirst),
         ("unread-deletion", Rule::UnreadDeletion),
@@ -43,6 +45,7 @@ impl Rule {
         ("early-epoch", Rule::EarlyEpoch),
         ("old-image", Rule::OldImage),
         ("same-number", Rule::SameNumber),
+        ("shared-sector", Rule::SharedSector),
         ("kept-identity", Rule::KeptIdentity),
         ("no-repair", Rule::NoRepair),
         ("unthrottled", Rule::Unthrottled),
@@ -61,7 +64,7 @@ impl Rule {
             Rule::OldImage => Rules::but(Mutation::OldImage),
             Rule::NoRepair => Rules::but(Mutation::NoRepair),
             Rule::Unthrottled => Rules::but(Mutation::NoWindow),
-            Rule::SameNumber | Rule::KeptIdentity => Rules::default(),
+            Rule::SameNumber | Rule::SharedSector | Rule::KeptIdentity => Rules::default(),
         }
     }
 }

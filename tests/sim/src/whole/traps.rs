@@ -53,6 +53,24 @@ impl Whole {
         world.broken.map_or(Ok(()), Err)
     }
 
+    /// All hosts lose power while they write to their logs, right after commits that were acknowledged.
+    pub fn cut_power_while_writing(seed: u64, broken_rule: Option<Rule>) -> Result<(), Broken> {
+        let mut world = Whole::written(seed, broken_rule)?;
+        world.call_all(0, Op::Add);
+        world.wait(100 * MILLI);
+        (world.hosts.iter_mut()).for_each(|host| host.slow = (File::Log, world.now.plus_nanos(10 * MILLI)));
+        world.call_all(0, Op::Add);
+        world.wait(10 * MILLI);
+        for at in 0..usize::from(FOUNDERS) {
+            world.hosts[at].crash(&mut world.dice);
+            world.start(at);
+        }
+        world.wait(6 * SECOND);
+        world.call_all(0, Op::Get);
+        world.wait(SECOND);
+        world.broken.map_or(Ok(()), Err)
+    }
+
     /// Host 1 takes over the idle grains of host 0, whose next reads can be confirmed only by renewing their group.
     pub fn read_after_a_takeover(seed: u64, broken_rule: Option<Rule>) -> Result<(), Broken> {
         let mut world = Whole::written(seed, broken_rule)?;

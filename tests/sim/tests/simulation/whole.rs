@@ -173,6 +173,11 @@ fn grains_that_are_taken_out_before_the_journal_says_so_are_found() {
 }
 
 #[test]
+fn a_write_that_shares_a_sector_with_durable_commits_is_found() {
+    check_script_finds(Rule::SharedSector, Whole::cut_power_while_writing);
+}
+
+#[test]
 fn a_start_that_does_not_see_deletions_is_found() {
     check_found(Rule::UnreadDeletion, 0);
 }
