@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 const HIDE_LATE: &str = "SELECT granary.move_entries(tab, key, entries, entries[1:1]) FROM granary.rows \
     WHERE key = 'late' FOR UPDATE; UPDATE granary.rows SET entries = entries[1:1] WHERE key = 'late'";
 
+const USE_TRANSACTION_IDS: &str =
+    "DO $$ BEGIN FOR i IN 1 .. 1000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$";
+
 fn start(url: &str) -> Host {
     Host::start_with(&["--storage", url, "--no-balance"])
 }
@@ -172,10 +175,7 @@ fn a_failover_a_dump_and_a_restore_keep_the_rows_and_reset_the_feed() {
     standby.start_again();
     standby.promote();
     // Enough to take the new primary past the consumer's transaction ID.
-    standby.sql(
-        &database,
-        "DO $$ BEGIN FOR i IN 1 .. 1000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$",
-    );
+    standby.sql(&database, USE_TRANSACTION_IDS);
     join(&host, "m0", "blue");
     assert_eq!(consumer.catch_up(&host), (true, all.clone()));
 
@@ -197,6 +197,40 @@ fn a_failover_a_dump_and_a_restore_keep_the_rows_and_reset_the_feed() {
     all.retain(|key| key != "m0" && key != "m1");
     assert_eq!(team(&restored, "red"), all);
     recovery::resume(&restored);
+}
+
+#[test]
+fn going_back_to_a_snapshot_of_the_servers_disk_resets_the_feed() {
+    if !postgres::is_there("going_back_to_a_snapshot_of_the_servers_disk_resets_the_feed") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let mut host = start(&postgres.url(&database));
+    let copy = |host: &mut Host, from, to| {
+        host.stop();
+        postgres.kill();
+        postgres.copy_directory(from, to);
+        postgres.start_again();
+        host.start_again();
+    };
+    host.deploy("member");
+    join(&host, "kept", "red");
+    assert_eq!(team(&host, "red"), set(&["kept"]));
+    copy(&mut host, "data", "snapshot");
+    join(&host, "lost", "red");
+    let mut consumer = Consumer::default();
+    assert_eq!(consumer.catch_up(&host), (true, set(&["kept", "lost"])));
+
+    copy(&mut host, "snapshot", "data");
+    postgres.sql(&database, USE_TRANSACTION_IDS);
+    join(&host, "new", "red");
+    assert_eq!(consumer.catch_up(&host), (true, set(&["kept", "new"])));
+    // A restart of the host is no reason for a scan.
+    host.stop();
+    host.start_again();
+    join(&host, "last", "red");
+    assert_eq!(consumer.catch_up(&host), (false, set(&["last"])));
 }
 
 #[test]

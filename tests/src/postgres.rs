@@ -183,6 +183,14 @@ impl Postgres {
         }
     }
 
+    /// Replaces one of the server's directories with a copy of another, while it does not run. Its own is `data`.
+    pub fn copy_directory(&self, from: &str, to: &str) {
+        if self.path(to).exists() {
+            fs::remove_dir_all(self.path(to)).unwrap();
+        }
+        run(Command::new("cp").arg("-a").arg(self.path(from)).arg(self.path(to))).ok();
+    }
+
     /// Starts the server on its directory, and waits until it has recovered.
     pub fn start_again(&self) {
         let settings = "listen_addresses=127.0.0.1 unix_socket_directories= shared_buffers=32MB max_wal_size=256MB \
