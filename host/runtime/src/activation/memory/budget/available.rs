@@ -12,14 +12,9 @@ pub(crate) const FLOOR: u64 = 128 << 20;
 /// The available memory, in bytes, when nothing can be read.
 const UNKNOWN: u64 = 2 << 30;
 
-/// The budget of a host when nobody names one.
-fn default_budget() -> u64 {
-    share(available(Path::new("/")).unwrap_or(UNKNOWN))
-}
-
 /// The budget of a host with this `--memory-budget`.
 pub fn effective_budget(setting: Option<u64>) -> u64 {
-    Available::read(Path::new("/")).map_or_else(|| setting.unwrap_or_else(default_budget), |it| it.budget(setting))
+    Available::read(Path::new("/")).map_or(setting.unwrap_or(share(UNKNOWN)), |it| it.budget(setting))
 }
 
 /// The bytes of the machine, and of the cgroup if that has fewer.
@@ -31,8 +26,9 @@ pub(super) struct Available {
 
 impl Available {
     pub(super) fn read(root: &Path) -> Option<Available> {
-        let (cgroup, machine) = (cgroup(root), machine(root)?);
-        let cgroup = cgroup.filter(|limit| *limit < machine);
+        let (cgroup, machine) = (cgroup(root), machine(root));
+        let cgroup = cgroup.filter(|limit| machine.is_none_or(|machine| *limit < machine));
+        let machine = machine.or(cgroup)?;
         Some(Available { machine, cgroup })
     }
 
@@ -68,11 +64,6 @@ fn share(available: u64) -> u64 {
 /// Returns the machine's memory in bytes, whatever this process may take of it; `None` if the kernel doesn't say.
 pub fn machine_memory() -> Option<u64> {
     machine(Path::new("/"))
-}
-
-/// The smaller of the machine's memory and the cgroup's limit, below `root`.
-fn available(root: &Path) -> Option<u64> {
-    machine(root).into_iter().chain(cgroup(root)).min()
 }
 
 fn machine(root: &Path) -> Option<u64> {
@@ -112,6 +103,10 @@ mod tests {
             std::fs::write(path, text).unwrap();
         }
         root
+    }
+
+    fn available(root: &Path) -> Option<u64> {
+        Available::read(root).map(|it| it.cgroup.unwrap_or(it.machine))
     }
 
     const MACHINE: (&str, &str) = ("proc/meminfo", "MemTotal:       8000000 kB\nMemFree: 1 kB\n");
