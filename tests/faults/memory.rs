@@ -119,6 +119,18 @@ fn guests_with_more_memory_than_the_budget_stay_below_it() {
             })
         })
         .collect();
+    // The operator gets in meanwhile.
+    while !clients.iter().all(|client| client.is_finished()) {
+        for path in ["/healthz", "/metrics"] {
+            host.client().fetch(path).expect(200);
+        }
+        assert!(
+            granary_tests::cli::granary(&host, &["status"])
+                .ok()
+                .contains("type probe")
+        );
+        std::thread::sleep(std::time::Duration::from_millis(200));
+    }
     clients.into_iter().for_each(|client| client.join().unwrap());
     let expected = std::mem::take(&mut *expected.lock().unwrap());
     let mut client = host.client();

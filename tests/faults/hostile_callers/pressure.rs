@@ -123,16 +123,31 @@ fn connections_beyond_the_limit_are_told_so_and_others_go_on() {
         refused(&reply, 503, "overloaded", flag);
         assert_eq!(reply.header("retry-after"), Some("1"));
         refused(&host.client().call("probe/other/get", "[]"), 503, "overloaded", flag);
-        for path in ["/healthz", "/readyz", "/metrics"] {
-            host.client().fetch(path).expect(200);
-        }
-        let status = granary_tests::cli::granary(&host, &["status"]);
-        assert!(
-            status.ok().contains("type probe") && !status.ok().contains("cannot"),
-            "{status:?}"
-        );
+        check_operator_gets_in(&host);
         unchanged(&mut client);
     }
+}
+
+fn check_operator_gets_in(host: &Host) {
+    for path in ["/healthz", "/readyz", "/metrics"] {
+        host.client().fetch(path).expect(200);
+    }
+    let status = granary_tests::cli::granary(host, &["status"]);
+    assert!(
+        status.ok().contains("type probe") && !status.ok().contains("cannot"),
+        "{status:?}"
+    );
+}
+
+#[test]
+fn more_connections_than_descriptors_leave_room_for_the_operator() {
+    let mut host = Host::prepared(&[]).wrapped(&["sh", "-c", "ulimit -n 512; exec \"$@\"", "sh"]);
+    host.start_again();
+    host.deploy("probe");
+    let _idle: Vec<TcpStream> = (0..600).map(|_| TcpStream::connect(host.address()).unwrap()).collect();
+    assert_eq!(host.client().call("probe/other/get", "[]").status, 503);
+    check_operator_gets_in(&host);
+    assert_eq!(host.metric("granary_http_accept_errors_total"), Some(0.0));
 }
 
 #[test]
