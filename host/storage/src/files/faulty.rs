@@ -2,7 +2,8 @@
 //!
 //! A power cut takes unsynced changes in whole or in part. Any subset of the 512-byte sectors written since a file's
 //! last sync survives, with the old or the new length. Any prefix of the changed names since a folder's last sync
-//! survives. With [`Faults::garbles`], a 4 KiB sector that was being written may hold noise instead. The power can be cut after a chosen number of operations, a sync can fail or lie, the disk can be full.
+//! survives. With [`Faults::garbles`], a 4 KiB sector that was being written may hold noise instead. The power can be cut
+//! after a chosen number of operations, a sync can fail or lie, the disk can be full.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
