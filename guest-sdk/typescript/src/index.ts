@@ -1,4 +1,4 @@
-// The API of a grain. docs/guides/typescript.md describes it.
+// The API of a grain. docs/reference/typescript.md describes it.
 
 export { type Codec, serializable, Uncarried } from './classes.ts';
 export {
