@@ -41,6 +41,9 @@ fn hosts_are_killed_in_turn_and_nothing_acknowledged_is_lost() {
     writers::check(&cluster, writers.stop());
 }
 
+/// What a host logs about a peer.
+pub(crate) const SUSPECTED: &str = "standing=Suspect";
+pub(crate) const DECLARED_DEAD: &str = "standing=Down";
 const PORT_CLOSED: &str = "cluster port is closed";
 
 /// Waits until the first two hosts have declared the third one dead, and returns their logs.
@@ -68,7 +71,8 @@ fn a_paused_host_is_not_taken_for_a_crashed_one() {
     cluster.freeze(2, true);
     let logs = logs_after_the_third_death(&cluster);
     cluster.freeze(2, false);
-    assert!(logs.contains("Suspect") && !logs.contains(PORT_CLOSED), "{logs}");
+    let logged = [SUSPECTED, DECLARED_DEAD, PORT_CLOSED].map(|text| logs.contains(text));
+    assert_eq!(logged, [true, true, false], "{logs}");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use granary_tests::seed::{self, Random};
 use granary_tests::{Cluster, soak};
 
+use crate::deaths::{DECLARED_DEAD, SUSPECTED};
 use crate::writers::{self, Writers};
 
 /// Keeps three hosts writing while `disturb` runs, and checks that none of them was taken for dead or stalled.
@@ -16,7 +17,8 @@ fn check_all_stay(cluster: &Cluster, disturb: impl FnOnce(Duration)) {
     let (acknowledged, failures) = (writers.acknowledged(), writers.failures());
     let ledger = writers.stop();
     let logs: String = cluster.hosts.iter().map(|host| host.log()).collect();
-    let [suspicions, deaths, withdrawals] = ["Suspect", "Down", "has withdrawn"].map(|it| logs.matches(it).count());
+    let [suspicions, deaths, withdrawals] =
+        [SUSPECTED, DECLARED_DEAD, "has withdrawn"].map(|it| logs.matches(it).count());
     let figure = format!(
         "{acknowledged} writes, {} failed; {suspicions} suspicions, {deaths} deaths, {withdrawals} withdrawals",
         failures.len()

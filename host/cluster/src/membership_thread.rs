@@ -267,20 +267,20 @@ impl MembershipThread {
 
     /// While this host `is_blocked`, it ignores responses and so suspects everybody.
     fn changed(&mut self, change: MemberChange, is_blocked: bool) {
-        let (host, address) = (change.now.host, change.now.address);
+        let (host, address, was) = (change.now.host, change.now.address, change.was.map(|was| was.status));
         tracing::info!(%host, %address, standing = ?change.now.status, "host status changed");
         *self.shared.view.lock().expect("no panic under this lock") = self.machine.view().clone();
         self.cluster_task.seen(change);
         if change.now.status.is_active() {
             self.note_peer(host, address);
-        } else if !is_blocked && change.was.is_some_and(|was| was.status == MemberStatus::Suspect) {
+        } else if !is_blocked && (was, change.now.status) == (Some(MemberStatus::Suspect), MemberStatus::Down) {
             // It has responded to nobody, so its RPCs would only keep their callers from its successors.
             self.transport.abandon(host);
         } else {
             // A host that stops gracefully is also down, but still completes its RPCs.
             self.transport.declared_dead(host);
         }
-        let was_active = change.was.is_some_and(|was| was.status.is_active());
+        let was_active = was.is_some_and(MemberStatus::is_active);
         if was_active && matches!(change.now.status, MemberStatus::Suspect | MemberStatus::Down) {
             self.transport.check_port(host);
         }
@@ -385,7 +385,14 @@ mod tests {
     /// Carries one host's datagrams to the only other one.
     struct Wire {
         from: HostId,
-        to: Arc<OnceLock<MembershipHandle>>,
+        to: Arc<Route>,
+    }
+
+    /// The way to a host.
+    #[derive(Default)]
+    struct Route {
+        host: OnceLock<MembershipHandle>,
+        is_abandoned: AtomicBool,
     }
 
     impl Transport for Wire {
@@ -394,7 +401,7 @@ mod tests {
         fn send_bulk(&self, _: HostId, _: Bytes) {}
 
         fn datagram(&self, _: HostId, datagram: Bytes) {
-            if let Some(to) = self.to.get() {
+            if let Some(to) = self.to.host.get() {
                 to.datagram(self.from, datagram);
             }
         }
@@ -402,6 +409,10 @@ mod tests {
         fn learn(&self, _: HostId, _: SocketAddr) {}
 
         fn dial(&self, _: SocketAddr) {}
+
+        fn abandon(&self, _: HostId) {
+            self.to.is_abandoned.store(true, Ordering::Relaxed);
+        }
 
         fn call(&self, _: HostId, _: Bytes, _: Duration) -> RpcFuture {
             Box::pin(async { Err(CallError::NotSent("no calls here".to_owned())) })
@@ -417,12 +428,7 @@ mod tests {
         data
     }
 
-    fn start(
-        n: u8,
-        data: &std::path::Path,
-        other: &Arc<OnceLock<MembershipHandle>>,
-        cluster_task: Handle,
-    ) -> MembershipHandle {
+    fn start(n: u8, data: &std::path::Path, other: &Arc<Route>, cluster_task: Handle) -> MembershipHandle {
         let started = MembershipHandle::start(MembershipSettings {
             data: data.to_owned(),
             me: host(n),
@@ -458,12 +464,12 @@ mod tests {
             let pipe = folder.path().join(FOLDER).join("hosts.new");
             assert!(Command::new("mkfifo").arg(pipe).status().unwrap().success());
         }
-        let routes: [Arc<OnceLock<MembershipHandle>>; 2] = Default::default();
+        let routes: [Arc<Route>; 2] = Default::default();
         let (a, b) = (
             start(1, folders[0].path(), &routes[1], channel_to_task().0),
             start(2, folders[1].path(), &routes[0], channel_to_task().0),
         );
-        assert!(routes[0].set(a.clone()).is_ok() && routes[1].set(b.clone()).is_ok());
+        assert!(routes[0].host.set(a.clone()).is_ok() && routes[1].host.set(b.clone()).is_ok());
         // The other host's address isn't the one in the book, so the book is written.
         until("they see each other", || {
             a.view().is_active(host(2)) && b.view().is_active(host(1))
@@ -481,14 +487,16 @@ mod tests {
     #[tokio::test]
     async fn a_host_counts_as_dead_while_its_cluster_task_is_blocked() {
         let folders = [1, 2].map(data);
-        let (routes, cluster_task): ([Arc<OnceLock<MembershipHandle>>; 2], _) =
-            (Default::default(), channel_to_task().0);
+        let (routes, cluster_task): ([Arc<Route>; 2], _) = (Default::default(), channel_to_task().0);
         let a = start(1, folders[0].path(), &routes[1], cluster_task.clone());
         let b = start(2, folders[1].path(), &routes[0], channel_to_task().0);
-        assert!(routes[0].set(a.clone()).is_ok() && routes[1].set(b.clone()).is_ok());
+        assert!(routes[0].host.set(a.clone()).is_ok() && routes[1].host.set(b.clone()).is_ok());
         until("it is seen", || b.view().is_active(host(1))).await;
         cluster_task.counts().round_edges.fetch_add(1, Ordering::Relaxed);
         until("it is declared dead", || !b.view().is_active(host(1))).await;
+        until("the RPCs to it end", || routes[0].is_abandoned.load(Ordering::Relaxed)).await;
+        until("it has heard nobody", || !a.view().is_active(host(2))).await;
+        assert!(!routes[1].is_abandoned.load(Ordering::Relaxed), "its own RPCs go on");
         cluster_task.counts().round_edges.fetch_add(1, Ordering::Relaxed);
         until("it is back", || b.view().is_active(host(1))).await;
         [a, b].iter().for_each(MembershipHandle::stop);

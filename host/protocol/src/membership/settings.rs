@@ -34,7 +34,8 @@ pub struct Settings {
     /// One random member is asked this often whether it knows the same, in case gossip left holes.
     pub anti_entropy_nanos: u64,
     /// After a new member was seen, one random member is asked this soon. As long as a member is suspected, this is the
-    /// pause between two such requests, and between two accusations.
+    /// pause between two such requests, and between two accusations. The host that times a suspicion also accuses with
+    /// each round of gossip.
     pub hurried_anti_entropy_nanos: u64,
     /// A host that is gone is forgotten after this.
     pub forget_nanos: u64,

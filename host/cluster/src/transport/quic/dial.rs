@@ -1,7 +1,7 @@
 //! Chooses the path to a peer: direct if that works, otherwise through a relay.
 //!
-//! A replacement connection is established before the old one is given up, so a change of path fails no RPC that the
-//! old path can still complete.
+//! A replacement connection is established before the old one is given up. RPCs on the old one still complete, unless
+//! it is stalled and the peer responds on another path.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::wire::WireVersion;
 
 /// How long a dial may take, over all paths.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Head start of the direct path, which covers two lost handshake packets.
+/// Head start of the direct path, which on a LAN covers two lost handshake packets.
 const HEAD_START: Duration = Duration::from_millis(300);
 /// Time between two searches for a relay.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(400);
@@ -84,7 +84,7 @@ impl Dialler {
                 };
                 // A peer that was only paused acknowledges again, and keeps its connection.
                 if let Some(dialled) = dialled.filter(|_| check()) {
-                    // The peer responds on another path, so this one is broken and its RPCs would only time out.
+                    // The peer responds on another path, so this one is probably broken. Its RPCs would wait for the watchdog.
                     if dialled.link.via() != link.via() {
                         close_if_open(&link.connection);
                     }

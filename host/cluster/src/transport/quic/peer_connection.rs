@@ -134,7 +134,7 @@ impl PeerConnection {
 
     /// Asks the peer, and waits for the answer.
     pub(super) async fn ask(&self, question: Bytes) -> Result<Bytes, CallError> {
-        // Holding the link keeps it open for the response, even if a better one replaces it meanwhile.
+        // Holding the link keeps it open for the response, even if a direct one replaces it meanwhile.
         let link = self.connected().await.map_err(CallError::NotSent)?;
         let (connection, _request) = (&link.connection, link.request());
         let unsent = |error: String| CallError::NotSent(error);

@@ -129,6 +129,18 @@ async fn a_link_that_turns_one_way_is_relayed_and_the_lost_response_is_unknown()
     assert!(matches!(call.await.unwrap(), Err(CallError::Unknown(_))));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_calls_on_a_broken_link_end_when_a_relay_replaces_it() {
+    let hosts = Triangle::relayed().await;
+    hosts.a_to_c.cut(false, false);
+    hosts.until_shown(&hosts.a, &[]).await;
+    let (call, direct) = (hosts.gated_call().await, hosts.a.quic.peers().link(C).unwrap());
+    hosts.a_to_c.cut(true, false);
+    hosts.until_shown(&hosts.a, &[broken(Some(B))]).await;
+    assert!(direct.connection.close_reason().is_some());
+    assert!(matches!(call.await.unwrap(), Err(CallError::Unknown(_))));
+}
+
 /// Packets from c keep the connection from timing out, and repeat old acknowledgements.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_that_only_receives_is_relayed() {
