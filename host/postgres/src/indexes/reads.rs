@@ -25,11 +25,10 @@ use crate::store::Postgres;
 const OUTDATED_RECORDS: usize = 2000;
 /// A server that has gone back to a snapshot of its disk reuses transaction IDs, and shows no sign of that but a new start.
 /// So consumers get a list's number mixed with the time of the start. That leaves the lowest bit, which keeps it from
-/// being 0. Release 0.4.0 gave out the plain numbers.
+/// being 0.
 const CHANGES: &str = "SELECT o_list # start AS o_list, o_next, o_keys, o_unread_ms, o_is_lost \
     FROM (SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1e6)::bigint << 1 AS start) server, \
-    granary.changed_rows($1, $2, CASE WHEN $3 = 0 OR $3 IN (SELECT list FROM granary.row_tables WHERE kind = $1) \
-    THEN $3 ELSE $3 # start END, $4, $5)";
+    granary.changed_rows($1, $2, CASE WHEN $3 = 0 THEN 0 ELSE $3 # start END, $4, $5)";
 
 impl Postgres {
     /// Runs a statement whose arguments are the type, its first revision, and `more`. Returns no rows for a type that
