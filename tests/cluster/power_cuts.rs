@@ -1,6 +1,7 @@
 //! Power cuts that leave noise in the sectors that were being written lose no acknowledged write.
 
 use std::collections::BTreeMap;
+use std::os::unix::process::ExitStatusExt;
 use std::time::{Duration, Instant};
 
 use granary_tests::seed::{self, Random};
@@ -10,6 +11,7 @@ use crate::writers::{self, Writers};
 
 /// A cut waits for a sync in one of these directories, since the log would otherwise get nearly all cuts.
 const DIRECTORIES: [&str; 6] = ["log", "log", "cluster", "copy", "snapshots", "images"];
+const SIGKILL: i32 = 9;
 /// After this time, any sync will do.
 const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -32,11 +34,16 @@ fn cut_power_repeatedly(hosts: usize) {
         host.start_again();
     }
     cluster.settle();
+    let cuts = soak::or(5, 1_000);
     let ids = |cluster: &Cluster| Vec::from_iter((0..hosts).map(|at| cluster.id(at)));
     let (first_ids, writers) = (ids(&cluster), Writers::start(&cluster, 3, 4, &mut random));
-    for _ in 0..soak::or(6, 1_000) {
+    for round in 0.. {
+        // Each sector escapes the noise with even odds.
+        if round >= cuts && (round >= 4 * cuts || !garbled_sectors(&cluster).is_empty()) {
+            break;
+        }
         writers.until_all_get_on(5);
-        // Half of the cuts hit all hosts, and the others a majority, so that a lost write has no good copy to hide behind.
+        // Half of the cuts hit all hosts, and the others a majority.
         let spared = (hosts > 1).then(|| random.below(2 * hosts as u64) as usize);
         let victims = cluster.hosts.iter_mut().enumerate();
         let mut victims: Vec<_> = victims
@@ -73,7 +80,10 @@ fn cut(victims: &mut [&mut Host], random: &mut Random) {
         victims.iter_mut().any(|host| host.has_ended()).then_some(())
     });
     // Once the others have no quorum, they may have nothing left to sync.
-    victims.iter_mut().for_each(|host| host.kill());
+    for host in victims {
+        assert!(host.end().is_none_or(|status| status.signal() == Some(SIGKILL)));
+        host.kill();
+    }
 }
 
 /// Starts a host, now and then with another cut while it recovers.
@@ -84,8 +94,11 @@ fn restart(host: &mut Host, random: &mut Random) {
             DIRECTORIES[random.below(DIRECTORIES.len() as u64) as usize],
             random,
         );
-        if host.try_start().is_ok() {
-            host.kill();
+        let cuts = |host: &Host| host.log().matches("power cut: begins").count();
+        let before = cuts(host);
+        match host.try_start() {
+            Ok(()) => host.kill(),
+            Err(log) => assert!(cuts(host) > before, "the host did not start: {log}"),
         }
     }
     disk::restore_power(host);

@@ -3,6 +3,7 @@
 //
 // The cut comes at a sync, once the file that POWER_CUT names exists. That file has two lines: a seed, and the beginning
 // of the paths whose sync it waits for. Only files below POWER_CUT_DATA get noise, and each is reported on stderr.
+// Names and lengths of files stay as they are; the storage crate's in-memory disk loses those too.
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <limits.h>
@@ -49,9 +50,9 @@ static ssize_t tracked(long call, int fd, const void *data, size_t length, off_t
     if (written > 0) {
         off_t from = offset < 0 ? lseek(fd, 0, SEEK_CUR) - written : offset;
         snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-        if (count == WRITES_MOST) abort();
-        writes[count++] =
-            (struct unsynced){file.st_ino, open(link, O_WRONLY | O_CLOEXEC), from, from + written, ++last_number};
+        int own = open(link, O_WRONLY | O_CLOEXEC);
+        if (own < 0 || count == WRITES_MOST) abort();
+        writes[count++] = (struct unsynced){file.st_ino, own, from, from + written, ++last_number};
     }
     pthread_mutex_unlock(&lock);
     return written;
@@ -85,6 +86,7 @@ static void cut_if_due(int fd) {
     int is_due = fscanf(order, "%u %1023[^\n]", &seed, prefix) == 2 && is_below(fd, prefix, path);
     fclose(order);
     if (!is_due) return;
+    dprintf(STDERR_FILENO, "power cut: begins\n");
     srandom(seed);
     for (int i = 0; i < count; i++) garble(&writes[i]);
     raise(SIGKILL);

@@ -23,8 +23,7 @@ usage: granary-sim [--seeds N] [--seed S] [--mutation M] [--outside] [--lines N]
   --mutation M  break a rule on purpose, and expect that it's found: no-fence, no-write-back, reordered-accept,
                 unsealed-view, install-from-one, forgotten-promise; with --whole: journal-ahead, taken-out-first,
                 unread-deletion, unasked-read, stale-group, stale-epoch, early-epoch, old-image,
-                same-number, kept-identity, no-repair,
-                unthrottled
+                same-number, shared-sector, kept-identity, no-repair, unthrottled
   --outside     check only what clients could notice
   --lines N     of a trace, even if nothing is found; 400 without
   --whole       clusters of whole machines instead of replication under an authority; takes seeds and a mutation
