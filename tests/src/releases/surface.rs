@@ -82,14 +82,16 @@ fn command(found: &mut Surface, place: &str) {
             .take_while(|word| word.len() > 1 && word.starts_with('-'));
         let variables = line.split("[env: ").skip(1);
         names.extend(flags.chain(variables).filter_map(|text| words(text).next()));
-        // Subcommands are listed as `  name  description`.
-        let name = line
-            .strip_prefix("  ")
-            .and_then(|rest| rest.split("  ").next())
-            .unwrap_or_default();
-        let is_command = name.starts_with(char::is_lowercase) && !name.contains(' ') && name != "help";
-        if is_command && place.matches(' ').count() < MAX_DEPTH {
-            command(found, &format!("{place} {name}"));
+        // Subcommands are listed as `  name  description`, or as `  Also: name, name`.
+        let listed = match line.strip_prefix("  Also: ") {
+            Some(others) => others.split(", ").collect(),
+            None => Vec::from_iter(line.strip_prefix("  ").and_then(|rest| rest.split("  ").next())),
+        };
+        for name in listed {
+            let is_command = name.starts_with(char::is_lowercase) && !name.contains(' ') && name != "help";
+            if is_command && place.matches(' ').count() < MAX_DEPTH {
+                command(found, &format!("{place} {name}"));
+            }
         }
     }
     found.insert(place.to_owned(), names);

@@ -13,6 +13,7 @@ use crate::{Failure, units};
 #[derive(Debug, Subcommand)]
 pub(crate) enum Archive {
     /// Show the periods that can be restored
+    #[command(alias = "get")]
     Show(Source),
     /// Read every object back and rebuild every grain
     Verify(Source),

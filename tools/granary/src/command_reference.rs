@@ -7,6 +7,7 @@ use std::path::Path;
 
 use clap::{Arg, Args, Command, Subcommand};
 
+use crate::help::{GROUPS, examples};
 use crate::{Target, Verb};
 
 const PAGE: &str = "docs/reference/commands.md";
@@ -18,6 +19,8 @@ const INTRODUCTION: &str = "\
 
 This page lists every command of the `granary` binary; `granary COMMAND --help` prints the same descriptions. A flag overrides its
 environment variable. [Settings](../operations/settings.md#values) has the syntax of sizes, durations and booleans.
+
+Subcommands are spelled alike everywhere: `ls` lists, `show` shows and `rm` removes. `list`, `get` and `remove` work in their place.
 ";
 
 const EXIT_CODES: &str = "
@@ -48,7 +51,11 @@ fn page() -> String {
     let connection: Vec<String> = arguments(&target).map(row).collect();
 
     let mut text = INTRODUCTION.to_owned();
-    text += &index(&root);
+    for group in GROUPS {
+        let names = [group.common, group.others].concat();
+        text += &format!("\n**{}**\n", group.job);
+        text += &index(names.iter().filter_map(|name| root.find_subcommand(name)));
+    }
     text += "\n## Connection options\n\nCommands that talk to a running host share these options.\n";
     text += &table(&connection);
     text += EXIT_CODES;
@@ -80,10 +87,10 @@ fn full_name(command: &Command) -> &str {
     command.get_bin_name().expect("`build` names every subcommand")
 }
 
-/// A table that links to the section of each subcommand.
-fn index(parent: &Command) -> String {
+/// A table that links to the section of each command.
+fn index<'a>(commands: impl Iterator<Item = &'a Command>) -> String {
     let mut text = "\n| Command | Purpose |\n|---|---|\n".to_owned();
-    for command in subcommands(parent) {
+    for command in commands {
         let anchor = full_name(command).replace(' ', "-");
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
         text += &format!("| [`{}`](#{anchor}) | {} |\n", command.get_name(), cell(&about));
@@ -103,6 +110,9 @@ fn section(command: &Command, level: &str, connection: &[String]) -> String {
     let usage = command.clone().render_usage().to_string();
     let usage: Vec<&str> = usage.trim_start_matches("Usage:").lines().map(str::trim).collect();
     text += &format!("\n```text\n{}\n```\n", usage.join("\n"));
+    let path = full_name(command).trim_start_matches("granary ");
+    let examples: String = examples(path).map(|it| format!("granary {it}\n")).collect();
+    text += &format!("\n```sh\n{examples}```\n");
 
     let rows = arguments(command).map(|arg| (arg.get_help_heading(), row(arg)));
     let mut rows: Vec<(Option<&str>, String)> = rows.collect();
@@ -124,7 +134,7 @@ fn section(command: &Command, level: &str, connection: &[String]) -> String {
     }
 
     if command.has_subcommands() {
-        text += &index(command);
+        text += &index(subcommands(command));
     }
     for subcommand in subcommands(command) {
         text += &section(subcommand, &format!("{level}#"), connection);

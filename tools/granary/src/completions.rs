@@ -9,7 +9,7 @@ use crate::{Cli, Failure};
 /// Generate a shell completion script
 #[derive(Args, Debug)]
 pub(crate) struct Completions {
-    /// Target shell. Example: `granary completions bash > ~/.local/share/bash-completion/completions/granary`
+    /// Target shell
     shell: Shell,
 }
 

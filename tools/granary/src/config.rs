@@ -21,6 +21,7 @@ pub(crate) enum Config {
         value: String,
     },
     /// Print a value
+    #[command(name = "show", visible_alias = "get")]
     Get {
         #[command(flatten)]
         of: OfType,
@@ -28,6 +29,7 @@ pub(crate) enum Config {
         name: String,
     },
     /// List a type's values
+    #[command(alias = "list")]
     Ls {
         #[command(flatten)]
         of: OfType,
@@ -35,6 +37,7 @@ pub(crate) enum Config {
         format: Format,
     },
     /// Remove a value
+    #[command(alias = "remove")]
     Rm {
         #[command(flatten)]
         of: OfType,

@@ -27,6 +27,7 @@ pub(crate) struct DeadLetters {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// List dead letters (the default)
+    #[command(name = "ls", visible_alias = "list")]
     List(List),
     /// Deliver dead letters to their grain again
     Retry {

@@ -1,6 +1,6 @@
 //! `granary deploys`: the history of deploys.
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use granary_api::deploys::Deploy;
 use granary_host::archive::format_time;
 
@@ -10,7 +10,23 @@ use crate::{Failure, Target, change};
 
 /// List the deploys, newest first, with the revisions that each has made
 #[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Deploys {
+    #[command(subcommand)]
+    action: Option<Action>,
+    #[command(flatten)]
+    list: List,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List the deploys (the default)
+    #[command(alias = "list")]
+    Ls(List),
+}
+
+#[derive(Args, Debug)]
+struct List {
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -19,9 +35,10 @@ pub(crate) struct Deploys {
 
 impl Deploys {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        let Action::Ls(List { format, target }) = self.action.unwrap_or(Action::Ls(self.list));
         let older = || Failure::Refused("the host's release keeps no history of deploys".to_owned());
-        let history = change::history(&Client::new(&self.target))?.ok_or_else(older)?;
-        self.format.print(&history, || match history.deploys.is_empty() {
+        let history = change::history(&Client::new(&target))?.ok_or_else(older)?;
+        format.print(&history, || match history.deploys.is_empty() {
             true => "nothing is deployed".to_owned(),
             false => Vec::from_iter(history.deploys.iter().flat_map(lines)).join("\n"),
         });

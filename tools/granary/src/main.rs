@@ -43,6 +43,7 @@ mod flags;
 mod footprint;
 mod fork;
 mod grain_toml;
+mod help;
 mod history;
 mod http_limits;
 mod import;
@@ -105,11 +106,12 @@ mod when;
 mod workers;
 mod workspace;
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 /// Run stateful WebAssembly functions (grains) with durable memory
 #[derive(Debug, Parser)]
@@ -182,6 +184,7 @@ enum Verb {
     /// Keep a PostgreSQL table current with the rows of a type
     Sync(sync::SyncTable),
     /// List grain types, or the keys of one type
+    #[command(alias = "list")]
     Ls(ls::Ls),
     /// Show a type's methods, topics and indexes, and who may use them
     Describe(describe::Describe),
@@ -196,6 +199,9 @@ enum Verb {
     /// Copy a grain's state to a new key or to another host
     Fork(fork::Fork),
     /// Show the busiest grains in the cluster
+    ///
+    /// MEMORY is the size of a grain's linear memory, which --memory-limit bounds. Grains of a type share the pages that they
+    /// have not changed, so a small grain takes far less of its host.
     Top(top::Top),
     /// Show guest logs
     Logs(logs::Logs),
@@ -234,7 +240,7 @@ enum Verb {
     Recover(remove::Recover),
     /// Show recent or planned load-balancing migrations
     Balance(balance::Balance),
-    /// Migrate a grain to another host
+    /// Move a grain to another host
     #[command(visible_alias = "move")]
     Migrate(migrate::Migrate),
     /// Generate a shell completion script
@@ -315,9 +321,17 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// Parses the command line, or exits. A usage error would repeat a misplaced URL, and with it a password.
-fn command_line() -> Cli {
-    Cli::try_parse().unwrap_or_else(|mut error| {
+/// All commands, with their help pages.
+fn definition() -> Command {
+    help::with_pages(Cli::command())
+}
+
+/// Parses a command line. A usage error would repeat a misplaced URL, and with it a password.
+fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let command = words.get(1).map(|word| word.display().to_string()).unwrap_or_default();
+    let matches = definition().try_get_matches_from(words);
+    matches.and_then(|it| Cli::from_arg_matches(&it)).map_err(|mut error| {
+        help::hints::add_to(&mut error, &command);
         for kind in [
             ContextKind::InvalidArg,
             ContextKind::InvalidValue,
@@ -330,7 +344,7 @@ fn command_line() -> Cli {
                 error.insert(kind, ContextValue::String(format!("{scheme}://...")));
             }
         }
-        error.exit()
+        error
     })
 }
 
@@ -339,7 +353,8 @@ fn main() -> ExitCode {
         signals::unblock();
         return granary_host::wasm::compile_child();
     }
-    let done = match command_line().verb {
+    let command_line = parse(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
+    let done = match command_line.verb {
         Verb::New(new) => new.run(),
         Verb::Dev(dev) => dev.run(),
         Verb::Up(up) => up.run(),
@@ -406,13 +421,11 @@ fn main() -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
     fn the_command_line_is_consistent() {
-        Cli::command().debug_assert();
+        definition().debug_assert();
     }
 
     #[test]

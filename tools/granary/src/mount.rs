@@ -1,6 +1,6 @@
 //! `granary mount` and `granary unmount`: the paths at which HTTP handlers are public.
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use granary_api::mounts::{self, MountList, MountRequest};
 use ureq::http::Method;
 
@@ -12,7 +12,10 @@ use crate::{Failure, Target, escape};
 
 /// Make an HTTP handler public at a path, or list the mounts
 #[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Mount {
+    #[command(subcommand)]
+    action: Option<Action>,
     /// The path and everything below it, such as `/hooks`, `/rooms/{room}` or `example.com/`
     #[arg(requires = "grain")]
     path: Option<String>,
@@ -21,6 +24,22 @@ pub(crate) struct Mount {
     grain: Option<String>,
     /// The handler, if the type has several
     handler: Option<String>,
+    #[command(flatten)]
+    list: List,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List the mounts (the default)
+    #[command(alias = "list")]
+    Ls(List),
+    /// Remove the mount at a path
+    #[command(alias = "remove")]
+    Rm(Unmount),
+}
+
+#[derive(Args, Debug)]
+struct List {
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -38,7 +57,12 @@ pub(crate) struct Unmount {
 
 impl Mount {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let client = Client::new(&self.target);
+        let List { format, target } = match self.action {
+            Some(Action::Rm(unmount)) => return unmount.run(),
+            Some(Action::Ls(list)) => list,
+            None => self.list,
+        };
+        let client = Client::new(&target);
         let list: Document<MountList> = match self.path.zip(self.grain) {
             None => client.get("/v1/mounts")?,
             Some((path, grain)) => {
@@ -53,7 +77,7 @@ impl Mount {
                 client.submit(Method::PUT, &route(&path), &request)?
             }
         };
-        self.format.print(&list, || match list.mounts.is_empty() {
+        format.print(&list, || match list.mounts.is_empty() {
             true => "nothing is mounted".to_owned(),
             false => Vec::from_iter(list.mounts.iter().map(line)).join("\n"),
         });

@@ -20,6 +20,7 @@ pub(crate) enum Origin {
         private: bool,
     },
     /// List a type's allowed origins
+    #[command(alias = "list")]
     Ls {
         #[command(flatten)]
         of: OfType,
@@ -27,6 +28,7 @@ pub(crate) enum Origin {
         format: Format,
     },
     /// Stop allowing an origin
+    #[command(alias = "remove")]
     Rm {
         #[command(flatten)]
         of: OfType,

@@ -48,7 +48,7 @@ impl Remove {
         let Some(Member { host, .. }) = view.members.iter().find(|member| member.host == self.host) else {
             let host = self.host.escape_debug();
             return Err(Failure::Refused(format!(
-                "the cluster has no host `{host}`: see `granary status`"
+                "the cluster has no host `{host}`: see `granary status`. To delete a grain or a type, use `granary rm`"
             )));
         };
         repeat(

@@ -48,6 +48,7 @@ pub(crate) enum Secret {
         new_key: bool,
     },
     /// List a type's secrets, without their values
+    #[command(alias = "list")]
     Ls {
         #[command(flatten)]
         of: OfType,
@@ -55,6 +56,7 @@ pub(crate) enum Secret {
         format: Format,
     },
     /// Remove a secret
+    #[command(alias = "remove")]
     Rm {
         #[command(flatten)]
         of: OfType,

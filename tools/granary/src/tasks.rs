@@ -24,7 +24,7 @@ pub(crate) struct Tasks {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// List tasks with their age, their revision and what they wait for
-    #[command(alias = "ls")]
+    #[command(name = "ls", visible_alias = "list")]
     List {
         /// The tasks of this TYPE or TYPE/KEY
         grain: String,
@@ -39,6 +39,7 @@ enum Action {
         target: Target,
     },
     /// Show a task with its timeline
+    #[command(alias = "get")]
     Show(One),
     /// Wait for a task to end, and print its result
     Wait(One),
@@ -46,7 +47,7 @@ enum Action {
     Cancel(Selection),
     /// Let a paused task try its step again
     Retry(Selection),
-    /// End a task without running any of its code
+    /// End a task without letting it continue or compensate
     Kill(Selection),
 }
 

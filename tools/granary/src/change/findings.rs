@@ -207,7 +207,7 @@ pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
 pub(super) fn held_line(check: &DryRunReport) -> Option<String> {
     let (held, kind) = (check.held_back.as_ref()?, &check.r#type);
     Some(format!(
-        "waiting tasks hold back {} of those checked, such as {kind}/{}; see `granary tasks list {kind} --behind`",
+        "waiting tasks hold back {} of those checked, such as {kind}/{}; see `granary tasks ls {kind} --behind`",
         counted(held.grains, "grain"),
         escape::key(&held.example)
     ))
