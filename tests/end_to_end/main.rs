@@ -34,6 +34,7 @@ mod idempotency;
 mod indexes;
 mod large_states;
 mod logs;
+mod manual;
 mod messages;
 mod metrics;
 mod openapi;
