@@ -47,7 +47,7 @@ const OTHERS: [&str; 6] = ["background", "granary", "log", "sabotaged", "stdout"
 const STORE: &str = "sled-io-";
 /// /proc cuts a thread's name to this length.
 const NAME_BYTES: usize = 15;
-/// How a host ends after a thread's death, as docs/operations/cluster.md says.
+/// How a host ends after a thread's death, as docs/reference/cluster.md says.
 const EXIT_STATUS: &str = "exit status: 70";
 
 #[test]

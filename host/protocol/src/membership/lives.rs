@@ -23,7 +23,7 @@
 //! [`crate::replication`]).
 //!
 //! **Not here:** connections and certificates, and the file that keeps the known lives across a restart.
-//! docs/operations/cluster.md says what remains undetectable.
+//! docs/reference/cluster.md says what remains undetectable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
