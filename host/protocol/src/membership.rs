@@ -398,7 +398,7 @@ impl Membership {
                 }
                 let was_suspect = change.was.is_some_and(|was| was.status == MemberStatus::Suspect);
                 if was_suspect && !change.is_death() {
-                    self.health.note_delay();
+                    self.health.note_objection();
                 }
                 has_death |= change.is_death();
                 out.push(Output::Changed(change));

@@ -6,7 +6,8 @@
 //! "Lifeguard: local health awareness for more accurate failure detection", 2018, section IV).
 //!
 //! Silence says more where responses have been prompt. So a suspect gets only half the time, unless this host has
-//! recently seen a delay: a late response, a suspect that objected, or a pause of its own.
+//! recently seen a delay: a late response, or a pause of its own. After a suspect has objected, the next ones get twice
+//! the time. Links on which that happens cause a suspicion every second, and one objection in a thousand takes seconds.
 //!
 //! **Not here:** that paper's shrinking suspicion and its buddy system.
 
@@ -20,6 +21,8 @@ pub(super) struct Health {
     most: u8,
     /// Prompt responses that are needed until the last delay is forgotten.
     delay_memory: u8,
+    /// The same for the last suspicion that was wrong.
+    objection_memory: u8,
 }
 
 impl Health {
@@ -29,6 +32,7 @@ impl Health {
             score: 0,
             most,
             delay_memory: 0,
+            objection_memory: 0,
         }
     }
 
@@ -41,16 +45,17 @@ impl Health {
     pub(super) fn improve(&mut self) {
         self.score = self.score.saturating_sub(1);
         self.delay_memory = self.delay_memory.saturating_sub(1);
+        self.objection_memory = self.objection_memory.saturating_sub(1);
     }
 
-    /// A host or link turned out to be slow rather than dead.
+    /// A response was late, or this host was.
     pub(super) fn note_delay(&mut self) {
         self.delay_memory = PROMPT_RESPONSES;
     }
 
-    /// Whether there was a delay recently.
-    pub(super) fn has_seen_delay(self) -> bool {
-        self.delay_memory > 0
+    /// A suspect turned out to be alive.
+    pub(super) fn note_objection(&mut self) {
+        self.objection_memory = PROMPT_RESPONSES;
     }
 
     /// The score, from 0 to `most`.
@@ -58,9 +63,14 @@ impl Health {
         self.score
     }
 
-    /// The score for a suspicion that was raised at score `then`. The failed probe behind the suspicion doesn't count,
-    /// else every lone death would take twice as long to be seen.
-    pub(super) fn since(self, then: u8) -> u8 {
-        then.max(self.score.saturating_sub(1))
+    /// How long a suspicion lasts that was raised at health `then`, if the usual length is `nanos`.
+    pub(super) fn suspicion_nanos(self, then: Health, nanos: u64) -> u64 {
+        // The failed probe behind the suspicion doesn't count, else every lone death would take twice as long to be seen.
+        let score = then.score.max(self.score.saturating_sub(1));
+        let was_wrong = self.objection_memory.max(then.objection_memory) > 0;
+        match score.max(was_wrong.into()) {
+            0 if self.delay_memory.max(then.delay_memory) == 0 => nanos / 2,
+            score => nanos.saturating_mul(1 + u64::from(score)),
+        }
     }
 }

@@ -157,12 +157,7 @@ impl Timers {
     }
 
     fn end_of(&self, suspicion: &Suspicion, health: Health) -> u64 {
-        let score = health.since(suspicion.health.score());
-        let length = if score > 0 || health.has_seen_delay() || suspicion.health.has_seen_delay() {
-            self.suspicion_nanos.saturating_mul(1 + u64::from(score))
-        } else {
-            self.suspicion_nanos / 2
-        };
+        let length = health.suspicion_nanos(suspicion.health, self.suspicion_nanos);
         suspicion.raised.saturating_add(length)
     }
 

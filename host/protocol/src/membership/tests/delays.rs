@@ -47,6 +47,19 @@ fn suspects_get_more_time_until_a_delay_is_forgotten() {
 }
 
 #[test]
+fn a_wrong_suspicion_gives_the_next_suspect_four_seconds() {
+    let detection = detection_ms(3, |net| {
+        net.mute.insert(2);
+        net.run_until(5 * SECOND, |net| net.one_sees(2, MemberStatus::Suspect))
+            .unwrap();
+        net.run(200 * MILLI);
+        net.mute.clear();
+        net.run(3 * SECOND);
+    });
+    assert!((4_375..5_000).contains(&detection));
+}
+
+#[test]
 fn ten_minutes_on_slow_links_remove_nobody() {
     for (count, seeds) in [(2, 2), (3, 4), (5, 2), (10, 1)] {
         for seed in 0..seeds {
