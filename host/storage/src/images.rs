@@ -42,6 +42,8 @@ pub(crate) struct ImageFiles {
     files: Arc<dyn Files>,
     file_limit: u64,
     state: Mutex<ImageFilesState>,
+    /// The files of `state`, whose lock a checkpoint holds while it writes and syncs. Loads must not wait for that.
+    readable: Mutex<BTreeMap<u64, Arc<dyn File>>>,
     bytes: AtomicU64,
 }
 
@@ -113,12 +115,17 @@ impl ImageFiles {
             files,
             file_limit,
             bytes: AtomicU64::new(state.known.values().map(|file| file.len).sum()),
+            readable: Mutex::new(state.known.iter().map(|(n, it)| (*n, Arc::clone(&it.file))).collect()),
             state: Mutex::new(state),
         })
     }
 
     fn lock(&self) -> MutexGuard<'_, ImageFilesState> {
         self.state.lock().expect(UNPOISONED)
+    }
+
+    fn readable(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<dyn File>>> {
+        self.readable.lock().expect(UNPOISONED)
     }
 
     /// Appends an entry, lasting after the next [`ImageFiles::sync`]. Nothing refers to the entry yet: an error loses
@@ -158,6 +165,7 @@ impl ImageFiles {
         state.next_number += 1;
         state.current = Some(number);
         state.unnamed = true;
+        self.readable().insert(number, Arc::clone(&file));
         state.known.insert(number, ImageFile { file, len: 0, live: 0 });
         Ok(number)
     }
@@ -221,6 +229,7 @@ impl ImageFiles {
         let mut state = self.lock();
         for number in std::mem::take(&mut state.doomed) {
             state.known.remove(&number);
+            self.readable().remove(&number);
             match self.files.remove(&path(&file_name(number))) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
@@ -294,7 +303,7 @@ impl ImageFiles {
 
     /// An image, checked. `None` when the file was removed: the grain has another image by now.
     pub(crate) fn read(&self, place: &ImageRef) -> Result<Option<PackedImage>, StorageError> {
-        let Some(file) = self.lock().known.get(&place.file).map(|known| Arc::clone(&known.file)) else {
+        let Some(file) = self.readable().get(&place.file).cloned() else {
             return Ok(None);
         };
         read_entry(&*file, place).map(Some)
@@ -302,7 +311,7 @@ impl ImageFiles {
 
     /// An entry's bytes as they are, unchecked.
     pub(crate) fn raw(&self, place: &ImageRef) -> io::Result<Vec<u8>> {
-        let file = self.lock().known.get(&place.file).map(|known| Arc::clone(&known.file));
+        let file = self.readable().get(&place.file).cloned();
         let mut bytes = vec![0; usize::try_from(place.entry_len).map_err(io::Error::other)?];
         file.ok_or(io::ErrorKind::NotFound)?
             .read_at(&mut bytes, place.offset)
@@ -311,7 +320,7 @@ impl ImageFiles {
 
     /// Makes the next read of an entry come from the disk.
     pub(crate) fn uncache(&self, place: &ImageRef) {
-        let file = self.lock().known.get(&place.file).map(|known| Arc::clone(&known.file));
+        let file = self.readable().get(&place.file).cloned();
         file.inspect(|file| file.uncache(place.offset, place.entry_len));
     }
 
