@@ -9,6 +9,7 @@ mod database;
 mod error;
 mod figures;
 mod health;
+mod hung_stop;
 mod lag;
 mod load;
 mod membership;
@@ -239,6 +240,8 @@ impl Host {
         );
         // The next program, and grains' records for it.
         let (stops, next) = (Notify::new(), OnceLock::new());
+        let watchdog = OnceLock::new();
+        let watch = || _ = watchdog.get_or_init(|| hung_stop::Watchdog::start(Arc::downgrade(&services)));
         // The order to restart, once there is little left to stop.
         let restart = async {
             let inventory = || [modules.in_use(), addresses.clone()].concat();
@@ -260,10 +263,12 @@ impl Host {
                     if self.cluster.as_ref().is_some_and(|cluster| cluster.drains_on_stop) {
                         services.balance.drain_before_stop().await;
                     }
+                    watch();
                     stops.notify_one();
                     Ending::Stop
                 }
                 (accepted, records) = restart => {
+                    watch();
                     next.get_or_init(|| (accepted.ready(), records));
                     Ending::Restart
                 }

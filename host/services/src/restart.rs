@@ -134,6 +134,9 @@ impl RestartService {
         if self.host.parts.check_available().is_err() {
             return Err("the database is unavailable: wait for it, or stop the host and start it again".to_owned());
         }
+        if (self.host.cluster()).is_some_and(|cluster| cluster.stalled().contains_key(&self.host.id)) {
+            return Err("this host is stalled: wait until it has recovered, or stop it and start it again".to_owned());
+        }
         self.restarter.restart(binary).await
     }
 

@@ -16,7 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 /// How long a stopping host takes, at most. The limit keeps a runaway guest from holding up a restart; uncommitted
 /// changes of such a turn were never acknowledged. Below the half minute after which supervisors kill.
-const LIMIT: Duration = Duration::from_secs(20);
+pub(super) const LIMIT: Duration = Duration::from_secs(20);
 /// How long a stopping host takes, at most, when all others are gone without whom nothing can be agreed on.
 const MISSING_LIMIT: Duration = Duration::from_secs(2);
 /// Pause between looks at what is left to stop.
