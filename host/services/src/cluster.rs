@@ -23,8 +23,8 @@ pub(crate) use self::http_addresses::GetHttpAddress;
 pub use self::http_addresses::HttpAddress;
 pub(crate) use self::removal::EvictHosts;
 pub(crate) use self::secret_keys::GetSecretKeyId;
-pub(crate) use self::stalls::ReportStall;
 use self::stalls::Stalls;
+pub(crate) use self::stalls::{ReportStall, can_peers_commit};
 use crate::backup::BackupService;
 use crate::local_host::LocalHost;
 

@@ -36,7 +36,7 @@ impl Drain {
         }
         client.send(Method::POST, "/v1/cluster/drain", Vec::new())?;
         let limit = Instant::now() + wait;
-        let (progress, mut is_last) = (Progress::new("draining"), false);
+        let (progress, mut obstacle) = (Progress::new("draining"), None);
         while Instant::now() < limit {
             let view: HostStatus = client.get("/v1/cluster")?;
             let (grains, slots) = (view.cluster.as_ref().map(|it| it.activations), own_slots(&view));
@@ -46,26 +46,28 @@ impl Drain {
                 return Ok(());
             }
             let (grains, slots) = (grains.unwrap_or(0), slots.unwrap_or(0));
-            let others = view.members.iter().filter(|member| member.host != view.host);
-            is_last = !others
-                .filter_map(|member| member.status.as_ref())
-                .any(|it| it.state == "alive");
-            let waits = if is_last {
-                ", and no other host can take them"
-            } else {
-                ""
-            };
+            obstacle = find_obstacle(&view);
+            let waits = obstacle.as_ref().map(|it| format!("; {it}")).unwrap_or_default();
             progress.say(format!("draining: {grains} grains and {slots} slots left{waits}"));
             std::thread::sleep(PAUSE);
         }
-        let advice = match is_last {
-            true => "no other host can take its replicas: add one, or run `granary drain --cancel`",
-            false => "run `granary drain` again to keep waiting",
-        };
+        let advice = obstacle.unwrap_or_else(|| "run `granary drain` again to keep waiting".to_owned());
         Err(Failure::Refused(format!(
             "--wait expired and the host is still draining; {advice}"
         )))
     }
+}
+
+/// What a drain may be waiting for, and what to do about it.
+fn find_obstacle(view: &HostStatus) -> Option<String> {
+    let others = view.members.iter().filter(|member| member.host != view.host);
+    let mut others = others.filter_map(|member| Some((&member.host, member.status.as_ref()?)));
+    if !others.clone().any(|(_, it)| it.state == "alive") {
+        return Some("no other host can take its replicas: add one, or run `granary drain --cancel`".to_owned());
+    }
+    let (host, status) = others.find(|(_, it)| it.in_configuration && (it.stalled.is_some() || it.state == "down"))?;
+    let state = if status.stalled.is_some() { "stalled" } else { "down" };
+    Some(format!("host {host} is {state}: see `granary status`"))
 }
 
 fn cancel(client: &Client, wait: Duration) -> Result<(), Failure> {

@@ -15,12 +15,16 @@ use granary_protocol::stopping::Company;
 use tokio::task::JoinSet;
 
 use super::BalanceService;
+use crate::cluster::can_peers_commit;
 use crate::local_host::alone;
 
 /// How many grains are on their way at a time.
 const PARALLEL: usize = 16;
 /// Pause between looks at what is left to migrate.
 const PAUSE: Duration = Duration::from_millis(100);
+
+/// Pause between two probes of the hosts that stay.
+const PROBE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a stopping host waits to hear which others are stopping too.
 const ANNOUNCEMENT: Duration = Duration::from_millis(1500);
@@ -164,6 +168,11 @@ async fn leave(service: Arc<BalanceService>, cluster: Handle, member: Arc<Cluste
         }
         leaving.join_all().await;
         tokio::time::sleep(PAUSE).await;
+    }
+    // A host may have hung without anybody noticing yet. If it is one of the last two, leaving would end their quorum.
+    while cluster.link().is_none() && is_on(&service.drain.lock()) && !can_peers_commit(&cluster, member.me()).await {
+        tracing::warn!("the drain waits, because the other hosts do not write promptly");
+        tokio::time::sleep(PROBE_PAUSE).await;
     }
     {
         // Held, so that a cancellation either comes first or sees that the host has left.

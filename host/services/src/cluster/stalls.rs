@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use granary_base::boxed;
-use granary_cluster::{Handle, Handler, RpcError, RpcResult, rpc};
+use granary_cluster::{Handle, Handler, RpcError, RpcResult, WireVersion, rpc};
 use granary_core::id::HostId;
 use granary_protocol::stall::{Cause, Condition, PROMPT_NANOS, StallWatch, WELL_NANOS};
 use granary_storage::StorageError;
@@ -33,6 +33,20 @@ pub(crate) struct StallResponse {
     condition: Condition,
     /// Whether the sender is in the responder's configuration. A withdrawn host does not learn of its own removal.
     is_member: bool,
+}
+
+/// Has the other members write to their storage. Returns whether two of them, or all, have done so promptly.
+pub(crate) async fn can_peers_commit(cluster: &Handle, me: HostId) -> bool {
+    let (cause, is_withdrawn) = (cluster.stalled().get(&me).copied(), cluster.is_withdrawn());
+    let peers = cluster.members().into_iter().filter(|host| *host != me);
+    let responses = cluster.request_all(peers, ReportStall { cause, is_withdrawn }, REPORT_TIMEOUT);
+    let responses = responses.join_all().await;
+    let is_prompt = |(host, response): &&(HostId, RpcResult<ReportStall>)| match response {
+        Ok(response) => response.condition == Condition::Prompt,
+        // An earlier release has no such probe.
+        Err(_) => cluster.wire_version(*host).is_some_and(|it| it < WireVersion::V8),
+    };
+    responses.iter().filter(is_prompt).count() >= responses.len().min(2)
 }
 
 #[derive(Debug, Default)]
