@@ -55,6 +55,7 @@ fn until_withdrawn(cluster: &Cluster, id: &str, cause: &str) {
     assert_eq!(host.client().fetch("/readyz").status, 503);
     assert_eq!(host.metric("granary_stalled"), Some(1.0));
     assert_eq!(host.view()["withdrawn"], true);
+    assert_eq!(host.metric("granary_cluster_slots_without_quorum"), Some(0.0));
     assert!(
         cli::granary(host, &["status"])
             .ok()
@@ -146,6 +147,66 @@ fn a_host_whose_checkpoints_hang_withdraws_once_its_log_is_full() {
         cluster.hosts[0].served("probe/busy/fill", &format!("[{}, {value}]", 4 << 20));
     }
     until_withdrawn(&cluster, &id, "checkpoint");
+}
+
+#[test]
+fn a_drain_waits_for_a_disk_that_has_hung_unnoticed() {
+    let cluster = cluster(2);
+    disk::slow_down(&cluster.hosts[2], "", HUNG);
+    let drained = &cluster.hosts[0];
+    drained
+        .owner()
+        .send(&Request::new("POST", "/v1/cluster/drain"))
+        .expect(202);
+    drained.has_logged("the drain waits");
+    assert_eq!(cluster.hosts[1].served("counter/a/add", "[1]").integer(), 1);
+    assert!(!drained.log().contains("leaving the cluster"));
+    disk::heal(&cluster.hosts[2]);
+    drained.has_logged("drained: this host can be stopped");
+    assert_eq!(cluster.hosts[1].served("counter/a/add", "[1]").integer(), 2);
+}
+
+#[test]
+fn a_hung_host_is_no_part_of_a_quorum_refuses_a_restart_and_can_be_stopped() {
+    let mut cluster = cluster(2);
+    let (id, writers) = (place(&cluster), writers(&cluster));
+    disk::slow_down(&cluster.hosts[2], "", HUNG);
+    wait::until("it withdraws", || (member(&cluster, &id)[0] == "down").then_some(()));
+    writers.stop();
+    assert!(cluster.hosts[2].order_restart(None).text().contains("is stalled"));
+    cluster.hosts[1].kill();
+    wait::until("it returns, since it is needed", || {
+        (member(&cluster, &id)[0] == "alive").then_some(())
+    });
+    cluster.hosts[0].until_metric("granary_cluster_slots_without_quorum", 4096.0);
+    assert_eq!(cluster.hosts[2].stop().code(), Some(70));
+}
+
+#[test]
+fn grains_are_loaded_while_a_checkpoint_hangs() {
+    let mut host = Host::start();
+    host.deploy("probe");
+    let fill = |host: &Host, key: &str, value: u8| {
+        host.served(&format!("probe/{key}/churn"), &format!("[{value}, 20000]"));
+        host.served(&format!("probe/{key}/fill"), &format!("[4000000, {value}]"));
+    };
+    fill(&host, "cold", 1);
+    let checksum = host.served("probe/cold/checksum", "").value();
+    assert!(host.stop().success());
+    disk::prepare(&mut host);
+    host.start_again();
+    let images = || {
+        let files = std::fs::read_dir(host.data().join("images")).unwrap();
+        files.map(|file| file.unwrap().metadata().unwrap().len()).sum::<u64>()
+    };
+    let (before, mut values) = (images(), 2..);
+    assert!(before > 0, "the cold grain's image is inline");
+    disk::slow_down(&host, "images", HUNG);
+    wait::until("a checkpoint has written an image", || {
+        fill(&host, "busy", values.next()?);
+        (images() > before).then_some(())
+    });
+    assert_eq!(host.served("probe/cold/checksum", "").value(), checksum);
 }
 
 #[test]

@@ -25,9 +25,10 @@ pub(crate) struct Status {
 impl Status {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.target);
-        let mut view: Document<HostStatus> = client.get("/v1/cluster")?;
         let mut list: Document<ModuleList> = client.get("/v1/modules")?;
         let work = stuck_work(&client);
+        // Last, because the others wait for a silent host, which is a suspect by the time they give up.
+        let mut view: Document<HostStatus> = client.get("/v1/cluster")?;
         if self.format.is_json() {
             view.json["deliveries"] = work
                 .as_ref()

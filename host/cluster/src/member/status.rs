@@ -144,7 +144,11 @@ impl ClusterMember {
 
     /// Which slots can be served, and which hosts they need.
     pub fn availability(&self) -> Availability {
-        self.handle.availability(self.reachable())
+        // A host that has withdrawn hears nobody, but would return if the others had no quorum.
+        match self.handle.is_withdrawn() {
+            true => Availability::default(),
+            false => self.handle.availability(self.working()),
+        }
     }
 
     /// Tells whether a host responds. One that is being drained has left membership, but still hands its slots over.
@@ -227,7 +231,7 @@ impl ClusterMember {
         // A suspect may be down already.
         let is_sure = |host| is_working(host) && seen.status(host) != Some(MemberStatus::Suspect);
         // Another pass over all slots is most of the cost of a status, which rollouts and drains poll.
-        let is_troubled = !stalled.is_empty() || seen.members().any(|it| it.status == MemberStatus::Suspect);
+        let is_troubled = self.handle.is_withdrawn() || seen.members().any(|it| it.status == MemberStatus::Suspect);
         let troubled = is_troubled.then(|| self.handle.availability(is_sure));
         let (needed, members) = (&troubled.as_ref().unwrap_or(slots).needed, self.handle.members());
         hosts.push(self.me);

@@ -34,6 +34,10 @@ impl ClusterService {
     pub async fn remove(self: &Arc<Self>, hosts: &[HostId], are_lost: bool) -> Result<bool, CallFailure> {
         self.require_embedded("the database removes a host after five seconds, and no host's disk is needed")?;
         let (cluster, is_reachable) = (self.host.cluster().ok_or_else(alone)?, self.host.member()?.reachable());
+        if cluster.is_withdrawn() {
+            let detail = "this host has withdrawn, and takes all others for down: send the command to another host";
+            return Err(CallFailure::before(Code::BadArguments, detail));
+        }
         let unknown = || CallFailure::before(Code::NoQuorum, "this host has not joined its cluster yet");
         let config = cluster.config().ok_or_else(unknown)?;
         let hosts: Vec<HostId> = config
