@@ -17,16 +17,26 @@ const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[test]
 fn one_host_loses_nothing() {
-    cut_power_repeatedly(1);
+    check_cuts(1);
 }
 
 #[test]
 fn three_hosts_lose_nothing() {
-    cut_power_repeatedly(3);
+    check_cuts(3);
 }
 
-fn cut_power_repeatedly(hosts: usize) {
-    let (mut cluster, mut random) = (Cluster::start(hosts), Random::new(seed::of_this_run()));
+/// A soak makes a thousand cuts. It uses several clusters at once, because each mostly waits for its hosts.
+fn check_cuts(hosts: usize) {
+    let ((clusters, cuts), mut random) = (soak::or((1, 5), (5, 200)), Random::new(seed::of_this_run()));
+    std::thread::scope(|threads| {
+        for random in (0..clusters).map(|_| random.fork()) {
+            threads.spawn(move || cut_power_repeatedly(hosts, cuts, random));
+        }
+    });
+}
+
+fn cut_power_repeatedly(hosts: usize, cuts: usize, mut random: Random) {
+    let mut cluster = Cluster::start(hosts);
     ["counter", "probe"].iter().for_each(|guest| cluster.deploy(guest));
     for host in &mut cluster.hosts {
         assert!(host.stop().success());
@@ -34,7 +44,6 @@ fn cut_power_repeatedly(hosts: usize) {
         host.start_again();
     }
     cluster.settle();
-    let cuts = soak::or(5, 1_000);
     let ids = |cluster: &Cluster| Vec::from_iter((0..hosts).map(|at| cluster.id(at)));
     let (first_ids, writers) = (ids(&cluster), Writers::start(&cluster, 3, 4, &mut random));
     for round in 0.. {
@@ -57,7 +66,10 @@ fn cut_power_repeatedly(hosts: usize) {
     writers::check(&cluster, writers.stop());
     assert_eq!(ids(&cluster), first_ids, "a host has given up its directory");
     let garbled = garbled_sectors(&cluster);
-    soak::measured(&format!("garbled sectors: {garbled:?}"), garbled.len() > 4);
+    soak::measured(
+        &format!("{cuts} cuts garbled these sectors: {garbled:?}"),
+        garbled.len() > 3,
+    );
     assert!(!garbled.is_empty());
 }
 
