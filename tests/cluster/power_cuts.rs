@@ -25,17 +25,9 @@ fn three_hosts_lose_nothing() {
     check_cuts(3);
 }
 
-/// A soak makes a thousand cuts. It uses several clusters at once, because each mostly waits for its hosts.
+/// Each cut costs seconds of CPU time, so the thousands are left to the storage crate's tests and to the simulator.
 fn check_cuts(hosts: usize) {
-    let ((clusters, cuts), mut random) = (soak::or((1, 5), (5, 200)), Random::new(seed::of_this_run()));
-    std::thread::scope(|threads| {
-        for random in (0..clusters).map(|_| random.fork()) {
-            threads.spawn(move || cut_power_repeatedly(hosts, cuts, random));
-        }
-    });
-}
-
-fn cut_power_repeatedly(hosts: usize, cuts: usize, mut random: Random) {
+    let (cuts, mut random) = (soak::or(5, 40), Random::new(seed::of_this_run()));
     let mut cluster = Cluster::start(hosts);
     ["counter", "probe"].iter().for_each(|guest| cluster.deploy(guest));
     for host in &mut cluster.hosts {
@@ -68,7 +60,7 @@ fn cut_power_repeatedly(hosts: usize, cuts: usize, mut random: Random) {
     let garbled = garbled_sectors(&cluster);
     soak::measured(
         &format!("{cuts} cuts garbled these sectors: {garbled:?}"),
-        garbled.len() > 3,
+        garbled.len() > 1,
     );
     assert!(!garbled.is_empty());
 }

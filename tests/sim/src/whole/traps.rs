@@ -55,20 +55,36 @@ impl Whole {
 
     /// All hosts lose power while they write to their logs, right after commits that were acknowledged.
     pub fn cut_power_while_writing(seed: u64, broken_rule: Option<Rule>) -> Result<(), Broken> {
+        Whole::cut_power_repeatedly(seed, broken_rule, 1)
+    }
+
+    /// The same so many times in a row.
+    pub fn cut_power_repeatedly(seed: u64, broken_rule: Option<Rule>, cuts: u64) -> Result<(), Broken> {
         let mut world = Whole::written(seed, broken_rule)?;
-        world.call_all(0, Op::Add);
-        world.wait(100 * MILLI);
-        (world.hosts.iter_mut()).for_each(|host| host.slow = (File::Log, world.now.plus_nanos(10 * MILLI)));
-        world.call_all(0, Op::Add);
-        world.wait(10 * MILLI);
-        for at in 0..usize::from(FOUNDERS) {
-            world.hosts[at].crash(&mut world.dice);
-            world.start(at);
+        for _ in 0..cuts {
+            let reads = world.coverage.of("answer", "get");
+            world.cut_power();
+            assert!(
+                world.broken.is_some() || world.coverage.of("answer", "get") > reads,
+                "nothing was checked"
+            );
         }
-        world.wait(6 * SECOND);
-        world.call_all(0, Op::Get);
-        world.wait(SECOND);
         world.broken.map_or(Ok(()), Err)
+    }
+
+    fn cut_power(&mut self) {
+        self.call_all(0, Op::Add);
+        self.wait(100 * MILLI);
+        (self.hosts.iter_mut()).for_each(|host| host.slow = (File::Log, self.now.plus_nanos(10 * MILLI)));
+        self.call_all(0, Op::Add);
+        self.wait(10 * MILLI);
+        for at in 0..usize::from(FOUNDERS) {
+            self.hosts[at].crash(&mut self.dice);
+            self.start(at);
+        }
+        self.wait(6 * SECOND);
+        self.call_all(0, Op::Get);
+        self.wait(SECOND);
     }
 
     /// Host 1 takes over the idle grains of host 0, whose next reads can be confirmed only by renewing their group.

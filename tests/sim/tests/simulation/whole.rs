@@ -178,6 +178,18 @@ fn a_write_that_shares_a_sector_with_durable_commits_is_found() {
 }
 
 #[test]
+fn power_cuts_of_three_hosts_lose_no_acknowledged_write() {
+    let seeds = if std::env::var_os("GRANARY_SOAK").is_some() {
+        100
+    } else {
+        2
+    };
+    for seed in 0..seeds {
+        assert_eq!(Whole::cut_power_repeatedly(seed, None, 10), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_start_that_does_not_see_deletions_is_found() {
     check_found(Rule::UnreadDeletion, 0);
 }
