@@ -34,13 +34,18 @@ fn collect(root: &Path, directory: &str, names: &mut Vec<String>) -> std::io::Re
 /// The files that a document names by any end of their paths and that aren't there.
 fn missing(document: &str, text: &str, sources: &[Source]) -> Vec<Finding> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
-    let lines = text.lines().enumerate();
+    // An example begins with a comment that names its file in the reader's project.
+    let lines = text.lines().enumerate().filter(|(_, line)| !line.starts_with("// "));
     let named = lines.flat_map(|(line, text)| text.split(|c| !is_part(c)).map(move |word| (line + 1, word)));
     named
         .filter(|(_, word)| word.ends_with(".rs") && !word.starts_with("//"))
         // What remains of the pattern `*.rs` names no file.
         .filter(|(_, word)| *word != ".rs")
-        .filter(|(_, word)| !sources.iter().any(|source| is_end(&source.path, word)))
+        .filter(|(_, word)| {
+            !sources
+                .iter()
+                .any(|source| is_end(&source.path, word.trim_start_matches("../")))
+        })
         .map(|(line, word)| Finding::new(format!("{document}:{line}"), format!("there is no file `{word}`")))
         .collect()
 }
@@ -63,7 +68,8 @@ mod tests {
         };
         let sources = [source("host/src/http/routes/invoke.rs"), source("host/src/http.rs")];
         let text = "see `routes/invoke.rs`, `http.rs` and `host/src/http.rs`;\n[rustup](https://rustup.rs)\nand `voke.rs` in `*.rs`";
-        let found = missing("docs/a.md", text, &sources);
+        let text = format!("{text}\n[link](../../host/src/http.rs)\n```rust\n// src/order.rs\n```");
+        let found = missing("docs/a.md", &text, &sources);
         assert_eq!(found, [Finding::new("docs/a.md:3", "there is no file `voke.rs`")]);
     }
 }
