@@ -7,7 +7,7 @@
 //!
 //! Silence says more where responses have been prompt. So a suspect gets only half the time, unless this host has
 //! recently seen a delay: a late response, or a pause of its own. After a suspect has objected, the next ones get twice
-//! the time. Links on which that happens cause a suspicion every second, and one objection in a thousand takes seconds.
+//! the time. Links on which that happens cause a suspicion every second, so even a rare slow objection matters.
 //!
 //! **Not here:** that paper's shrinking suspicion and its buddy system.
 
@@ -68,7 +68,7 @@ impl Health {
         // The failed probe behind the suspicion doesn't count, else every lone death would take twice as long to be seen.
         let score = then.score.max(self.score.saturating_sub(1));
         let was_wrong = self.objection_memory.max(then.objection_memory) > 0;
-        match score.max(was_wrong.into()) {
+        match score.max(was_wrong.into()).min(self.most) {
             0 if self.delay_memory.max(then.delay_memory) == 0 => nanos / 2,
             score => nanos.saturating_mul(1 + u64::from(score)),
         }

@@ -80,7 +80,7 @@ fn a_host_that_has_withdrawn_is_down_at_once() {
 fn the_first_suspicion_of_a_dead_host_comes_within_one_period_and_a_half() {
     let mut times = Vec::new();
     // The hosts' periods begin at moments that each seed draws once, so many seeds tell more than many victims.
-    for seed in 0..10 {
+    for seed in 0..20 {
         let mut net = Net::settled(100, seed);
         for victim in 0..20 {
             let wait = net.rng.below(SECOND);
