@@ -53,15 +53,10 @@ impl Whole {
         world.broken.map_or(Ok(()), Err)
     }
 
-    /// All hosts lose power while they write to their logs, right after commits that were acknowledged.
+    /// Ten times, all hosts lose power while they write to their logs, right after commits that were acknowledged.
     pub fn cut_power_while_writing(seed: u64, broken_rule: Option<Rule>) -> Result<(), Broken> {
-        Whole::cut_power_repeatedly(seed, broken_rule, 1)
-    }
-
-    /// The same so many times in a row.
-    pub fn cut_power_repeatedly(seed: u64, broken_rule: Option<Rule>, cuts: u64) -> Result<(), Broken> {
         let mut world = Whole::written(seed, broken_rule)?;
-        for _ in 0..cuts {
+        for _ in 0..10 {
             let reads = world.coverage.of("answer", "get");
             world.cut_power();
             assert!(
@@ -76,7 +71,10 @@ impl Whole {
         self.call_all(0, Op::Add);
         self.wait(100 * MILLI);
         (self.hosts.iter_mut()).for_each(|host| host.slow = (File::Log, self.now.plus_nanos(10 * MILLI)));
-        self.call_all(0, Op::Add);
+        // The fewer commits are under way, the more often the noise begins right after the durable ones.
+        let grains = self.stored();
+        let count = if self.dice.percent(50) { 1 } else { grains.len() };
+        grains[..count].iter().for_each(|grain| self.call(0, *grain, Op::Add));
         self.wait(10 * MILLI);
         for at in 0..usize::from(FOUNDERS) {
             self.hosts[at].crash(&mut self.dice);

@@ -185,7 +185,7 @@ fn power_cuts_of_three_hosts_lose_no_acknowledged_write() {
         2
     };
     for seed in 0..seeds {
-        assert_eq!(Whole::cut_power_repeatedly(seed, None, 10), Ok(()), "seed {seed}");
+        assert_eq!(Whole::cut_power_while_writing(seed, None), Ok(()), "seed {seed}");
     }
 }
 
