@@ -9,7 +9,7 @@ mod database;
 mod error;
 mod figures;
 mod health;
-mod hung_stop;
+mod hung_disk;
 mod lag;
 mod load;
 mod membership;
@@ -63,6 +63,7 @@ use tokio::sync::{Notify, Semaphore};
 use self::addresses::Addresses;
 pub use self::error::StartError;
 use self::figures::{BACKLOG_FIGURES, DUE_FIGURES, LOG_FIGURES, STORAGE_FIGURES, UPGRADE_FIGURES};
+use self::hung_disk::HungDiskGuard;
 use self::membership::Membership;
 use self::restarting::EarlierRecords;
 pub use self::restarting::{Restart, prepare};
@@ -107,6 +108,7 @@ impl Host {
     }
 
     async fn open(config: HostConfig, before: Option<Arc<Handover>>) -> Result<Host, StartError> {
+        let _guard = HungDiskGuard::for_start(config.data.clone());
         let memory_bytes = check(&config)?;
         let mut config = config.fitted(memory_bytes);
         let before = before.as_deref();
@@ -240,8 +242,8 @@ impl Host {
         );
         // The next program, and grains' records for it.
         let (stops, next) = (Notify::new(), OnceLock::new());
-        let watchdog = OnceLock::new();
-        let watch = || _ = watchdog.get_or_init(|| hung_stop::Watchdog::start(Arc::downgrade(&services)));
+        let guard = OnceLock::new();
+        let watch = || _ = guard.get_or_init(|| HungDiskGuard::for_stop(Arc::downgrade(&services)));
         // The order to restart, once there is little left to stop.
         let restart = async {
             let inventory = || [modules.in_use(), addresses.clone()].concat();

@@ -19,11 +19,15 @@ const WITHDRAWALS: &str = "granary_cluster_withdrawals_total";
 
 /// Three hosts, of which those from `first` on have disks that can be slowed down.
 fn cluster(first: usize) -> Cluster {
+    cluster_with_slow("sync", first)
+}
+
+fn cluster_with_slow(calls: &'static str, first: usize) -> Cluster {
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");
     for host in &mut cluster.hosts[first..] {
         assert!(host.stop().success());
-        disk::prepare(host);
+        disk::prepare_calls(host, calls);
         host.start_again();
     }
     cluster.settle();
@@ -137,7 +141,16 @@ fn a_host_whose_log_or_journal_crawls_withdraws() {
 
 #[test]
 fn a_host_whose_checkpoints_hang_withdraws_once_its_log_is_full() {
-    let cluster = cluster(2);
+    check_hung_checkpoint("sync");
+}
+
+#[test]
+fn a_checkpoint_that_hangs_in_a_write_is_noticed_too() {
+    check_hung_checkpoint("write");
+}
+
+fn check_hung_checkpoint(calls: &'static str) {
+    let cluster = cluster_with_slow(calls, 2);
     cluster.deploy("probe");
     let id = place(&cluster);
     cluster.hosts[0].served("probe/busy/add", "[1]");
@@ -147,6 +160,56 @@ fn a_host_whose_checkpoints_hang_withdraws_once_its_log_is_full() {
         cluster.hosts[0].served("probe/busy/fill", &format!("[{}, {value}]", 4 << 20));
     }
     until_withdrawn(&cluster, &id, "checkpoint");
+}
+
+#[test]
+fn a_host_whose_reads_hang_withdraws_and_returns() {
+    let cluster = cluster_with_slow("read", 2);
+    cluster.deploy("probe");
+    let id = place(&cluster);
+    disk::slow_down(&cluster.hosts[2], "", HUNG);
+    let mut values = 1..;
+    // A checkpoint reads the log.
+    wait::until("it withdraws", || {
+        let fill = Request::new("POST", "/v1/grains/probe/busy/fill").header("granary-timeout", "1s");
+        let body = format!("[{}, {}]", 4 << 20, values.next()? % 256);
+        cluster.hosts[0].client().send(&fill.body(body));
+        (member(&cluster, &id)[0] == "down").then_some(())
+    });
+    until_withdrawn(&cluster, &id, "disk read");
+    disk::heal(&cluster.hosts[2]);
+    until_returned(&cluster, &id);
+}
+
+#[test]
+fn a_command_is_refused_while_the_audit_log_hangs() {
+    let mut host = Host::start();
+    host.deploy("counter");
+    assert!(host.stop().success());
+    disk::prepare_calls(&mut host, "write");
+    host.start_again();
+    disk::slow_down(&host, "audit.log", HUNG);
+    let set = ["config", "set", "counter", "currency", "EUR"];
+    let refused = cli::granary(&host, &set);
+    assert!(
+        refused.code != 0 && refused.stderr.contains("the disk has not responded"),
+        "{refused:?}"
+    );
+    cli::granary(&host, &["status"]).ok();
+    disk::heal(&host);
+    assert!(!cli::granary(&host, &["config", "ls", "counter"]).ok().contains("EUR"));
+    cli::granary(&host, &set).ok();
+}
+
+#[test]
+fn a_start_says_that_the_disk_hangs() {
+    let mut host = Host::start();
+    assert!(host.stop().success());
+    disk::prepare(&mut host);
+    // Two of the host's samples, 5 s apart, fall into this one sync.
+    disk::slow_down(&host, "identity", Duration::from_secs(12));
+    host.start_again();
+    host.has_logged("cannot start yet, because the disk hangs");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Faults of a real host's disk: syncs that are slow or hang, and noise in the sectors that a power cut has interrupted.
+//! Faults of a real host's disk: calls that are slow or hang, and noise in the sectors that a power cut has interrupted.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -17,6 +17,12 @@ pub const SECTOR: usize = 4096;
 /// Lets [`slow_down`] work on a host from its next start on.
 pub fn prepare(host: &mut Host) {
     preload(host, "slow_disk", "SLOW_DISK");
+}
+
+/// Like [`prepare`], but [`slow_down`] then delays `calls`, which is `sync`, `read` or `write`.
+pub fn prepare_calls(host: &mut Host, calls: &'static str) {
+    prepare(host);
+    host.set_variable("SLOW_DISK_CALLS", calls);
 }
 
 /// Lets [`cut_power`] work on a host from its next start on.

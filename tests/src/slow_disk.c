@@ -1,5 +1,6 @@
-// Preloaded into a host, this delays its syncs. The file that SLOW_DISK names has two lines: the milliseconds that a
-// sync takes, and the beginning of the paths to which that applies. A sync that is waiting follows changes of the file.
+// Preloaded into a host, this delays its syncs, or its reads or writes if SLOW_DISK_CALLS is `read` or `write`.
+// The file that SLOW_DISK names has two lines: the milliseconds that a call takes, and the beginning of the paths to
+// which that applies. A call that is waiting follows changes of the file.
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,15 +21,37 @@ static long delay_of(const char *path) {
     return applies ? ms : 0;
 }
 
-static int delayed(long number, int fd) {
+static void delay(const char *calls, int fd) {
+    const char *slow = getenv("SLOW_DISK_CALLS");
+    if (strcmp(calls, slow ? slow : "sync") != 0) return;
     char link[32], path[PATH_MAX] = {0};
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     if (readlink(link, path, sizeof path - 1) > 0) {
         for (long waited = 0; waited < delay_of(path); waited += STEP_MS) usleep(STEP_MS * 1000);
     }
-    return (int)syscall(number, fd);
 }
 
-int fsync(int fd) { return delayed(SYS_fsync, fd); }
+int fsync(int fd) {
+    delay("sync", fd);
+    return (int)syscall(SYS_fsync, fd);
+}
 
-int fdatasync(int fd) { return delayed(SYS_fdatasync, fd); }
+int fdatasync(int fd) {
+    delay("sync", fd);
+    return (int)syscall(SYS_fdatasync, fd);
+}
+
+ssize_t pread64(int fd, void *bytes, size_t len, off_t offset) {
+    delay("read", fd);
+    return syscall(SYS_pread64, fd, bytes, len, offset);
+}
+
+ssize_t pwrite64(int fd, const void *bytes, size_t len, off_t offset) {
+    delay("write", fd);
+    return syscall(SYS_pwrite64, fd, bytes, len, offset);
+}
+
+ssize_t write(int fd, const void *bytes, size_t len) {
+    delay("write", fd);
+    return syscall(SYS_write, fd, bytes, len);
+}

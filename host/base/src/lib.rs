@@ -6,6 +6,7 @@ pub mod audit;
 pub mod cgroup;
 pub mod child;
 pub mod clock;
+pub mod disk_waits;
 pub mod duration;
 pub mod fair_permits;
 pub mod outlet;

@@ -139,7 +139,7 @@ metrics! {
     resent: IntCounter = "granary_cluster_resent_total";
     /// Hosts of the cluster, including this one, whose free disk space is below the reserve.
     low_disk_hosts: IntGauge = "granary_cluster_low_disk_hosts";
-    /// 1 while this host's commit log, checkpoints, journal or database connection are stalled.
+    /// 1 while this host's commit log, checkpoints, journal, reads or database connection are stalled.
     stalled: IntGauge = "granary_stalled";
     /// Times that this host has withdrawn from its cluster because it was stalled.
     withdrawals: IntCounter = "granary_cluster_withdrawals_total";

@@ -1,6 +1,6 @@
 //! When a host that runs, but cannot store anything, gives up its share.
 //!
-//! A host is *stalled* once a write has waited for three seconds. It then probes its storage and has its peers probe
+//! A host is *stalled* once a write or a read has waited for three seconds. It then probes its storage and has its peers probe
 //! theirs at the same time. If theirs is prompt and its own is not, it *withdraws*: it cuts itself off, and the others
 //! treat it like any host that is down. A withdrawal is thus a partition, which the protocols survive whenever it
 //! happens, so a wrong decision here can cost time but no data.
@@ -44,6 +44,8 @@ pub enum Cause {
     Checkpoint,
     /// The shared store.
     Database,
+    /// A read from the data directory.
+    Read,
 }
 
 impl Cause {
@@ -54,14 +56,15 @@ impl Cause {
             Cause::Journal => "cluster journal",
             Cause::Checkpoint => "checkpoint",
             Cause::Database => "database connection",
+            Cause::Read => "disk read",
         }
     }
 }
 
-/// A write that is waiting.
+/// A write or a read that is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// Whose write it is.
+    /// Whose it is.
     pub cause: Cause,
     /// Changes whenever that writer makes progress.
     pub position: u64,
@@ -104,7 +107,7 @@ pub struct StallWatch {
 }
 
 impl StallWatch {
-    /// Takes the writes that are waiting now. Call it about twice a second.
+    /// Takes the operations that are waiting now. Call it about twice a second.
     pub fn observe(&mut self, now: Time, pending: &[Pending]) {
         let interval = now.nanos_since(std::mem::replace(&mut self.observed, now));
         let wait = |pending: &Pending| match self.waits.get(&pending.cause) {

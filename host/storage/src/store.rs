@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use granary_base::syncs;
+use granary_base::disk_waits::{self, Access};
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
 use granary_protocol::replication::body::Body;
@@ -292,13 +292,17 @@ impl Storage for SledStorage {
     fn pending(&self) -> Vec<Pending> {
         let (position, bytes) = (self.log.durable().0, self.log.pending_bytes() as u64);
         let log = (bytes > 0).then_some((Cause::Log, position, bytes));
-        // A checkpoint that is only short of CPU time is in no sync, and one that leaves room in the log harms nobody.
+        let running = disk_waits::running();
+        let oldest = |access, cause| {
+            let wait = running.iter().find(|wait| wait.access == access)?;
+            Some((cause, wait.number, wait.bytes))
+        };
+        // A checkpoint that is only short of CPU time is in no write, and one that leaves room in the log harms nobody.
         let is_full = self.log.live_bytes() > self.config.log_limit_bytes;
-        let checkpoint = syncs::oldest()
-            .filter(|_| is_full)
-            .map(|sync| (Cause::Checkpoint, sync, 0));
+        let checkpoint = oldest(Access::Write, Cause::Checkpoint).filter(|_| is_full);
+        let waits = [log, checkpoint, oldest(Access::Read, Cause::Read)];
         let pending = |(cause, position, bytes)| Pending { cause, position, bytes };
-        log.into_iter().chain(checkpoint).map(pending).collect()
+        waits.into_iter().flatten().map(pending).collect()
     }
 
     fn probe(&self) -> Result<(), StorageError> {

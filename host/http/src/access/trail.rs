@@ -2,15 +2,22 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::{Extensions, Method};
 use granary_base::audit::{Audit, Entry};
 use granary_core::api::Code;
 use serde_json::Value;
+use tokio::sync::Mutex;
 
 use super::security::Principal;
 use crate::api::Caller;
 use crate::error::HttpError;
+
+/// How long a line may take. Without a limit, a hung disk would leave the operator without a response.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Held by the thread that writes, so that a hung disk takes only one.
+static WRITING: Mutex<()> = Mutex::const_new(());
 
 /// The subject of an act, which its handler adds to its response.
 #[derive(Clone, Debug)]
@@ -69,6 +76,11 @@ impl Trail {
                 outcome,
             })
         };
-        tokio::task::spawn_blocking(write).await.map_err(io::Error::other)?
+        let written = async {
+            let writing = WRITING.lock().await;
+            tokio::task::spawn_blocking(move || (write(), writing).0).await
+        };
+        let hung = |_| io::Error::other(format!("the disk has not responded for {} s", TIMEOUT.as_secs()));
+        (tokio::time::timeout(TIMEOUT, written).await.map_err(hung)?).map_err(io::Error::other)?
     }
 }

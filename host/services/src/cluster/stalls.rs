@@ -35,12 +35,16 @@ pub(crate) struct StallResponse {
     is_member: bool,
 }
 
+/// Sends `report` to the other members, each of which then probes its storage.
+async fn tell_peers(cluster: &Handle, me: HostId, report: ReportStall) -> Vec<(HostId, RpcResult<ReportStall>)> {
+    let peers = cluster.members().into_iter().filter(|host| *host != me);
+    cluster.request_all(peers, report, REPORT_TIMEOUT).join_all().await
+}
+
 /// Has the other members write to their storage. Returns whether two of them, or all, have done so promptly.
 pub(crate) async fn can_peers_commit(cluster: &Handle, me: HostId) -> bool {
     let (cause, is_withdrawn) = (cluster.stalled().get(&me).copied(), cluster.is_withdrawn());
-    let peers = cluster.members().into_iter().filter(|host| *host != me);
-    let responses = cluster.request_all(peers, ReportStall { cause, is_withdrawn }, REPORT_TIMEOUT);
-    let responses = responses.join_all().await;
+    let responses = tell_peers(cluster, me, ReportStall { cause, is_withdrawn }).await;
     let is_prompt = |(host, response): &&(HostId, RpcResult<ReportStall>)| match response {
         Ok(response) => response.condition == Condition::Prompt,
         // An earlier release has no such probe.
@@ -120,9 +124,8 @@ impl ClusterService {
         };
         let watch = self.watch().clone();
         let (cause, is_withdrawn) = (watch.stall(), watch.is_withdrawn());
-        let peers = cluster.members().into_iter().filter(|host| *host != me);
-        let responses = cluster.request_all(peers, ReportStall { cause, is_withdrawn }, REPORT_TIMEOUT);
-        let responses = responses.join_all().await.into_iter();
+        let responses = tell_peers(cluster, me, ReportStall { cause, is_withdrawn }).await;
+        let responses = responses.into_iter();
         let responses: BTreeMap<_, _> = responses.filter_map(|(host, it)| Some((host, it.ok()?))).collect();
         let suffices = |least: &Condition| {
             let counts = |host| responses.get(&host).is_some_and(|it| it.condition >= *least);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::disk_waits::{Access, watched};
 use granary_base::syncs;
 
 use super::{File, Files, Space};
@@ -114,11 +115,11 @@ struct RealFile {
 
 impl File for RealFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.inner.write_all_at(bytes, offset)
+        watched(Access::Write, bytes.len(), || self.inner.write_all_at(bytes, offset))
     }
 
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        self.inner.read_exact_at(bytes, offset)
+        watched(Access::Read, bytes.len(), || self.inner.read_exact_at(bytes, offset))
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -19,6 +19,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock, RwLock};
 use std::time::{Duration, Instant};
 
+use granary_base::disk_waits::{Access, watched};
+
 use super::place::StorePlace;
 use super::sync_shim;
 use super::{HeadChange, Heads};
@@ -248,7 +250,8 @@ fn failed(error: sled::Error) -> StorageError {
 impl Heads for SledHeads {
     fn value(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let db = self.db.read().expect(UNPOISONED);
-        Ok(db.get(key).map_err(failed)?.map(|value| value.to_vec()))
+        let value = watched(Access::Read, 0, || db.get(key));
+        Ok(value.map_err(failed)?.map(|value| value.to_vec()))
     }
 
     fn put(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StorageError> {
@@ -277,7 +280,7 @@ impl Heads for SledHeads {
 
     fn flush(&self) -> Result<(), StorageError> {
         let mut extent = self.writing.lock().expect(UNPOISONED);
-        self.db().flush().map_err(failed)?;
+        watched(Access::Write, 0, || self.db().flush()).map_err(failed)?;
         self.shrink(&mut extent)
     }
 
