@@ -28,6 +28,25 @@ pub(crate) fn run(fix: bool) -> Result<(), String> {
     ])
 }
 
+/// Checks the npm projects and the examples with biome, which takes seconds. Their suites run it too, but much later.
+pub(crate) fn projects(workspace: &Workspace) -> Result<(), String> {
+    if Command::new("npm").arg("--version").output().is_err() {
+        println!("  biome is left out, because npm is not installed");
+        return Ok(());
+    }
+    let biome = tools::javascript(workspace)?.join(".bin/biome");
+    let check = |project: &str, others: &[&str]| {
+        let mut biome = Command::new(&biome);
+        biome.current_dir(workspace.root.join(project));
+        biome.args(["ci", "--error-on-warnings", "--colors=off", "--config-path=.", "."]);
+        report(&format!("biome: {project}"), biome.args(others))
+    };
+    all([
+        check(tools::CLIENT, &["../../examples", "../../tests/browser"]),
+        check("guest-sdk/typescript", &[]),
+    ])
+}
+
 fn python(workspace: &Workspace, scripts: &[&Script], fix: bool) -> Result<(), String> {
     if scripts.is_empty() {
         return Ok(());

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use crate::work::{all, in_words, run_quietly};
 use crate::workspace::Workspace;
-use crate::{features, test, tidy};
+use crate::{features, lint, test, tidy};
 
 /// Part of the name of every test that compares the code with a committed file, such as a wire format or a reference.
 const GOLDEN: &str = "golden_";
@@ -30,6 +30,7 @@ pub(crate) fn sources(workspace: &Workspace) -> Result<(), String> {
     all([
         tidy::check(workspace),
         run_quietly("format", &mut workspace.cargo(&["fmt", "--all", "--check"])),
+        lint::projects(workspace),
         features::check(workspace),
         run_quietly("bindings", bindings.args(["--", "--check"])),
     ])
