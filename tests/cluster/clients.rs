@@ -4,6 +4,7 @@
 //! what only one language has.
 
 mod driver;
+mod guides;
 mod proxy;
 mod rust;
 mod typed;

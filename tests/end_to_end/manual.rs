@@ -1,4 +1,4 @@
-//! The examples of the manual's guides compile, and the tests among them pass.
+//! The examples of the manual's guides compile, the tests among them pass, and its commands work as written.
 
 use std::process::Command;
 
@@ -6,27 +6,32 @@ use granary_tests::{built, tool};
 
 use crate::typescript::has_tools;
 
-fn check(language: &str) {
-    let mut run = Command::new(built::repository().join("tests/manual/run"));
-    assert!(
-        run.arg(language)
-            .env("GRANARY", built::granary())
-            .status()
-            .unwrap()
-            .success()
-    );
+fn run(script: &str, argument: &str) {
+    let mut run = Command::new(built::repository().join(script));
+    run.arg(argument).env("GRANARY", built::granary());
+    assert!(run.status().unwrap().success(), "{run:?}");
 }
 
 #[test]
 fn the_rust_examples_work() {
     if tool::is_there("the_rust_examples_work", "python3") {
-        check("rust");
+        run("tests/manual/run", "rust");
     }
 }
 
 #[test]
 fn the_typescript_examples_work() {
     if tool::is_there("the_typescript_examples_work", "python3") && has_tools("the_typescript_examples_work") {
-        check("ts");
+        run("tests/manual/run", "ts");
+    }
+}
+
+/// One test, because the pages name the same ports. The tutorial in Rust compiles the SDK three times, and is a part of the soak.
+#[test]
+fn the_commands_work_as_written() {
+    const NAME: &str = "the_commands_work_as_written";
+    if tool::is_there(NAME, "python3") && tool::is_there(NAME, "curl") && has_tools(NAME) {
+        run("tests/tutorial/run", "readme");
+        run("tests/tutorial/run", "ts");
     }
 }
