@@ -10,10 +10,10 @@ use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::{Failure, Target, escape, units};
 
-/// Show recent or planned load-balancing migrations
+/// Show recent or planned load-balancing moves
 #[derive(Args, Debug)]
 pub(crate) struct Balance {
-    /// Show the migrations that would happen now without performing them, even on hosts with --no-balance
+    /// Show the moves that would happen now without performing them, even on hosts with --no-balance
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -27,7 +27,7 @@ impl Balance {
         let path = format!("/v1/cluster/balance?planned={}", self.dry_run);
         let found: cluster::Balance<Document<Migration>> = Client::new(&self.target).get(&path)?;
         for host in &found.silent {
-            note!("host {host} did not respond: its migrations are not shown");
+            note!("host {host} did not respond: its moves are not shown");
         }
         let grains = found.grains.iter();
         if self.format.is_json() {
@@ -37,8 +37,8 @@ impl Balance {
         let lines: Vec<String> = grains.map(|grain| line(grain, self.dry_run)).collect();
         match (lines.is_empty(), self.dry_run) {
             (false, _) => out!("{}", lines.join("\n")),
-            (true, false) => out!("no recent load-balancing migrations"),
-            (true, true) => out!("no migrations planned: the load is balanced"),
+            (true, false) => out!("no recent load-balancing moves"),
+            (true, true) => out!("no moves planned: the load is balanced"),
         }
         Ok(())
     }

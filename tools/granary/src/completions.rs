@@ -1,6 +1,6 @@
 //! `granary completions`: the command line for shells.
 
-use clap::{Args, CommandFactory};
+use clap::{Args, Command, CommandFactory};
 use clap_complete::{Shell, generate};
 
 use crate::output::out_part;
@@ -16,10 +16,22 @@ pub(crate) struct Completions {
 impl Completions {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let mut script = Vec::new();
-        generate(self.shell, &mut Cli::command(), "granary", &mut script);
+        generate(
+            self.shell,
+            &mut with_all_spellings(Cli::command()),
+            "granary",
+            &mut script,
+        );
         out_part!("{}", String::from_utf8_lossy(&script));
         Ok(())
     }
+}
+
+/// clap completes the flags after an alias only if the help shows that alias.
+fn with_all_spellings(command: Command) -> Command {
+    let aliases = Vec::from_iter(command.get_all_aliases().map(|alias| &*alias.to_owned().leak()));
+    let command = command.alias(None).visible_aliases(aliases);
+    command.mut_subcommands(with_all_spellings)
 }
 
 #[cfg(test)]
@@ -30,9 +42,13 @@ mod tests {
     fn a_script_knows_the_verbs() {
         for shell in [Shell::Bash, Shell::Fish, Shell::Zsh] {
             let mut script = Vec::new();
-            generate(shell, &mut Cli::command(), "granary", &mut script);
+            generate(shell, &mut with_all_spellings(Cli::command()), "granary", &mut script);
             let script = String::from_utf8(script).unwrap();
             assert!(script.contains("deploy"), "{shell}");
+            assert!(
+                shell != Shell::Bash || script.contains("granary,list)"),
+                "a hidden alias"
+            );
         }
     }
 }

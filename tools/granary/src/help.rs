@@ -57,11 +57,12 @@ pub(crate) const GROUPS: [Group; 7] = [
 ];
 
 /// What `granary up -h` shows of its many flags.
-const COMMON_HOST_FLAGS: [&str; 13] = [
+const COMMON_HOST_FLAGS: [&str; 14] = [
     "data",
     "storage",
     "listen",
     "token-file",
+    "secret-key-file",
     "tls-cert",
     "tls-key",
     "users-issuer",

@@ -200,7 +200,7 @@ enum Verb {
     Fork(fork::Fork),
     /// Show the busiest grains in the cluster
     ///
-    /// MEMORY is the size of a grain's linear memory, which --memory-limit bounds. Grains of a type share the pages that they
+    /// LINEAR MEM is the size of a grain's linear memory, which --memory-limit bounds. Grains of a type share the pages that they
     /// have not changed, so a small grain takes far less of its host.
     Top(top::Top),
     /// Show guest logs
@@ -238,7 +238,7 @@ enum Verb {
     Remove(remove::Remove),
     /// Give up the disks of all hosts that are down, and serve their slots from the last replica
     Recover(remove::Recover),
-    /// Show recent or planned load-balancing migrations
+    /// Show recent or planned load-balancing moves
     Balance(balance::Balance),
     /// Move a grain to another host
     #[command(visible_alias = "move")]
@@ -328,7 +328,7 @@ fn definition() -> Command {
 
 /// Parses a command line. A usage error would repeat a misplaced URL, and with it a password.
 fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let command = words.get(1).map(|word| word.display().to_string()).unwrap_or_default();
+    let command = [1, 2].map(|at| words.get(at).map(|word| word.display().to_string()).unwrap_or_default());
     let matches = definition().try_get_matches_from(words);
     matches.and_then(|it| Cli::from_arg_matches(&it)).map_err(|mut error| {
         help::hints::add_to(&mut error, &command);
@@ -410,13 +410,16 @@ fn main() -> ExitCode {
         Verb::Migrate(migrate) => migrate.run(),
         Verb::Completions(completions) => completions.run(),
     };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            output::note!("granary: {failure}");
-            ExitCode::from(failure.code())
-        }
+    done.map_or_else(|failure| report(&failure), |()| ExitCode::SUCCESS)
+}
+
+fn report(failure: &Failure) -> ExitCode {
+    output::note!("granary: {failure}");
+    let root = definition();
+    if let Some(hint) = help::hints::taken_as_name(&root, &root.clone().get_matches()) {
+        output::note!("granary: {hint}");
     }
+    ExitCode::from(failure.code())
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ impl Top {
             note!("host {host} did not respond: its grains are not shown");
         }
         if !self.format.is_json() {
-            out!("CALLS/S     CPU      MEMORY     SLOWEST  FAILED  GRAIN");
+            out!("CALLS/S     CPU  LINEAR MEM     SLOWEST  FAILED  GRAIN");
         }
         for grain in &found.grains {
             self.format.print(grain, || line(grain));

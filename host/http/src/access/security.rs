@@ -319,7 +319,7 @@ pub(crate) fn host(headers: &HeaderMap, purpose: Purpose) -> Result<Option<Autho
 
 /// The same for a service token as for none, so that the public cannot try tokens out.
 pub(super) fn only_users() -> HttpError {
-    let detail = "the application's address takes only users' tokens: send one as `authorization: Bearer TOKEN`";
+    let detail = "the application's address takes only users' tokens: send one as `authorization: Bearer TOKEN`, or `Bearer granary-cookie` with the sign-in cookie";
     HttpError::new(Code::Unauthenticated, detail)
 }
 

@@ -231,7 +231,9 @@ pub(crate) async fn deployed(api: &Api, kind: &GrainType) -> Result<Deployed, Ht
         if failure.code != Code::UnknownType {
             return failure.into();
         }
-        let detail = format!("no module of type `{kind}` is deployed; run `granary deploy FILE --type {kind}`");
+        let detail = format!(
+            "no module of type `{kind}` is deployed: `granary ls` lists the types, and `granary deploy` adds one"
+        );
         HttpError::new(Code::UnknownType, detail)
     })
 }

@@ -12,7 +12,7 @@ const EXAMPLES: &[&str] = &[
     "call counter/alice add n=1",
     "call order/17 checkout --detach --idempotency-key order-17",
     "changes ticket --follow",
-    "completions bash > ~/.local/share/bash-completion/completions/granary",
+    "completions bash > granary.bash",
     "config ls shop",
     "config set shop currency EUR",
     "config show shop currency",
@@ -81,7 +81,7 @@ const EXAMPLES: &[&str] = &[
     "top --by memory",
     "unmount '/rooms/{room}'",
     "up --data /var/lib/granary",
-    "up --data second --listen 127.0.0.1:8777 --join TOKEN",
+    "up --data second --listen 127.0.0.1:7787 --join TOKEN",
     "user-token ann",
     "watch counter/alice get",
 ];
