@@ -30,4 +30,9 @@ for (const first of document.querySelectorAll('pre:has(> .language-ts):has(+ pre
   first.before(examples);
   examples.append(...Object.entries(LANGUAGES).map(([language, name]) => tab(language, name)), first, second ?? '');
 }
-choose(localStorage.getItem(STORED) ?? 'ts');
+const preferred = new URLSearchParams(location.search).get('language') ?? localStorage.getItem(STORED) ?? 'ts';
+choose(preferred === 'rust' ? 'rust' : 'ts');
+
+// A search may have found this page for a word that only the other language's examples have.
+const hits = [...document.querySelectorAll('main mark')];
+if (hits.length > 0 && !hits.some((hit) => hit.checkVisibility())) choose(preferred === 'rust' ? 'ts' : 'rust');
