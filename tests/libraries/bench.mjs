@@ -1,5 +1,5 @@
 // What streaming costs: the delay of plain `fetch`, the CPU time of `ai` against Node.js, and a waiting agent's memory.
-// docs/performance.md has the method. `run --bench` builds the project.
+// docs/reference/benchmarks.md has the method. `run --bench` builds the project.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

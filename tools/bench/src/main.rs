@@ -1,8 +1,8 @@
 //! `cargo xtask bench`: a host's figures, held against their bounds, in one table.
 //!
 //! Rates are ratios to a counter in the memory of a bare axum server, measured in the same run on the same machine. The
-//! ratio says more than the figure. Latencies are kept one by one, not in buckets. `docs/performance.md` has the method
-//! and figures.
+//! ratio says more than the figure. Latencies are kept one by one, not in buckets. `docs/reference/benchmarks.md`
+//! has the method, and `docs/performance.md` the figures.
 #![allow(clippy::print_stdout, reason = "the table goes to stdout")]
 
 mod balance;

@@ -12,7 +12,7 @@ use crate::work::in_words;
 use crate::workspace::Workspace;
 use crate::{guests, http};
 
-/// See "Build times" in docs/performance.md.
+/// See "Build times" in docs/reference/benchmarks.md.
 const FIRST_BUILD_CPU_MINUTES: usize = 24;
 /// The host's crates form a chain, so more cores than this are mostly idle.
 const USEFUL_CORES: usize = 4;
