@@ -5,7 +5,6 @@ use std::{env, fs};
 
 const GUIDE: &str = "../docs/guides/rust-client.md";
 
-#[expect(clippy::print_stdout, reason = "cargo reads a build script's output")]
 fn main() {
     println!("cargo::rerun-if-changed={GUIDE}");
     let guide = fs::read_to_string(GUIDE).expect("the guide is in the repository");
