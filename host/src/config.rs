@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use granary_base::spans::Sampling;
 pub use granary_cluster::{ClusterConfig, Secret, Startup, WireVersion};
-use granary_core::activation::Limits;
+use granary_grain::activation::Limits;
 use granary_http::HttpConfig;
 pub use granary_outgoing::ClientConfig as OutgoingConfig;
 pub use granary_postgres::Config as DatabaseConfig;

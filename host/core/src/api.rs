@@ -224,7 +224,7 @@ codes! {
 impl Code {
     /// Whether compiled guests conclude from this code that the call had no effect. Every released SDK embeds this
     /// list or a part of it, and treats any other code as in doubt.
-    pub(crate) fn means_no_effect_to_guests(self) -> bool {
+    pub fn means_no_effect_to_guests(self) -> bool {
         use Code::*;
         matches!(
             self,
@@ -359,7 +359,7 @@ impl CallFailure {
 
     /// Gives an unknown outcome a code that guests take for one. That is `deadline` rather than a new code: a guest may
     /// propagate the code into a stored reply, which hosts of earlier releases have to read.
-    pub(crate) fn with_evident_doubt(self) -> CallFailure {
+    pub fn with_evident_doubt(self) -> CallFailure {
         if self.committed != Committed::Unknown || !self.code.means_no_effect_to_guests() {
             return self;
         }

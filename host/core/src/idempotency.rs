@@ -24,7 +24,7 @@ pub const SHARED_SCOPE: &str = "";
 
 /// The key was already used with a different method or different arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Mismatch;
+pub struct Mismatch;
 
 /// Identifies the call that `key` names at `grain`. Every [`address_scope`] counts as the [`SHARED_SCOPE`].
 pub fn once(scope: &str, key: &str, grain: GrainId, fingerprint: [u8; 16]) -> Once {
@@ -46,7 +46,7 @@ fn prefix(call: CallId) -> Option<NonZeroU64> {
 }
 
 /// The entry that holds a call's exact fingerprint, if it needs one. It does not count towards the caller's share.
-pub(crate) fn companion(once: &Once, at: TableTime) -> Option<StoredReply> {
+pub fn companion(once: &Once, at: TableTime) -> Option<StoredReply> {
     Some(StoredReply {
         call: companion_id(once.call),
         fingerprint: once.exact.filter(|exact| *exact != once.fingerprint)?,
@@ -68,7 +68,7 @@ pub fn client_of(scope: &str) -> u64 {
 }
 
 /// Finds the stored reply for a retry; `None` if the key is unused.
-pub(crate) fn look_up<'a>(
+pub fn look_up<'a>(
     table: &'a ReplyTable,
     once: &Once,
     work: &Work,

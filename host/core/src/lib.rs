@@ -18,11 +18,9 @@
 //! **Not here:** the cluster protocols (`granary_protocol`), how a guest runs (`granary_wasm`), how bytes reach the disk
 //! (`granary_storage`).
 
-pub mod activation;
 pub mod admission;
 pub mod api;
 pub mod backoff;
-pub mod child_calls;
 pub mod codec;
 pub mod commit;
 pub mod fingerprint;
@@ -33,12 +31,9 @@ pub mod image;
 pub mod message;
 pub mod page;
 pub mod read_cache;
-pub mod replay;
 pub mod reply_table;
-pub mod rerun;
 pub mod resident;
 pub mod rng;
-pub mod stream;
 pub mod system;
 pub mod time;
 pub mod waits;

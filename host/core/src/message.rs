@@ -1,5 +1,6 @@
 //! Requests to grains and their replies.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,6 @@ use crate::api::{CallFailure, Durability, PROPAGATED};
 use crate::id::{Ballot, CallId, GrainId, GrainName, RequestId, Revision, Seq, SpanId};
 use crate::identity::Identity;
 use crate::reply_table::Outcome;
-use crate::rerun::Rerun;
 use crate::system::{CallRecord, SystemWork};
 use crate::time::Time;
 
@@ -229,6 +229,15 @@ pub struct Once {
     /// Hash of what the arguments mean by their schemas, where [`Once::fingerprint`] may be too coarse or too fine. The
     /// grain's host sets it.
     pub exact: Option<[u8; 16]>,
+}
+
+/// What the undone runs of a request have left behind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rerun {
+    /// The revision of the last run.
+    pub revision: Revision,
+    /// The writing calls that took effect, or may have.
+    pub calls: BTreeSet<CallId>,
 }
 
 impl Request {

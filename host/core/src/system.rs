@@ -20,7 +20,7 @@
 //!
 //! **Not here:** when turns run and commits are made ([`activation`](crate::activation)).
 
-pub(crate) mod call_record;
+mod call_record;
 // The SDK is copied into projects, so it cannot depend on this crate.
 #[path = "../../../guest-sdk/src/testing/effects/cron.rs"]
 mod cron;
@@ -31,61 +31,53 @@ mod encoding;
 mod entries;
 mod events;
 mod fetches;
-#[cfg(test)]
-pub(crate) mod fixtures;
-mod lanes;
-mod ledger;
 mod presence;
 mod retries;
 mod row;
-pub(crate) mod rules;
 mod sockets;
-mod staged;
 mod task_ids;
 mod tasks;
-#[cfg(test)]
-mod tests;
 mod timing;
 mod webhooks;
 mod work;
 
 use std::sync::Arc;
 
-pub use self::call_record::{Aftermath, CallRecord, CallState, RecordedCall, RecordedError, Verdict};
+pub use self::call_record::{
+    Aftermath, CallRecord, CallState, RECORD_REPLY_LIMIT, RecordedCall, RecordedError, SMALL_REPLY, Verdict, trim,
+};
 pub use self::due::DueIndex;
 pub use self::edit::Edit;
 pub use self::effects::{
-    ARGUMENT_LIMIT, Agenda, DEAD_LETTER_LIMIT, Effects, Header, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, SCHEDULE_LIMIT,
-    SCHEDULE_NAME_LIMIT, Stamp, TRAP_LIMIT, WorkKind,
+    Agenda, DEAD_LETTER_LIMIT, Effects, Header, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, SCHEDULE_LIMIT, SCHEDULE_NAME_LIMIT,
+    Stamp, TRAP_LIMIT, WorkKind,
 };
 pub use self::encoding::Encoding;
-pub use self::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
-pub use self::events::{Cursor, EVENT_LIMIT, HISTORY_LIMIT, Publication, Run};
+pub use self::entries::{ARGUMENT_LIMIT, Counters, DeadLetter, Mark, Message, Schedule, Sender};
+pub use self::events::{
+    Cursor, EVENT_LIMIT, HISTORY_BYTE_LIMIT, HISTORY_LIMIT, Publication, Ring, Run, TOPIC_LIMIT, Topics, event_cost,
+};
 pub use self::fetches::{
     Claim, ClaimFetch, Claimed, CompleteFetch, FETCH_LIMIT, Fetch, FetchId, FetchProgress, Part, PartReceipt,
     PendingFetch,
 };
-pub use self::lanes::{Lanes, Shipment};
-pub use self::ledger::Release;
-pub(crate) use self::ledger::{Delivery, Ledger, Origin};
 pub use self::presence::{Declaration, Hook};
 pub use self::retries::{Attempted, Holdup, Retry, RetryKey};
 pub use self::row::{CLAIM_LIMIT, Claims, Contest, ROW_LIMIT, Row, RowReply, Stance, UniqueValue};
 pub use self::sockets::{
     Audience, Frame, Offer, SOCKET_MESSAGE_LIMIT, SOCKET_METHOD, SOCKET_REASON_LIMIT, SOCKET_TOPIC, SOCKET_UNANSWERED,
-    Socket, SocketEvent, SocketId, SocketOutput,
+    Socket, SocketEvent, SocketId, SocketOutput, Sockets,
 };
-pub use self::staged::{StepInput, TurnEffects};
 pub use self::tasks::{
-    Control, EventKind, PendingCall, Progress, Pull, Pulled, REPLY, Resume, SIGNAL_LIMIT, Search, Signal,
-    TASK_BYTE_LIMIT, TASK_LIMIT, TASK_METHOD, Task, TaskEdit, TaskError, TaskEvent, TaskFilter, TaskId, TaskRequest,
-    TaskResult, TaskState, TaskView, Tasks, USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitGraph, WaitId, WaitKind,
-    WaitingTask, search,
+    CANCEL, Control, Ended, EventKind, PendingCall, Progress, Pull, Pulled, REPLY, Resume, SIGNAL_LIMIT, Search,
+    Signal, TASK_BYTE_LIMIT, TASK_LIMIT, TASK_METHOD, Task, TaskEdit, TaskError, TaskEvent, TaskFilter, TaskId,
+    TaskRequest, TaskResult, TaskState, TaskView, Tasks, USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitGraph, WaitId,
+    WaitKind, WaitingTask, disconnected, search,
 };
-pub use self::timing::{INTERVAL_LEAST_MS, Repeat, TIME_LIMIT_MS, Timing};
-pub use self::webhooks::{Webhook, WebhookState};
+pub use self::timing::{INTERVAL_LEAST_MS, Repeat, STEP_MS, TIME_LIMIT_MS, Timing};
+pub use self::webhooks::{Webhook, WebhookState, Webhooks};
 pub use self::work::{
-    Awake, Batch, Details, FetchView, Held, Listing, Receipt, Resolution, Resolved, SystemWork, TopicView,
+    Awake, Batch, Details, FetchView, Held, Listing, Receipt, Resolution, Resolved, SystemWork, TopicView, call_id,
 };
 use crate::codec::{DecodeError, Reader, put_varint};
 use crate::reply_table::{ReplyTable, StoredReply};

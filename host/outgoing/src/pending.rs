@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use granary_base::fair_permits::{FairPermits, Permit};
-use granary_core::activation::{CommitOrder, Makes};
+use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::GrainId;
 use granary_core::system::{Edit, FetchId};
 use tokio::sync::Notify;
@@ -68,11 +68,11 @@ impl PendingRequests {
     }
 
     /// Signals the requests that a commit of `grain` removes.
-    pub fn note_commit(&self, grain: GrainId, order: &CommitOrder) {
-        if order.makes == Makes::Deletion {
+    pub fn note_commit(&self, grain: GrainId, commit: &Commit) {
+        if matches!(commit.change, CommitChange::Delete) {
             return self.signal(grain, 0..=u64::MAX);
         }
-        for edit in order.system.effects.iter().flat_map(|change| &change.edits) {
+        for edit in commit.system.effects.iter().flat_map(|change| &change.edits) {
             if let Edit::Fetch(number, None) = edit {
                 self.signal(grain, *number..=*number);
             }

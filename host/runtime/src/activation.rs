@@ -1,7 +1,7 @@
 //! The grains that are in memory here.
 //!
 //! The [`Catalog`] finds or makes the one [`Driver`] of a grain. A driver holds a grain's machine
-//! (`granary_core::activation`) and its instance, and carries out the machine's orders: `jobs` take time and run one
+//! (`granary_grain::activation`) and its instance, and carries out the machine's orders: `jobs` take time and run one
 //! after the other, commits go their `commit_path`. A grain that comes into memory needs room there (`memory`). An
 //! idle grain has no task, and a small one is parked without an instance.
 //!

@@ -13,12 +13,12 @@ use crate::codec::{DecodeError, Reader};
 use crate::id::{CallId, GrainName};
 
 /// Bytes of the replies in one record. Further calls are recorded without theirs.
-pub(crate) const RECORD_REPLY_LIMIT: usize = 1 << 20;
+pub const RECORD_REPLY_LIMIT: usize = 1 << 20;
 /// Bytes of one record apart from its replies, enough for about 10,000 calls. Each failed attempt commits the record.
 const RECORD_LIMIT: usize = 1 << 20;
 const CALL_COST: usize = 64;
 /// Replies up to this size are always kept. Without its reply, a call fails in every retry.
-pub(crate) const SMALL_REPLY: usize = 64;
+pub const SMALL_REPLY: usize = 64;
 
 /// What earlier attempts of a turn have called.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -136,7 +136,7 @@ impl RecordedCall {
 }
 
 impl RecordedError {
-    pub(crate) fn code_only(&self) -> Arc<RecordedError> {
+    pub fn code_only(&self) -> Arc<RecordedError> {
         Arc::new(RecordedError {
             code: self.code.clone(),
             detail: "".into(),
@@ -163,7 +163,7 @@ impl CallRecord {
 
     /// Makes the next attempt call again those callees that returned an error. Only a forced one makes the calls whose
     /// failure was handled.
-    pub(crate) fn repeat_failed(&mut self) {
+    pub fn repeat_failed(&mut self) {
         for call in &mut self.calls {
             call.handled.take_if(|_| self.is_forced);
             if call.handled.is_none() && matches!(call.state, CallState::Failed(_)) {
@@ -174,7 +174,7 @@ impl CallRecord {
 }
 
 /// Cuts a list of calls down to a record's limits, and its replies to `reply_bytes`.
-pub(crate) fn trim(calls: &mut Vec<RecordedCall>, mut reply_bytes: usize) {
+pub fn trim(calls: &mut Vec<RecordedCall>, mut reply_bytes: usize) {
     let mut bytes = 0;
     let is_beyond = |call: &RecordedCall| {
         bytes += call.cost();

@@ -234,7 +234,7 @@ impl Agenda {
     }
 
     /// When to wake the grain, as seen at `wall_ms`.
-    pub(super) fn wake_ms(&self, wall_ms: u64) -> Option<u64> {
+    pub fn wake_ms(&self, wall_ms: u64) -> Option<u64> {
         let resend = self.is_sending.then_some(wall_ms + RESEND_MS);
         self.next_due_ms.into_iter().chain(resend).min()
     }

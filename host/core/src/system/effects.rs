@@ -20,8 +20,6 @@ use crate::codec::{DecodeError, Reader};
 pub const OUTBOX_LIMIT: usize = 100_000;
 /// Bytes of pending messages and schedules per grain, and separately of its dead letters.
 pub const OUTBOX_BYTE_LIMIT: usize = 32 << 20;
-/// Bytes of one message's arguments.
-pub const ARGUMENT_LIMIT: usize = 1 << 20;
 /// Schedules per grain. A guest can list all of them at once.
 pub const SCHEDULE_LIMIT: usize = 1024;
 /// Bytes of a schedule's name.
@@ -79,33 +77,33 @@ pub enum WorkKind {
 /// A grain's effects. Only [`Edit`]s change its sections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    pub(super) header: Header,
-    pub(super) counters: Counters,
-    pub(super) outbox: BTreeMap<u64, Arc<Message>>,
-    pub(super) delayed: BTreeMap<(u64, u64), Arc<Message>>,
-    pub(super) marks: BTreeMap<Sender, Mark>,
-    pub(super) schedules: BTreeMap<Arc<str>, Arc<Schedule>>,
-    pub(super) dead_letters: BTreeMap<u64, Arc<DeadLetter>>,
-    pub(super) fetches: BTreeMap<u64, Arc<Fetch>>,
-    pub(super) fetch_progress: BTreeMap<u64, FetchProgress>,
-    pub(super) topics: Topics,
-    pub(super) leases: BTreeMap<Claim, u64>,
-    pub(super) present: BTreeMap<(Claim, Arc<str>), bool>,
-    pub(super) retries: BTreeMap<RetryKey, Arc<Retry>>,
-    pub(super) dead_calls: BTreeMap<u64, Attempted>,
-    pub(super) paused_ms: Option<u64>,
+    pub header: Header,
+    pub counters: Counters,
+    pub outbox: BTreeMap<u64, Arc<Message>>,
+    pub delayed: BTreeMap<(u64, u64), Arc<Message>>,
+    pub marks: BTreeMap<Sender, Mark>,
+    pub schedules: BTreeMap<Arc<str>, Arc<Schedule>>,
+    pub dead_letters: BTreeMap<u64, Arc<DeadLetter>>,
+    pub fetches: BTreeMap<u64, Arc<Fetch>>,
+    pub fetch_progress: BTreeMap<u64, FetchProgress>,
+    pub topics: Topics,
+    pub leases: BTreeMap<Claim, u64>,
+    pub present: BTreeMap<(Claim, Arc<str>), bool>,
+    pub retries: BTreeMap<RetryKey, Arc<Retry>>,
+    pub dead_calls: BTreeMap<u64, Attempted>,
+    pub paused_ms: Option<u64>,
     /// `None` while it would be empty, as are the next two.
     tasks: Option<Box<Tasks>>,
-    pub(super) sockets: Option<Box<Sockets>>,
-    pub(super) webhooks: Option<Box<Webhooks>>,
-    pub(super) row: Option<Arc<Row>>,
+    pub sockets: Option<Box<Sockets>>,
+    pub webhooks: Option<Box<Webhooks>>,
+    pub row: Option<Arc<Row>>,
     unknown: BTreeMap<SectionKey, Box<[u8]>>,
     /// Schedules by due time, so that no commit has to scan them.
-    pub(super) by_time: BTreeSet<(u64, Arc<str>)>,
+    pub by_time: BTreeSet<(u64, Arc<str>)>,
     /// The cost of messages, schedules and HTTP requests.
-    pub(super) bytes: usize,
-    pub(super) dead_letter_bytes: usize,
-    pub(super) retry_bytes: usize,
+    pub bytes: usize,
+    pub dead_letter_bytes: usize,
+    pub retry_bytes: usize,
 }
 
 impl Effects {
@@ -162,7 +160,7 @@ impl Effects {
             && self.unknown.is_empty()
     }
 
-    pub(super) fn apply(&mut self, edit: Edit) {
+    pub fn apply(&mut self, edit: Edit) {
         match edit {
             Edit::Counters(counters) => self.counters = counters,
             Edit::Outbox(key, value) => set(&mut self.outbox, key, value, &mut self.bytes, |m| m.cost()),
@@ -215,7 +213,7 @@ impl Effects {
     }
 
     /// The agenda that follows from the sections.
-    pub(super) fn agenda(&self) -> Agenda {
+    pub fn agenda(&self) -> Agenda {
         let schedule = self.by_time.first().map(|(due_ms, _)| *due_ms);
         let delayed = self.delayed.keys().next().map(|(due_ms, _)| *due_ms);
         let is_running = self.paused_ms.is_none();
@@ -230,7 +228,7 @@ impl Effects {
     }
 
     /// The change that builds these effects from nothing.
-    pub(super) fn to_change(&self) -> EffectsChange {
+    pub fn to_change(&self) -> EffectsChange {
         let topics = self.topics.rings.iter().flat_map(|(topic, ring)| {
             let events = ring.events.iter();
             let events = events.map(|(offset, event)| Edit::Event((topic.clone(), *offset), Some(event.clone())));

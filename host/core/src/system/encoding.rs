@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
-use crate::id::{CallId, GrainName, RequestId, Revision, SpanId};
+use crate::id::{CallId, GrainId, GrainName, RequestId, Revision, SpanId};
 
 /// A value with a stable binary encoding.
 pub trait Encoding: Sized {
@@ -165,5 +165,15 @@ impl<A: Encoding, B: Encoding> Encoding for (A, B) {
 
     fn take(reader: &mut Reader<'_>) -> Result<(A, B), DecodeError> {
         Ok((A::take(reader)?, B::take(reader)?))
+    }
+}
+
+impl Encoding for GrainId {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<GrainId, DecodeError> {
+        reader.array().map(GrainId)
     }
 }

@@ -9,6 +9,9 @@ use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, RequestId, Revision, SpanId};
 use crate::identity::Identity;
 
+/// Bytes of one message's arguments.
+pub const ARGUMENT_LIMIT: usize = 1 << 20;
+
 /// What an entry counts for in byte limits, besides its names and arguments.
 const ENTRY_COST: usize = 64;
 
@@ -149,7 +152,7 @@ impl Schedule {
     }
 
     /// The schedule after its run at `now_ms`, unless that was the last one.
-    pub(super) fn advanced(&self, now_ms: u64) -> Option<Schedule> {
+    pub fn advanced(&self, now_ms: u64) -> Option<Schedule> {
         // Only the retry of a run from before the clock was set back is that early.
         let due_ms = if self.next_ms > now_ms.saturating_add(STEP_MS) {
             now_ms
@@ -195,7 +198,7 @@ impl DeadLetter {
     }
 
     /// The message for another attempt, which has the same caller as the first.
-    pub(super) fn retry(&self) -> Message {
+    pub fn retry(&self) -> Message {
         Message {
             on_behalf_of: Some(Arc::new(self.caller())),
             reply_to: None,

@@ -20,10 +20,10 @@ pub const EVENT_LIMIT: usize = 256 << 10;
 /// Events that a topic keeps.
 pub const HISTORY_LIMIT: usize = 1024;
 /// Bytes of events that all topics of a grain keep together. Every image and full copy of the grain carries them.
-pub(super) const HISTORY_BYTE_LIMIT: usize = 1 << 20;
+pub const HISTORY_BYTE_LIMIT: usize = 1 << 20;
 /// Topics with durable events per grain. Each keeps its position until the grain is deleted, also if
 /// later revisions no longer declare it.
-pub(super) const TOPIC_LIMIT: usize = 1024;
+pub const TOPIC_LIMIT: usize = 1024;
 /// What an event counts for in byte limits, besides its JSON.
 const EVENT_COST: usize = 32;
 
@@ -85,19 +85,19 @@ fields!(Publication: runs, ephemeral, has_removed);
 
 /// The durable events of a grain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Topics {
-    pub(super) rings: BTreeMap<Arc<str>, Ring>,
-    pub(super) bytes: usize,
+pub struct Topics {
+    pub rings: BTreeMap<Arc<str>, Ring>,
+    pub bytes: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Ring {
-    pub(super) head: Option<Cursor>,
+pub struct Ring {
+    pub head: Option<Cursor>,
     /// The newest events, by offset.
-    pub(super) events: BTreeMap<u64, Arc<str>>,
+    pub events: BTreeMap<u64, Arc<str>>,
     /// The low halves of the epochs before the head's, by their last offsets.
-    pub(super) epochs: BTreeMap<u64, u32>,
-    pub(super) bytes: usize,
+    pub epochs: BTreeMap<u64, u32>,
+    pub bytes: usize,
 }
 
 impl Cursor {
@@ -116,7 +116,7 @@ impl Cursor {
     }
 
     /// The same position in the epoch that has this low half.
-    pub(super) fn in_epoch(self, low: u32) -> Cursor {
+    pub fn in_epoch(self, low: u32) -> Cursor {
         let epoch = (self.epoch >> 32 << 32 | u64::from(low)).max(1);
         Cursor { epoch, ..self }
     }
@@ -184,17 +184,17 @@ impl Publication {
     }
 }
 
-pub(super) fn event_cost(event: &str) -> usize {
+pub fn event_cost(event: &str) -> usize {
     EVENT_COST + event.len()
 }
 
 impl Topics {
-    pub(super) fn head(&self, topic: &str) -> Option<Cursor> {
+    pub fn head(&self, topic: &str) -> Option<Cursor> {
         self.rings.get(topic)?.head
     }
 
     /// The events after `cursor`, or all that are kept if it is not in the history. Without a cursor, only the head.
-    pub(super) fn read(&self, topic: &str, cursor: Option<Cursor>) -> Run {
+    pub fn read(&self, topic: &str, cursor: Option<Cursor>) -> Run {
         let Some((ring, head)) = self.rings.get(topic).zip(self.head(topic)) else {
             return Run::default();
         };

@@ -160,7 +160,7 @@ variants!(PartReceipt: Taken = "taken", NotYet = "not yet", Unwanted = "unwanted
 impl CompleteFetch {
     /// Bytes that it counts for in a mailbox. A full-size response would otherwise only fit into an empty one, and then
     /// keep calls out. The sending host bounds the responses that it holds.
-    pub(super) fn cost(&self) -> usize {
+    pub fn cost(&self) -> usize {
         self.callback.cost().min(64 << 10)
     }
 }

@@ -46,7 +46,7 @@ pub struct Hook {
 fields!(Hook: method, param, revision);
 
 impl Hook {
-    pub(super) fn message(&self, grain: &GrainName, user: &str) -> Arc<Message> {
+    pub fn message(&self, grain: &GrainName, user: &str) -> Arc<Message> {
         Arc::new(Message {
             target: grain.clone(),
             method: self.method.clone(),

@@ -68,7 +68,7 @@ impl Retry {
     }
 
     /// False for an operator's retry that has not run yet.
-    pub(super) fn has_failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.attempted.count > 0
     }
 
@@ -79,12 +79,12 @@ impl Retry {
     }
 
     /// For how long no attempt was possible before one that ends at `wall_ms`: the grain was paused, or its host down.
-    pub(super) fn idle_ms(&self, wall_ms: u64) -> u64 {
+    pub fn idle_ms(&self, wall_ms: u64) -> u64 {
         wall_ms.saturating_sub(self.not_before_ms().saturating_add(ATTEMPT_MOST_MS))
     }
 
     /// Whether it is too early for the next attempt. A clock that was set back ends the pause.
-    pub(super) fn is_pausing(&self, wall_ms: u64) -> bool {
+    pub fn is_pausing(&self, wall_ms: u64) -> bool {
         (self.last.at_ms..self.not_before_ms()).contains(&wall_ms)
     }
 }

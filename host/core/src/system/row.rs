@@ -147,7 +147,7 @@ fields!(RowReply: exists, row, stance);
 
 impl Row {
     /// Whether the row is as the next commit would write it anyway.
-    pub(super) fn equals(&self, other: &Row) -> bool {
+    pub fn equals(&self, other: &Row) -> bool {
         (self.shape, &self.json, &self.wanted) == (other.shape, &other.json, &other.wanted)
     }
 }

@@ -118,13 +118,13 @@ pub enum Audience {
 
 /// The sections of a grain's effects that hold its sockets, and the counts that follow from them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Sockets {
-    pub(super) all: BTreeMap<SocketId, Arc<Socket>>,
+pub struct Sockets {
+    pub all: BTreeMap<SocketId, Arc<Socket>>,
     /// A section of their own, so that a message does not store its socket again.
-    pub(super) marks: BTreeMap<SocketId, u64>,
-    pub(super) by_claim: BTreeMap<Claim, usize>,
-    pub(super) by_user: BTreeMap<Arc<str>, usize>,
-    pub(super) bytes: usize,
+    pub marks: BTreeMap<SocketId, u64>,
+    pub by_claim: BTreeMap<Claim, usize>,
+    pub by_user: BTreeMap<Arc<str>, usize>,
+    pub bytes: usize,
 }
 
 impl Sockets {
@@ -161,12 +161,12 @@ fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, key: K) {
 }
 
 impl Socket {
-    pub(super) fn cost(&self) -> usize {
+    pub fn cost(&self) -> usize {
         SOCKET_COST + self.state.len() + self.caller.cost()
     }
 
     /// The account of its user, which for a visitor or an anonymous one is an address.
-    pub(super) fn user(&self) -> Option<&Arc<str>> {
+    pub fn user(&self) -> Option<&Arc<str>> {
         self.caller.user().map(|user| user.account())
     }
 }

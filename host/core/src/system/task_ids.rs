@@ -9,7 +9,7 @@ use crate::codec::{DecodeError, Reader};
 /// The method of a message that ends a wait. Its arguments are an encoded [`TaskResult`](super::TaskResult).
 pub const REPLY: &str = "#reply";
 /// The method of a message that cancels the task which a wait has started.
-pub(super) const CANCEL: &str = "#cancel";
+pub const CANCEL: &str = "#cancel";
 /// The method under which a guest runs steps and polls.
 pub const TASK_METHOD: &str = "#task";
 

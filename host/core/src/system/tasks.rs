@@ -14,20 +14,21 @@
 
 mod cycles;
 mod exchanges;
+mod replies;
 mod requests;
 mod table;
 
 use std::sync::Arc;
 
 pub use self::cycles::{PendingCall, Search, WaitGraph, WaitingTask, search};
-pub(super) use self::exchanges::disconnected;
+pub use self::exchanges::disconnected;
 pub use self::exchanges::{Pull, Pulled, Resume};
 pub use self::requests::{Control, TaskFilter, TaskRequest, TaskView};
-pub(super) use self::table::Ended;
+pub use self::table::Ended;
 pub use self::table::{TaskEdit, Tasks};
 use super::encoding::{fields, variants};
 use super::entries::Message;
-pub(super) use super::task_ids::CANCEL;
+pub use super::task_ids::CANCEL;
 pub use super::task_ids::{REPLY, TASK_METHOD, TaskId, WaitId};
 use crate::api::{CallFailure, Code, Committed};
 use crate::id::{GrainName, Revision};
@@ -284,7 +285,7 @@ impl From<CallFailure> for TaskError {
 
 impl Progress {
     /// Whether only the grain's upgrade lets the task start.
-    pub(super) fn is_held(&self) -> bool {
+    pub fn is_held(&self) -> bool {
         self.awaits_upgrade && self.needs_new_code
     }
 
@@ -327,7 +328,7 @@ impl Wait {
     }
 
     /// Whether nothing outside the grain is working on it.
-    pub(super) fn is_passive(&self) -> bool {
+    pub fn is_passive(&self) -> bool {
         matches!(self.kind, WaitKind::Sleep | WaitKind::Signal | WaitKind::Condition)
     }
 }

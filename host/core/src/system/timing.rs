@@ -18,7 +18,7 @@ use crate::codec::{DecodeError, Reader};
 /// The shortest interval. Every run is a commit.
 pub const INTERVAL_LEAST_MS: u64 = 100;
 /// A stored time that should be in the past, but is this far ahead, shows that a clock was set back.
-pub(super) const STEP_MS: u64 = 5_000;
+pub const STEP_MS: u64 = 5_000;
 
 /// The latest time that can be scheduled: the start of the year 9999.
 pub const TIME_LIMIT_MS: u64 = 253_370_764_800_000;

@@ -35,9 +35,9 @@ fields!(Webhook: expires_ms, task);
 
 /// The section of a grain's effects that holds the entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Webhooks {
-    pub(super) all: BTreeMap<CallId, Webhook>,
-    pub(super) by_expiry: BTreeSet<(u64, CallId)>,
+pub struct Webhooks {
+    pub all: BTreeMap<CallId, Webhook>,
+    pub by_expiry: BTreeSet<(u64, CallId)>,
 }
 
 impl Webhooks {

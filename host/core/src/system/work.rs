@@ -11,7 +11,7 @@ use super::retries::{Attempted, Retry};
 use super::row::Contest;
 use super::tasks::{Pull, Resume, TaskId, TaskRequest, WaitId};
 use crate::codec::{DecodeError, Reader};
-use crate::id::{GrainName, Revision};
+use crate::id::{CallId, GrainName, Revision};
 
 /// A request about a grain's effects. A successful reply is the [`Encoding`] of the type that the variant names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,15 +132,36 @@ pub struct Batch {
 fields!(Batch: sender, clock, ticket, messages);
 
 impl Batch {
+    /// The ID of the turn that runs the message with this number. It is the same in every attempt.
+    pub fn call_id(&self, number: u64) -> CallId {
+        let at = self.messages.binary_search_by_key(&number, |(number, _)| *number);
+        call_id(
+            &(self.sender.clone(), number),
+            at.map_or(0, |at| self.messages[at].1.nonce),
+        )
+    }
+
     /// The first message with its number and its wait, if it is a task's call.
     pub fn first_call(&self) -> Option<(u64, &Message, WaitId)> {
         let (number, message) = self.messages.first().filter(|(_, message)| message.is_awaited())?;
         Some((*number, message, message.reply_to?))
     }
 
-    pub(super) fn has_only_replies(&self) -> bool {
+    pub fn has_only_replies(&self) -> bool {
         self.messages.iter().all(|(_, message)| message.replies_to().is_some())
     }
+}
+
+/// The ID of the turn that an effect causes. Without a nonce, the result is that of earlier releases, whose hosts may run another attempt.
+pub fn call_id(identity: &impl Encoding, nonce: u64) -> CallId {
+    let mut id = [0; 16];
+    let mut hasher = blake3::Hasher::new_derive_key("granary 2026 call of an effect");
+    hasher.update(&identity.to_bytes());
+    if nonce != 0 {
+        hasher.update(&nonce.to_le_bytes());
+    }
+    hasher.finalize_xof().fill(&mut id);
+    CallId(id)
 }
 
 /// A receiver's reply to a [`Batch`].
@@ -277,7 +298,7 @@ impl SystemWork {
     }
 
     /// Whether the grain has to try its upgrade first. Only that shows whether tasks hold it back.
-    pub(crate) fn needs_upgrade(&self) -> bool {
+    pub fn needs_upgrade(&self) -> bool {
         match self {
             SystemWork::Tasks(request) => request.filter.is_behind,
             work => work.runs_turns() || matches!(work, SystemWork::WaitGraph | SystemWork::BreakCycle(..)),
@@ -285,7 +306,7 @@ impl SystemWork {
     }
 
     /// The number of a batch's last message.
-    pub(crate) fn last_number(&self) -> Option<u64> {
+    pub fn last_number(&self) -> Option<u64> {
         match self {
             SystemWork::Deliver(batch) => batch.messages.last().map(|(number, _)| *number),
             _ => None,

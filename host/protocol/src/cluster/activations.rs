@@ -13,7 +13,7 @@
 //! A *tombstone* that replicas still have is ended by an activation that does nothing else
 //! ([`garbage`](super::garbage)).
 //!
-//! **Not here:** ballots and quorums ([`proposer`]), turns and mailboxes ([`granary_core::activation`]).
+//! **Not here:** ballots and quorums ([`proposer`]), turns and mailboxes (`granary_grain`).
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -23,13 +23,15 @@ use std::time::Duration;
 
 use granary_base::threads::{Background, run_until_promoted};
 use granary_cluster::{ActivationEvent, ActivationListener};
-use granary_core::activation::{Input, Now, Output, UpgradeEnd};
 use granary_core::api::{CallFailure, Code, Durability};
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Revision};
 use granary_core::message::{Caller, Reply, Request, Token};
-use granary_core::stream::Notice;
-use granary_core::system::{Held, Release, Shipment};
+use granary_core::system::Held;
 use granary_core::time::Time;
+use granary_grain::activation::{Input, Now, Output, UpgradeEnd};
+use granary_grain::lanes::Shipment;
+use granary_grain::ledger::Release;
+use granary_grain::stream::Notice;
 use granary_schema::compat;
 use granary_wasm::LogLevel;
 

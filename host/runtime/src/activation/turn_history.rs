@@ -6,12 +6,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::activation::TurnEnd;
 use granary_core::api::Code;
 use granary_core::id::Seq;
 use granary_core::message::{Caller, Request, Work};
 use granary_core::reply_table::Outcome;
 use granary_core::time::Time;
+use granary_grain::activation::TurnEnd;
 use serde::{Deserialize, Serialize};
 
 /// How many turns a grain keeps. All grains in memory have a history, so it's short.

@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use granary_core::id::GrainName;
-use granary_core::system::{Release, Sender, SystemWork};
+use granary_core::system::{Sender, SystemWork};
+use granary_grain::ledger::Release;
 use tokio::task::JoinSet;
 
 use super::Calls;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use granary_core::activation::{Activation, Input, Limits, Loaded, Now, Output, TurnEnd};
 use granary_core::api::Durability;
 use granary_core::id::{CallId, Lsn, RequestId, Revision, Seq};
 use granary_core::message::{Caller, Once, Request, Token, Work};
 use granary_core::reply_table::Outcome;
 use granary_core::time::Time;
+use granary_grain::activation::{Activation, Input, Limits, Loaded, Now, Output, TurnEnd};
 
 /// Requests that wait for one sync.
 const PIPELINE: u64 = 64;

@@ -62,13 +62,13 @@ impl Tasks {
     }
 
     /// The waits that a [`Pull`] ends.
-    pub(in crate::system) fn settled_by(&self, pull: &Pull) -> Vec<WaitId> {
+    pub fn settled_by(&self, pull: &Pull) -> Vec<WaitId> {
         let ids = self.pending_parts(pull.task).map(|(id, _)| id);
         ids.filter(|id| pull.is_abandoned || id.number <= pull.taken).collect()
     }
 
     /// The wait that a [`Resume`] ends.
-    pub(in crate::system) fn resumed_by(&self, resume: &Resume) -> Option<WaitId> {
+    pub fn resumed_by(&self, resume: &Resume) -> Option<WaitId> {
         let is_for_it = |wait: &Wait| wait.kind == WaitKind::Url && wait.name == resume.name && wait.end.is_none();
         self.waits_of(resume.task)
             .find(|(_, it)| is_for_it(it))
@@ -83,23 +83,23 @@ impl Tasks {
 
 impl Wait {
     /// Whether it is one of these waits. Its name is then a payload or a hash, which operators do not see.
-    pub(in crate::system) fn is_exchange(&self) -> bool {
+    pub fn is_exchange(&self) -> bool {
         matches!(self.kind, WaitKind::Url | WaitKind::Respond)
     }
 
     /// Whether it ends by itself at the time in [`Wait::number`].
-    pub(in crate::system) fn is_timed(&self) -> bool {
+    pub fn is_timed(&self) -> bool {
         matches!(self.kind, WaitKind::Sleep | WaitKind::Respond)
     }
 
     /// The result of a wait that ends now, if it has one apart from a signal.
-    pub(in crate::system) fn result(&self) -> Option<Arc<TaskResult>> {
+    pub fn result(&self) -> Option<Arc<TaskResult>> {
         let ended = self.end.as_ref().map(|(_, result)| result.clone());
         ended.or_else(|| (self.kind == WaitKind::Respond).then(|| Arc::new(disconnected())))
     }
 }
 
-pub(in crate::system) fn disconnected() -> TaskResult {
+pub fn disconnected() -> TaskResult {
     Err(TaskError::new(
         "disconnected",
         "the client has left, or has stopped reading the response",

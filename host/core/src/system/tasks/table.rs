@@ -30,30 +30,30 @@ pub enum TaskEdit {
 /// A grain's tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tasks {
-    pub(in crate::system) tasks: BTreeMap<TaskId, Arc<Task>>,
-    pub(in crate::system) progress: BTreeMap<TaskId, Arc<Progress>>,
-    pub(in crate::system) waits: BTreeMap<WaitId, Arc<Wait>>,
-    pub(in crate::system) signals: BTreeMap<WaitId, Arc<Signal>>,
-    pub(in crate::system) events: BTreeMap<WaitId, Arc<TaskEvent>>,
+    pub tasks: BTreeMap<TaskId, Arc<Task>>,
+    pub progress: BTreeMap<TaskId, Arc<Progress>>,
+    pub waits: BTreeMap<WaitId, Arc<Wait>>,
+    pub signals: BTreeMap<WaitId, Arc<Signal>>,
+    pub events: BTreeMap<WaitId, Arc<TaskEvent>>,
     /// Oldest first.
-    pub(in crate::system) unfinished: BTreeSet<(u64, TaskId)>,
+    pub unfinished: BTreeSet<(u64, TaskId)>,
     /// Unfinished tasks by due time, and then by age.
-    pub(in crate::system) by_due: BTreeSet<(u64, u64, TaskId)>,
-    pub(in crate::system) ready: BTreeSet<TaskId>,
-    pub(in crate::system) pinning: BTreeSet<TaskId>,
-    pub(in crate::system) awaiting_upgrade: BTreeSet<TaskId>,
+    pub by_due: BTreeSet<(u64, u64, TaskId)>,
+    pub ready: BTreeSet<TaskId>,
+    pub pinning: BTreeSet<TaskId>,
+    pub awaiting_upgrade: BTreeSet<TaskId>,
     /// Ended tasks by the time when they expire.
-    pub(in crate::system) ended: BTreeSet<(u64, TaskId)>,
+    pub ended: BTreeSet<(u64, TaskId)>,
     workflow: Option<TaskId>,
-    pub(in crate::system) bytes: usize,
+    pub bytes: usize,
 }
 
 /// A wait that has ended, as its task's next step gets it.
 #[derive(Clone, Debug)]
-pub(in crate::system) struct Ended {
-    pub(in crate::system) at_ms: u64,
-    pub(in crate::system) wait: WaitId,
-    pub(in crate::system) signal: Option<WaitId>,
+pub struct Ended {
+    pub at_ms: u64,
+    pub wait: WaitId,
+    pub signal: Option<WaitId>,
 }
 
 impl Tasks {
@@ -69,12 +69,12 @@ impl Tasks {
     }
 
     /// Whether a task that pins the grain waits for a call. Otherwise its upgrade cannot be in a cycle.
-    pub(crate) fn pins_await_calls(&self) -> bool {
+    pub fn pins_await_calls(&self) -> bool {
         self.pinning.iter().any(|id| self.pending_calls(*id).next().is_some())
     }
 
     /// The calls that a task waits for, with their callees and the times when they were made.
-    pub(in crate::system) fn pending_calls(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &GrainName, u64)> {
+    pub fn pending_calls(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &GrainName, u64)> {
         let pending = self
             .waits_of(task)
             .filter(|(_, wait)| wait.end.is_none() && !wait.is_withdrawn);
@@ -82,7 +82,7 @@ impl Tasks {
     }
 
     /// The task that the grain exists for.
-    pub(in crate::system) fn workflow(&self) -> Option<(TaskId, &Task)> {
+    pub fn workflow(&self) -> Option<(TaskId, &Task)> {
         let id = self.workflow?;
         Some((id, self.tasks.get(&id)?))
     }
@@ -105,20 +105,20 @@ impl Tasks {
         queued.map(|(_, task, _)| &*task.call).chain(restarts)
     }
 
-    pub(in crate::system) fn waits_of(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &Arc<Wait>)> + Clone {
+    pub fn waits_of(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &Arc<Wait>)> + Clone {
         self.waits.range(all_of(task)).map(|(id, wait)| (*id, wait))
     }
 
-    pub(in crate::system) fn signals_of(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &Arc<Signal>)> {
+    pub fn signals_of(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &Arc<Signal>)> {
         self.signals.range(all_of(task)).map(|(id, signal)| (*id, signal))
     }
 
-    pub(in crate::system) fn events_of(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &Arc<TaskEvent>)> {
+    pub fn events_of(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &Arc<TaskEvent>)> {
         self.events.range(all_of(task)).map(|(id, event)| (*id, event))
     }
 
     /// A task's waits that have ended by `wall_ms`, in the order in which they did.
-    pub(in crate::system) fn ended_waits(&self, task: TaskId, wall_ms: u64) -> Vec<Ended> {
+    pub fn ended_waits(&self, task: TaskId, wall_ms: u64) -> Vec<Ended> {
         let mut unread: Vec<_> = self.signals_of(task).collect();
         let mut end = |(id, wait): (WaitId, &Arc<Wait>)| {
             let (at_ms, signal) = match (&wait.end, wait.kind) {
@@ -139,7 +139,7 @@ impl Tasks {
     }
 
     /// The wait at which an upgrade may drop a task's function. A sleep counts only if nothing else could end it early.
-    pub(in crate::system) fn restart_point(&self, task: TaskId) -> Option<&Arc<Wait>> {
+    pub fn restart_point(&self, task: TaskId) -> Option<&Arc<Wait>> {
         let mut waits = self.waits_of(task).map(|(_, it)| it).filter(|it| !it.is_withdrawn);
         let points = waits.clone().filter(|wait| wait.restart.is_some());
         let point = points.min_by_key(|wait| (wait.kind == WaitKind::Sleep, wait.number))?;
@@ -223,7 +223,7 @@ impl Tasks {
 }
 
 impl Wait {
-    pub(in crate::system) fn cost(&self) -> usize {
+    pub fn cost(&self) -> usize {
         let callee = self.callee.as_ref().map_or(0, |callee| callee.key.as_str().len());
         callee + self.name.len() + self.restart.as_ref().map_or(0, |call| call.cost()) + end_cost(&self.end)
     }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use granary_core::activation::Input;
 use granary_core::api::CallFailure;
 use granary_core::id::Lsn;
 use granary_core::system::{Claims, Row, UniqueValue};
+use granary_grain::activation::Input;
 
 use super::Driver;
 use crate::activation::grain::Claimant;

@@ -5,10 +5,11 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use granary_core::activation::Input;
 use granary_core::id::Lsn;
 use granary_core::message::{Reply, Request, Work};
-use granary_core::system::{Edit, Effects, EffectsChange, Shipment, SystemWork};
+use granary_core::system::{Edit, Effects, EffectsChange, SystemWork};
+use granary_grain::activation::Input;
+use granary_grain::lanes::Shipment;
 use granary_wasm::LogLevel;
 
 use super::Driver;

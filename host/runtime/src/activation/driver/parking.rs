@@ -7,9 +7,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::activation::{Input, TurnEnd, UpgradeEnd};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::Lsn;
+use granary_grain::activation::{Input, TurnEnd, UpgradeEnd};
 
 use super::{Driver, DriverState, Job};
 use crate::activation::Parts;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use granary_core::activation::Input;
 use granary_core::id::Seq;
 use granary_core::resident::ResidentGrain;
 use granary_core::system::SystemState;
 use granary_core::time::Time;
+use granary_grain::activation::Input;
 
 use super::{Driver, DriverState};
 use crate::activation::handed_over::{GrainRecord, Left, LeftMemory};

@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use granary_core::activation::{Input, UpgradeEnd, Upgraded};
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::image::Image;
 use granary_core::message::{MemoryWork, Request, Work};
 use granary_core::page::Patches;
 use granary_core::system::Row;
+use granary_grain::activation::{Input, UpgradeEnd, Upgraded};
 
 use super::Driver;
 use crate::activation::grain::Grain;

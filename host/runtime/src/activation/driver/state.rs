@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use granary_core::activation::{Activation, CommitOrder, Input, Limits, Makes};
 use granary_core::api::Durability;
 use granary_core::commit::{Commit, CommitChange, Delta, NOTHING};
 use granary_core::id::{Ballot, Lsn, Seq};
-use granary_core::stream::Notice;
 use granary_core::system::SystemState;
 use granary_core::time::Time;
+use granary_grain::activation::{Activation, CommitOrder, Input, Limits, Makes};
+use granary_grain::stream::Notice;
 use granary_protocol::balance::WorkWindow;
 use granary_protocol::query::plan::Head;
 
@@ -150,7 +150,6 @@ impl DriverState {
     pub(super) fn commit(&mut self, grain: &Grain, order: CommitOrder) -> Input {
         let context = self.commit_context.as_mut();
         let context = context.expect("the grain was loaded before it commits");
-        grain.parts.outgoing.pending().note_commit(grain.id, &order);
         if matches!(order.makes, Makes::Vacancy | Makes::Deletion) {
             (self.changes, self.unsaved_changes) = (None, None);
             grain.revisions.held_back().forget(grain.id);
@@ -181,6 +180,7 @@ impl DriverState {
             change,
             system: order.system,
         };
+        grain.parts.outgoing.pending().note_commit(grain.id, &commit);
         let appended = grain.commits.append(&grain.parts, &commit);
         context.prev_hash = appended.hash;
         let mut lsn = appended.lsn;

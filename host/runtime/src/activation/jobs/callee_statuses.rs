@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code, PROPAGATED, ROLLED_BACK};
 use granary_core::reply_table::Outcome;
+use granary_grain::activation::TurnEnd;
 
 /// How the Rust SDK serializes a callee's error inside a `#[from]` variant. Quotes in JSON strings are escaped, so no
 /// text matches it.

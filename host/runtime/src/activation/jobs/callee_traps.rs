@@ -6,12 +6,12 @@
 
 use std::sync::{Mutex, MutexGuard};
 
-use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code, PROPAGATED};
 use granary_core::id::RequestId;
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Request};
 use granary_core::reply_table::Outcome;
+use granary_grain::activation::TurnEnd;
 
 /// Traps of one turn whose text is kept. Those of a larger fan-out are only in the log.
 const KEPT_LIMIT: usize = 16;

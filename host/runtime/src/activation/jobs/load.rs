@@ -13,11 +13,11 @@
 use std::sync::Arc;
 
 use granary_cluster::ActivationListener;
-use granary_core::activation::Loaded;
 use granary_core::api::CallFailure;
 use granary_core::commit::Delta;
 use granary_core::id::Ballot;
 use granary_core::reply_table::{TableTime, Window};
+use granary_grain::activation::Loaded;
 use granary_protocol::format_level::FormatLevel;
 use granary_storage::Stored;
 use tokio::time::Instant;

@@ -1,13 +1,13 @@
 //! Notices that a deploy or a rollback has overtaken a turn: one of its calls or messages does not fit its receiver, and
 //! the turn's own revision is no longer current. The turn is then undone, whatever the guest makes of the failure.
 //!
-//! **Not here:** which turns may run again (`granary_core::rerun`).
+//! **Not here:** which turns may run again (`granary_grain::rerun`).
 
 use std::sync::Arc;
 
 use granary_core::api::CallFailure;
 use granary_core::message::{Caller, Request, Work};
-use granary_core::rerun::{Interruption, Origin, TurnWrites, is_misfit};
+use granary_grain::rerun::{Interruption, Origin, TurnWrites, is_misfit};
 
 use crate::activation::grain::Grain;
 use crate::modules::Deployment;

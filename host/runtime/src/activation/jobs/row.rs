@@ -10,10 +10,11 @@ mod trial;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId};
-use granary_core::system::{ROW_LIMIT, Row, TurnEffects, UniqueValue};
+use granary_core::system::{ROW_LIMIT, Row, UniqueValue};
+use granary_grain::activation::TurnEnd;
+use granary_grain::staged::TurnEffects;
 use granary_protocol::rows::layout::{Index, IndexId, Members};
 use granary_schema::description::{Contract, RowContract};
 

@@ -8,15 +8,16 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{CallId, Lsn, RequestId, Seq};
 use granary_core::identity::Identity;
 use granary_core::message::{Once, Request, Work};
 use granary_core::reply_table::Outcome;
 use granary_core::system::{
-    Encoding, Frame, SOCKET_METHOD, SOCKET_REASON_LIMIT, SOCKET_UNANSWERED, SocketEvent, TASK_METHOD, TurnEffects,
+    Encoding, Frame, SOCKET_METHOD, SOCKET_REASON_LIMIT, SOCKET_UNANSWERED, SocketEvent, TASK_METHOD,
 };
+use granary_grain::activation::TurnEnd;
+use granary_grain::staged::TurnEffects;
 use granary_schema::description::SocketHook;
 use granary_wasm::LogLevel;
 use serde_json::json;

@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use granary_base::spans::{OpenSpan, SpanKind};
-use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{Lsn, Seq};
 use granary_core::message::{Caller, Request, Work};
 use granary_core::reply_table::Outcome;
-use granary_core::rerun::Interruption;
-use granary_core::system::TurnEffects;
+use granary_grain::activation::TurnEnd;
+use granary_grain::rerun::Interruption;
+use granary_grain::staged::TurnEffects;
 use granary_schema::description::Contract;
 use granary_wasm::{Answer, FaultKind, Instance, LogLevel, TurnFailure};
 

@@ -7,17 +7,18 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use granary_base::clock::wall_millis;
-use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code};
-use granary_core::child_calls::ChildCalls;
 use granary_core::id::{CallId, CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
 use granary_core::identity::Identity;
 use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Principal, Request, Work};
-use granary_core::replay::{Replay, Step};
 use granary_core::reply_table::Window;
-use granary_core::rerun::Interruption;
-use granary_core::system::{CallRecord, Cursor, TurnEffects};
+use granary_core::system::{CallRecord, Cursor};
 use granary_core::time::Time;
+use granary_grain::activation::TurnEnd;
+use granary_grain::child_calls::ChildCalls;
+use granary_grain::replay::{Replay, Step};
+use granary_grain::rerun::Interruption;
+use granary_grain::staged::TurnEffects;
 use granary_schema::description::Contract;
 use granary_wasm::{
     EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal,

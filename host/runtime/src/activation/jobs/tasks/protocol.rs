@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use granary_core::identity::Identity;
-use granary_core::system::{StepInput, TASK_METHOD, TaskError, TaskId, TaskResult};
+use granary_core::system::{TASK_METHOD, TaskError, TaskId, TaskResult};
+use granary_grain::staged::StepInput;
 use granary_wasm::{Answer, TurnFailure};
 use serde::{Deserialize, Serialize};
 

@@ -1,0 +1,601 @@
+//! The activation machine: a grain in memory.
+//!
+//! The activation holds the mailbox, lets one turn run at a time, and numbers commits. Replies stay back until
+//! everything they could see is durable. Turns of a grain don't wait for each other's commits: later turns run while
+//! earlier replies wait for the disk (*pipelining*, bounded by [`Limits`]).
+//!
+//! # What a reply waits for
+//!
+//! The *horizon* is the highest place in the commit log that this activation's state depends on. The activation's own
+//! commits count when its type promises `committed`. The commits of every grain whose reply one of its turns has seen
+//! count, too. A reply to the outside leaves when the horizon, as it was at the end of its turn, is durable. A reply to
+//! a grain on the same host leaves at once and carries the horizon along, so the caller's own replies wait for it.
+//!
+//! # A turn that fails
+//!
+//! A turn that traps or exceeds a limit leaves no trace: its instance is dropped. The next turn runs on an instance
+//! rebuilt from the commits of the turns that ended well, durable or not. A later trap never undoes those commits.
+//!
+//! # An upgrade
+//!
+//! A grain whose type has another revision than the one that runs is upgraded before its next turn. Turns stop, and
+//! their changes become durable. Old code saves the state, new code loads it, and one commit switches
+//! ([`Output::Upgrade`]). A failed upgrade leaves no trace either: the grain stays on its revision, and retries that
+//! upgrade only on request.
+//!
+//! # Architecture invariants
+//!
+//! - At most one turn runs at a time, and none while the machine waits for [`Input::Appended`].
+//! - A seq is given out once, and only to a turn that ended well.
+//! - No reply to the outside leaves before its horizon is durable.
+//! - A call that may come again ([`Once`]) is at work at most once, and has either its effect and a table entry or
+//!   neither.
+//!
+//! **Not here:** I/O, the instance, the clock, and who waits behind a [`Token`].
+
+mod answers;
+mod backoff;
+mod claims;
+mod departing;
+mod effects;
+mod event;
+mod leaving;
+mod mailbox;
+mod memory;
+mod ousting;
+mod pipeline;
+mod precondition;
+mod publishing;
+mod system_requests;
+mod tasks;
+#[cfg(test)]
+mod tests;
+mod upgrade;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use self::answers::stored_replies;
+use self::backoff::Backoff;
+use self::effects::ActiveEffects;
+pub use self::event::{CommitOrder, Input, Limits, Loaded, Makes, Now, Output, TurnEnd, UpgradeEnd, Upgraded};
+use granary_core::api::{CallFailure, Code, Committed, Durability};
+use granary_core::id::{CallId, Lsn, Revision, Seq};
+use granary_core::message::{Caller, Once, Request, RestsOn, Token, Work};
+use granary_core::reply_table::{Outcome, ReplyTable, StoredReply, TableClock, TableTime, Window};
+use granary_core::system::SystemChange;
+use granary_core::time::Time;
+
+use self::mailbox::Mailbox;
+use self::pipeline::{Pending, Pipeline};
+use self::upgrade::{FailedUpgrade, PendingUpgrade};
+
+#[derive(Debug)]
+enum Phase {
+    /// No instance; the next request loads one.
+    Cold,
+    Loading,
+    /// An instance is loaded, and no turn runs.
+    Idle,
+    Running(Running),
+    /// Between [`Output::Commit`] and [`Input::Appended`].
+    Committing(Running, Makes, Result<Vec<u8>, CallFailure>),
+    /// A commit without a turn is being appended. Holds the reply, and whether an instance is loaded.
+    Recording(Running, Vec<u8>, bool),
+    /// Between [`Output::Upgrade`] and [`Input::Upgraded`].
+    Upgrading(PendingUpgrade),
+    /// The commit of the upgrade to another revision is being appended.
+    Switching(PendingUpgrade, Upgraded),
+    /// A last commit is being appended before the grain leaves memory: a `volatile` grain's state, or a final deletion.
+    Leaving,
+    Gone,
+}
+
+/// Facts about the running turn that its end needs.
+#[derive(Debug)]
+struct Running {
+    /// The caller's token; `None` when the caller no longer waits.
+    token: Option<Token>,
+    caller: Caller,
+    may_commit: bool,
+    delete: bool,
+    /// Whether the request is a [`Work::System`].
+    is_system: bool,
+    /// Whether it is a delivery or a call below one, which have a backoff of their own that delays no other call.
+    is_retried: bool,
+    once: Option<Once>,
+}
+
+/// The state machine of one grain in memory: its mailbox, its turns, its commits, its replies.
+#[derive(Debug)]
+pub struct Activation {
+    durability: Durability,
+    limits: Limits,
+    phase: Phase,
+    mailbox: Mailbox,
+    pipeline: Pipeline,
+    backoff: Backoff,
+    replies: ReplyTable,
+    /// The clock of stored replies; `None` before the first load.
+    reply_clock: Option<TableClock>,
+    /// Set while a `volatile` grain has changes that no commit holds: how many of the newest replies belong to them.
+    unsaved: Option<usize>,
+    effects: Option<Box<ActiveEffects>>,
+    /// [`Loaded::seed`] of the first load.
+    seed: u64,
+    /// [`Loaded::nonce`] of the first load.
+    nonce: u64,
+    /// Calls that wait or run here, and may not be at work twice.
+    at_work: BTreeSet<CallId>,
+    seq: Seq,
+    exists: bool,
+    revision: Revision,
+    /// The last failed upgrade to another revision; retried only on request.
+    refusal: Option<FailedUpgrade>,
+    /// The host had no room for an upgrade to another revision: a turn goes first.
+    postponed: bool,
+    /// Another activation has taken over the grain: this one ends with its running work.
+    ousted: bool,
+    /// The grain goes to another host: nothing new begins here.
+    departing: bool,
+    horizon: Lsn,
+    last_used: Time,
+}
+
+impl Activation {
+    /// An activation that has not loaded anything yet.
+    pub fn new(durability: Durability, limits: Limits) -> Activation {
+        Activation {
+            durability,
+            limits,
+            phase: Phase::Cold,
+            mailbox: Mailbox::default(),
+            pipeline: Pipeline::default(),
+            backoff: Backoff::default(),
+            replies: ReplyTable::new(),
+            reply_clock: None,
+            unsaved: None,
+            effects: None,
+            seed: 0,
+            nonce: 0,
+            at_work: BTreeSet::new(),
+            seq: Seq(0),
+            exists: false,
+            revision: Revision(0),
+            refusal: None,
+            postponed: false,
+            ousted: false,
+            departing: false,
+            horizon: Lsn(0),
+            last_used: Time(0),
+        }
+    }
+
+    /// Takes one input and appends the resulting outputs to `out`, in order.
+    ///
+    /// # Panics
+    ///
+    /// When the driver answers something that this machine hasn't asked: a fault of the host, never of a guest or a
+    /// caller.
+    pub fn handle(&mut self, now: Now, input: Input, out: &mut Vec<Output>) {
+        if self.ousted {
+            return self.handle_ousted(input, out);
+        }
+        if matches!(input, Input::Ended { .. } | Input::Overtaken(_) | Input::Upgraded(_)) {
+            self.end_claims();
+        }
+        match input {
+            Input::Want(values) => return self.want(now, values, out),
+            Input::Appended { lsn, .. } if self.announced(lsn) => return,
+            Input::Arrive(request) => self.arrive(now, request, out),
+            Input::Loaded(loaded) => self.loaded(now, loaded),
+            Input::LoadFailed(failure) => self.load_failed(failure, out),
+            Input::Ended { end, seen } => self.ended(now, end, seen, out),
+            Input::Overtaken(request) => self.overtaken(*request, out),
+            Input::Upgraded(end) => self.upgraded(now, end, out),
+            Input::Appended { lsn, bytes } => self.appended(now, lsn, bytes, out),
+            Input::Durable => self.release(now, out),
+            Input::Delivered(target, receipt) => self.delivered(now, target, receipt),
+            Input::Withdraw(token) => self.withdraw(token, out),
+            Input::Cancel(token) => self.cancel(now, token, out),
+            Input::Oust => return self.oust(out),
+            Input::Depart => self.depart(out),
+            Input::Evict => self.evict(now, out),
+            Input::Wake => {}
+        }
+        self.publish(now, out);
+        if self.departing {
+            return self.evict(now, out);
+        }
+        self.ship(now, out);
+        if matches!(self.phase, Phase::Cold | Phase::Idle) {
+            self.start_next(now, out);
+        }
+    }
+
+    /// The lowest place that a reply waits for, if one does: give [`Input::Durable`] when that place is durable.
+    pub fn waits_for(&self) -> Option<Lsn> {
+        self.pipeline.first().into_iter().chain(self.gate_waits_for()).min()
+    }
+
+    /// When [`Input::Wake`] is due: the grain rests after failed turns, and requests wait.
+    pub fn deadline(&self) -> Option<Time> {
+        let rests = matches!(self.phase, Phase::Cold) && !self.mailbox.is_empty();
+        self.backoff.until().filter(|_| rests)
+    }
+
+    /// Turns that failed since the last good one.
+    pub fn failures(&self) -> u32 {
+        self.backoff.failures()
+    }
+
+    /// The grain's last commit, by number.
+    pub fn seq(&self) -> Seq {
+        self.seq
+    }
+
+    /// Whether the grain has state.
+    pub fn exists(&self) -> bool {
+        self.exists
+    }
+
+    /// Whether nothing is left of the grain but its deletion: a tombstone.
+    pub fn is_tombstone(&self) -> bool {
+        !self.exists && self.replies.is_empty() && self.effects().is_none() && self.seq > Seq(0)
+    }
+
+    /// The revision that runs; 0 before the first load.
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// Why the grain isn't on its type's current revision, when upgrading it has failed.
+    pub fn refusal(&self) -> Option<&CallFailure> {
+        self.refusal.as_ref().map(|refusal| &refusal.failure)
+    }
+
+    /// The durability that replies promise.
+    pub fn durability(&self) -> Durability {
+        self.durability
+    }
+
+    /// The grain's stored replies.
+    pub fn replies(&self) -> &ReplyTable {
+        &self.replies
+    }
+
+    /// Time on the stored replies' clock, with the time of the newest reply and the window; `None` without replies.
+    pub fn reply_clock(&self, now: Time) -> Option<(TableTime, TableTime, Window)> {
+        let clock = self.reply_clock.filter(|_| !self.replies.is_empty())?;
+        Some((clock.at(now), self.replies.newest(), clock.window()))
+    }
+
+    fn table_time(&self, now: Time) -> TableTime {
+        self.reply_clock.map(|clock| clock.at(now)).unwrap_or_default()
+    }
+
+    /// When the last turn ended that a call had asked for.
+    pub fn last_used(&self) -> Time {
+        self.last_used
+    }
+
+    /// Requests that wait.
+    pub fn queued(&self) -> usize {
+        self.mailbox.len()
+    }
+
+    /// Whether calls wait. Queries' reads are none: their callers know that calls go first.
+    pub fn has_calls(&self) -> bool {
+        self.mailbox.has_calls()
+    }
+
+    /// Whether nothing is going on, so that [`Input::Evict`] would end the activation.
+    pub fn is_idle(&self) -> bool {
+        matches!(self.phase, Phase::Cold | Phase::Idle) && self.mailbox.is_empty() && self.pipeline.is_empty()
+    }
+
+    fn arrive(&mut self, now: Now, request: Request, out: &mut Vec<Output>) {
+        if matches!(self.phase, Phase::Gone) {
+            out.push(Output::Return(request));
+            return;
+        }
+        if self.departing {
+            self.fail(request.token, departing::departing(), out);
+            return;
+        }
+        if let Some(once) = &request.once {
+            if self.at_work.contains(&once.call) {
+                let detail = "a request with this idempotency-key is still in progress: retry to get its reply";
+                self.fail(request.token, CallFailure::before(Code::InProgress, detail), out);
+                return;
+            }
+            if self.repeat(now, &request, out) {
+                return;
+            }
+        }
+        if self.answer_system(now, &request, out) {
+            return;
+        }
+        if !self.mailbox.has_room(&request, &self.limits) {
+            let detail = format!(
+                "the grain's mailbox is full (limit: {} requests or {} bytes): retry later",
+                self.limits.mailbox_messages, self.limits.mailbox_bytes
+            );
+            let failure = CallFailure::before(Code::MailboxFull, detail);
+            // Refusing a flood from outside has to stay cheap, and its clients can retry to learn the outcome.
+            return match request.chain.is_empty() {
+                true => self.fail(request.token, failure, out),
+                false => self.refuse(now, &request, failure, out),
+            };
+        }
+        self.at_work.extend(request.once.map(|once| once.call));
+        self.mailbox.push(request);
+    }
+
+    fn loaded(&mut self, now: Now, loaded: Loaded) {
+        assert!(matches!(self.phase, Phase::Loading), "loaded without having asked");
+        self.phase = Phase::Idle;
+        let has_replies = self.seq == loaded.seq && !self.replies.is_empty();
+        self.seq = loaded.seq;
+        // Storage doesn't know of changes that no commit holds yet.
+        self.exists = loaded.exists || self.unsaved.is_some();
+        self.revision = loaded.revision;
+        self.durability = loaded.durability;
+        self.load_effects(loaded.system.effects, loaded.lsn, (loaded.seed, loaded.nonce));
+        // The clock goes on when the grain is loaded again after a failed turn.
+        let shown = self.reply_clock.map(|clock| clock.at(now.time)).or(loaded.shown);
+        self.reply_clock =
+            Some(TableClock::start(&loaded.system.replies, shown, now.time).with_window(loaded.window, now.time));
+        // After a failed turn the table is still valid, and indexing a large one again would take milliseconds.
+        if !has_replies {
+            let before = std::mem::replace(&mut self.replies, loaded.system.replies);
+            let unsaved = before.last(self.unsaved.unwrap_or(0));
+            unsaved.for_each(|reply| self.replies.insert(reply.clone()));
+        }
+        if self.durability == Durability::Committed {
+            self.horizon = self.horizon.max(loaded.lsn);
+        }
+        self.last_used = now.time;
+    }
+
+    fn load_failed(&mut self, failure: CallFailure, out: &mut Vec<Output>) {
+        assert!(matches!(self.phase, Phase::Loading), "load failed without having asked");
+        while let Some(request) = self.mailbox.pop() {
+            self.fail(request.token, failure.clone(), out);
+        }
+        self.at_work.clear();
+        self.phase = Phase::Cold;
+    }
+
+    /// Starts the next turn, or loads the instance for it.
+    fn start_next(&mut self, now: Now, out: &mut Vec<Output>) {
+        while !self.pipeline.is_full(&self.limits) {
+            if self.commit_acknowledged(now, out) {
+                return;
+            }
+            if matches!(self.phase, Phase::Cold) {
+                if !self.mailbox.is_empty() && self.backoff.rests_until(now.time).is_none() {
+                    self.phase = Phase::Loading;
+                    out.push(Output::Load);
+                }
+                return;
+            }
+            let Some(request) = self.mailbox.next(now.time) else {
+                return;
+            };
+            if self.repeat(now, &request, out) || self.answer_system(now, &request, out) {
+                self.forget_call(request.once);
+                continue;
+            }
+            // For a batch or a wake-up, the deadline only ends its series of turns.
+            if request.deadline <= now.time && !matches!(&request.work, Work::System(work) if work.runs_turns()) {
+                self.forget_call(request.once);
+                self.fail(request.token, CallFailure::deadline(Committed::No), out);
+                continue;
+            }
+            if let Err(failure) = self
+                .check_precondition(&request)
+                .and_then(|()| self.room_for_reply(now, &request))
+            {
+                self.forget_call(request.once);
+                self.refuse(now, &request, failure, out);
+                continue;
+            }
+            if self.must_upgrade(now, &request) {
+                self.start_upgrade(now, request, out);
+                return;
+            }
+            if request.work == Work::Upgrade {
+                let whom = (Some(request.token), request.caller);
+                self.answer(now, whom, Ok(b"null".to_vec()), RestsOn::State, 0, out);
+                continue;
+            }
+            self.postponed = false;
+            if request.is_for_memory() {
+                return self.start_memory_work(now, request, out);
+            }
+            if matches!(request.work, Work::System(_)) {
+                match self.start_system(now, request, out) {
+                    true => return,
+                    false => continue,
+                }
+            }
+            let running = Running {
+                token: Some(request.token),
+                caller: request.caller,
+                may_commit: request.may_commit(),
+                delete: matches!(request.work, Work::Delete | Work::DeleteIf(_) | Work::Expire),
+                is_system: false,
+                is_retried: request.record.is_some(),
+                once: request.once,
+            };
+            if !running.delete {
+                self.phase = Phase::Running(running);
+                out.push(Output::Run(request));
+                return;
+            }
+            let may_delete = request.work != Work::Expire || self.is_left_over(now);
+            if self.delete(now, running, may_delete, out) {
+                return;
+            }
+        }
+    }
+
+    /// The entries for a repeat of the running call; none without [`Once`].
+    fn stored_replies(&self, now: Now, running: &Running, outcome: &Outcome) -> Vec<Arc<StoredReply>> {
+        let stored = |once| stored_replies(once, self.table_time(now.time), outcome);
+        running.once.map(stored).unwrap_or_default()
+    }
+
+    fn ended(&mut self, now: Now, end: TurnEnd, seen: Lsn, out: &mut Vec<Output>) {
+        let Phase::Running(running) = std::mem::replace(&mut self.phase, Phase::Idle) else {
+            panic!("a turn ended that wasn't running");
+        };
+        if running.caller != Caller::Query {
+            self.last_used = now.time;
+        }
+        self.horizon = self.horizon.max(seen);
+        match &end {
+            TurnEnd::Done(_) => self.backoff.succeeded(),
+            TurnEnd::Failed(_) if !running.is_retried => self.backoff.failed(now.time, &self.limits),
+            TurnEnd::Failed(_) | TurnEnd::Refused(_) | TurnEnd::Undone(_) => {}
+        }
+        let Some((running, end)) = self.end_effects(now, running, end, out) else {
+            return;
+        };
+        let (failure, rests_on) = match end {
+            TurnEnd::Done(outcome) if running.may_commit => {
+                let stored = self.stored_replies(now, &running, &outcome);
+                return self.stand(now, running, outcome.into_result(), stored, out);
+            }
+            TurnEnd::Done(outcome) => match outcome.into_result() {
+                Ok(value) => return self.finish(now, running, Ok(value), RestsOn::State, 0, out),
+                Err(failure) => (failure, RestsOn::State),
+            },
+            // No reply was stored for this call, which a quorum can confirm unless its absence is the failure.
+            TurnEnd::Refused(failure)
+                if running.may_commit && running.once.is_some() && failure.code != Code::NoQuorum =>
+            {
+                (failure, RestsOn::State)
+            }
+            TurnEnd::Refused(failure) => (failure, RestsOn::Nothing),
+            // A read's changes to memory stay there however the read ends.
+            TurnEnd::Undone(failure) if !running.may_commit => (failure, RestsOn::State),
+            TurnEnd::Undone(failure) | TurnEnd::Failed(failure) => {
+                self.phase = Phase::Cold;
+                out.push(Output::Drop);
+                (failure, RestsOn::State)
+            }
+        };
+        let failure = CallFailure {
+            committed: Committed::No,
+            ..failure
+        };
+        self.finish(now, running, Err(failure), rests_on, 0, out);
+    }
+
+    /// Commits the changes of a turn, or keeps them in memory for a `volatile` grain.
+    fn stand(
+        &mut self,
+        now: Now,
+        running: Running,
+        result: Result<Vec<u8>, CallFailure>,
+        stored: Vec<Arc<StoredReply>>,
+        out: &mut Vec<Output>,
+    ) {
+        let has_edits = self.prepare_effects(now, running.delete);
+        let is_needed = !stored.is_empty() || self.must_stay_vacant(now);
+        stored.iter().for_each(|stored| self.replies.insert(stored.clone()));
+        if self.durability == Durability::Volatile && !running.delete {
+            *self.unsaved.get_or_insert(0) += stored.len();
+            self.exists = true;
+            out.push(Output::Keep);
+            // The mark of a message must not outlive the changes that the message made, nor the reverse.
+            if !has_edits {
+                return self.finish(now, running, result, RestsOn::OwnChange, 0, out);
+            }
+        }
+        let (makes, replies) = match running.delete {
+            false if self.durability == Durability::Volatile => (Makes::Changes, self.unsaved_replies()),
+            false => (Makes::Changes, stored),
+            true if is_needed => {
+                *self.unsaved.get_or_insert(0) += stored.len();
+                (Makes::Vacancy, self.unsaved_replies())
+            }
+            true => (Makes::Deletion, Vec::new()),
+        };
+        self.order_commit(makes, replies, out);
+        self.phase = Phase::Committing(running, makes, result);
+    }
+
+    fn order_commit(&mut self, makes: Makes, replies: Vec<Arc<StoredReply>>, out: &mut Vec<Output>) {
+        self.seq = self.seq.next();
+        let effects = self.take_effects(makes);
+        out.push(Output::Commit(CommitOrder {
+            seq: self.seq,
+            makes,
+            system: SystemChange { replies, effects },
+        }));
+    }
+
+    fn appended(&mut self, now: Now, lsn: Lsn, bytes: usize, out: &mut Vec<Output>) {
+        self.effects_appended(now, lsn);
+        let (running, makes, result) = match std::mem::replace(&mut self.phase, Phase::Idle) {
+            Phase::Committing(running, makes, result) => (running, makes, result),
+            Phase::Recording(running, reply, has_instance) => {
+                self.phase = if has_instance { Phase::Idle } else { Phase::Cold };
+                return self.reply(now, running, Ok(reply), RestsOn::OwnCommit, bytes, out);
+            }
+            Phase::Switching(order, upgraded) => return self.switched(now, order, &upgraded, lsn, bytes, out),
+            Phase::Leaving => return self.leave(out),
+            _ => panic!("a commit was appended that wasn't ordered"),
+        };
+        self.exists = !running.delete;
+        if self.durability == Durability::Committed || running.delete {
+            self.horizon = self.horizon.max(lsn);
+        }
+        if makes == Makes::Deletion {
+            self.replies = ReplyTable::new();
+        }
+        if running.delete {
+            self.unsaved = None;
+            self.refusal = None;
+            self.phase = Phase::Cold;
+            out.push(Output::Drop);
+        }
+        if lsn > now.durable && self.durability == Durability::Relaxed {
+            // Nobody waits for this commit, but turns may run only so far ahead of the disk.
+            self.pipeline.push(Pending {
+                place: lsn,
+                bytes,
+                answer: None,
+            });
+            self.finish(now, running, result, RestsOn::OwnChange, 0, out);
+        } else {
+            self.finish(now, running, result, RestsOn::OwnCommit, bytes, out);
+        }
+    }
+
+    /// Answers a turn whose commit, if it made one, has its place.
+    fn finish(
+        &mut self,
+        now: Now,
+        running: Running,
+        result: Result<Vec<u8>, CallFailure>,
+        rests_on: RestsOn,
+        bytes: usize,
+        out: &mut Vec<Output>,
+    ) {
+        if running.is_system {
+            return self.reply(now, running, result, rests_on, bytes, out);
+        }
+        self.forget_call(running.once);
+        self.answer(now, (running.token, running.caller), result, rests_on, bytes, out);
+    }
+
+    fn forget_call(&mut self, once: Option<Once>) {
+        if let Some(once) = once {
+            self.at_work.remove(&once.call);
+        }
+    }
+}

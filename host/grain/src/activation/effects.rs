@@ -1,0 +1,450 @@
+//! How an activation commits, sends and runs effects. The rules are in [`system`](granary_core::system).
+//!
+//! A batch of messages or a wake-up is one request in the mailbox that may run many turns. After each turn's commit
+//! it returns to the mailbox, and looks at the committed state again to find its next delivery.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use granary_core::api::{CallFailure, Code, Durability};
+use granary_core::id::{GrainName, Lsn, RequestId, Revision};
+use granary_core::message::{Caller, Once, Request, RestsOn, Work};
+use granary_core::reply_table::Outcome;
+use granary_core::system::{
+    Aftermath, Awake, Claims, Effects, EffectsChange, Encoding, PartReceipt, Publication, Receipt, SystemWork, Verdict,
+};
+use granary_core::time::Time;
+
+use super::departing::departing;
+use super::mailbox::SLICE_NANOS;
+use super::pipeline::Pending;
+use super::{Activation, Makes, Now, Output, Phase, Running, TurnEnd};
+use crate::lanes::Shipment;
+use crate::ledger::{Delivery, Ledger, Origin};
+use crate::rules::Rule;
+use crate::staged::TurnEffects;
+
+/// How long one request runs turns before it reports its progress. A host that stops waits for this.
+const REQUEST_NANOS: u64 = 1_000_000_000;
+/// How long the turn of a message or schedule may wait for other grains.
+const TURN_NANOS: u64 = 30_000_000_000;
+
+/// Allocated when a grain first meets an effect, so that other grains pay only for a null check.
+#[derive(Debug)]
+pub(super) struct ActiveEffects {
+    pub(super) ledger: Ledger,
+    /// Publications, each with the position that must be durable first.
+    pub(super) publications: VecDeque<(Lsn, Arc<Publication>)>,
+    /// The running turn's effects.
+    staged: Option<TurnEffects>,
+    /// The running turn's delivery, and the request that it came from.
+    delivery: Option<(Delivery, Request)>,
+    /// The request to put back in the mailbox after the commit that is being appended.
+    pub(super) unfinished: Option<Request>,
+    pub(super) slice_ends: Option<Time>,
+    /// The revision that tasks have last kept the grain from.
+    pub(super) held_from: Option<Revision>,
+    pub(super) claims: Claims,
+    /// The position of the commit that has announced them, and whether that is being appended.
+    pub(super) announced: Lsn,
+    pub(super) is_announcing: bool,
+}
+
+impl Activation {
+    /// The grain's committed effects.
+    pub fn effects(&self) -> Option<&Arc<Effects>> {
+        self.effects.as_ref()?.ledger.state()
+    }
+
+    /// The effects that the turn of [`Output::Run`] starts with.
+    pub fn begin_turn(&self) -> TurnEffects {
+        let begin = |active: &ActiveEffects| {
+            active
+                .ledger
+                .begin_turn(active.delivery.as_ref().map(|(delivery, _)| delivery))
+        };
+        let mut turn = self.effects.as_deref().map_or_else(TurnEffects::default, begin);
+        (turn.salt, turn.nonce) = (self.seed ^ self.seq.0, self.nonce);
+        turn
+    }
+
+    /// Whether a batch must not leave after its backoff. The driver then reports an unknown outcome.
+    pub fn is_recalled(&self, shipment: &Shipment) -> bool {
+        self.effects
+            .as_ref()
+            .is_some_and(|active| active.ledger.is_recalled(shipment))
+    }
+
+    /// Hands back the turn's effects, before [`Input::Ended`](super::Input::Ended).
+    pub fn stage(&mut self, effects: TurnEffects) {
+        if !effects.is_empty() {
+            self.active().staged = Some(effects);
+        }
+    }
+
+    pub(super) fn active(&mut self) -> &mut ActiveEffects {
+        let (seed, nonce) = (self.seed, self.nonce);
+        let new = || ActiveEffects::new(Ledger::new(None, Lsn(0), seed).with_nonce(nonce));
+        self.effects.get_or_insert_with(new)
+    }
+
+    pub(super) fn ledger(&mut self, now: Now) -> &mut Ledger {
+        let ledger = &mut self.active().ledger;
+        ledger.wall_ms = now.wall_ms;
+        ledger
+    }
+
+    /// Only an activation's first load counts. After a trap, the ledger already matches the last commit.
+    pub(super) fn load_effects(&mut self, effects: Option<Arc<Effects>>, lsn: Lsn, (seed, nonce): (u64, u64)) {
+        if self.reply_clock.is_none() {
+            (self.seed, self.nonce) = (seed, nonce);
+            let ledger = effects.map(|effects| Ledger::new(Some(effects), lsn, seed).with_nonce(nonce));
+            self.effects = ledger.map(ActiveEffects::new);
+        }
+    }
+
+    /// Whether the grain has entries that must outlive its deletion.
+    pub(super) fn has_entries(&self) -> bool {
+        self.effects.as_ref().is_some_and(|active| active.ledger.has_entries())
+    }
+
+    /// The commit that the effect gate is waiting for.
+    pub(super) fn gate_waits_for(&self) -> Option<Lsn> {
+        let is_active = !self.ousted && !self.departing && !matches!(self.phase, Phase::Gone);
+        self.effects.as_ref().filter(|_| is_active)?.ledger.waits_for()
+    }
+
+    /// Releases the messages whose commits are durable.
+    pub(super) fn ship(&mut self, now: Now, out: &mut Vec<Output>) {
+        if let Some(active) = self.effects.as_mut().filter(|_| !matches!(self.phase, Phase::Gone)) {
+            active.ledger.forget_synced_steps(now.durable);
+            out.extend(std::iter::from_fn(|| active.ledger.next_shipment(now.durable, now.time)).map(Output::Send));
+            out.extend(std::iter::from_fn(|| active.ledger.next_release(now.durable)).map(Output::Release));
+        }
+    }
+
+    pub(super) fn delivered(&mut self, now: Now, target: GrainName, receipt: Option<Receipt>) {
+        if matches!(receipt, Some(Receipt::Through(_))) {
+            // Evicting a sender that is making progress would only make it repeat some of that.
+            self.last_used = now.time;
+        }
+        self.ledger(now).delivered(target, receipt);
+    }
+
+    /// Commits acknowledgements if no turn is likely to carry them, and the end of a failed turn's claims. Returns whether it did.
+    pub(super) fn commit_acknowledged(&mut self, now: Now, out: &mut Vec<Output>) -> bool {
+        let is_busy = !self.mailbox.is_empty();
+        let is_wanted = self
+            .effects
+            .as_ref()
+            .is_some_and(|active| active.ledger.wants_commit(is_busy, self.exists));
+        if is_wanted {
+            self.record(now, Running::of(None), Vec::new(), out);
+        }
+        is_wanted
+    }
+
+    pub(super) fn run_delivery(
+        &mut self,
+        now: Now,
+        delivery: Delivery,
+        mut request: Request,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        request.deadline = request.deadline.min(now.time.plus_nanos(REQUEST_NANOS));
+        if self.ledger(now).complete_for_task(&delivery) {
+            let running = Running::of(Some(&request));
+            let reply = self.active().after(now, &delivery, request);
+            self.record(now, running, reply, out);
+            return true;
+        }
+        let message = &delivery.message;
+        let (id, span) = match delivery.origin {
+            Origin::Message(..) | Origin::Fetch(_) | Origin::Step(_) => (message.request, message.span),
+            // A schedule may repeat forever, so each run is a request of its own.
+            Origin::Schedule(..) => (RequestId(delivery.call.0), None),
+        };
+        out.push(Output::Run(Request {
+            token: request.token,
+            id,
+            work: Work::Call {
+                method: message.method.clone(),
+                args: message.args.to_vec(),
+                read: false,
+                revision: message.revision,
+            },
+            caller: Caller::Effect,
+            identity: delivery.identity(),
+            deadline: now.time.plus_nanos(TURN_NANOS),
+            chain: Arc::default(),
+            // Only the root of the turn's own calls. The mark or the schedule prevents a second run.
+            once: Some(Once {
+                call: delivery.call,
+                fingerprint: [0; 16],
+                client: 0,
+                legacy: None,
+                alias: None,
+                exact: None,
+            }),
+            record: delivery.record.clone(),
+            rerun: None,
+            span,
+        }));
+        self.phase = Phase::Running(Running::of(Some(&request)));
+        let active = self.active();
+        active.slice_ends.get_or_insert(now.time.plus_nanos(SLICE_NANOS));
+        active.delivery = Some((delivery, request));
+        true
+    }
+
+    /// Ends the effects of a turn. Returns the turn if it is to end like any other.
+    pub(super) fn end_effects(
+        &mut self,
+        now: Now,
+        mut running: Running,
+        end: TurnEnd,
+        out: &mut Vec<Output>,
+    ) -> Option<(Running, TurnEnd)> {
+        let Some(active) = &mut self.effects else {
+            return Some((running, end));
+        };
+        let (staged, delivery, ledger) = (active.staged.take(), active.delivery.take(), &mut active.ledger);
+        ledger.wall_ms = now.wall_ms;
+        let (failure, has_run) = match end {
+            TurnEnd::Done(outcome) if running.may_commit => {
+                // Before the turn's own edits, which would make the retry look cancelled.
+                delivery
+                    .iter()
+                    .for_each(|(delivery, _)| drop(ledger.end_retry(&delivery.origin)));
+                let mut caller = delivery.as_ref().and_then(|(delivery, _)| delivery.awaited_by());
+                running.delete = staged.is_some_and(|staged| ledger.accept_awaited(staged, &mut caller));
+                let Some((delivery, request)) = delivery else {
+                    return Some((running, TurnEnd::Done(outcome)));
+                };
+                // Unless a task waits for the method's result, the driver has logged an error.
+                if let Some(caller) = caller {
+                    let result = outcome.into_result().map(Box::from);
+                    ledger.send_reply(
+                        caller,
+                        &result.map_err(|it| it.for_guest(true).into()),
+                        &delivery.message,
+                    );
+                }
+                if let Origin::Message(sender, number) = &delivery.origin {
+                    ledger.advance_mark(sender, *number, 0);
+                }
+                let reply = active.after(now, &delivery, request);
+                return Some((running, TurnEnd::Done(Outcome::Value(reply))));
+            }
+            TurnEnd::Done(outcome) => {
+                staged.into_iter().for_each(|staged| ledger.accept_read(staged));
+                return Some((running, TurnEnd::Done(outcome)));
+            }
+            TurnEnd::Refused(failure) if delivery.is_some() => (failure, false),
+            TurnEnd::Undone(failure) | TurnEnd::Failed(failure) if delivery.is_some() => (failure, true),
+            end => return Some((running, end)),
+        };
+        drop(staged);
+        if has_run {
+            self.phase = Phase::Cold;
+            out.push(Output::Drop);
+            self.mailbox.end_slice();
+        }
+        self.delivery_failed(now, running, delivery?, (failure, has_run), out);
+        None
+    }
+
+    /// Drops the effects of a turn that is undone.
+    pub(super) fn discard_staged(&mut self) {
+        self.effects.iter_mut().for_each(|active| active.staged = None);
+    }
+
+    fn delivery_failed(
+        &mut self,
+        now: Now,
+        running: Running,
+        (delivery, request): (Delivery, Request),
+        (mut failure, has_run): (CallFailure, bool),
+        out: &mut Vec<Output>,
+    ) {
+        let is_misfit = matches!(
+            failure.code,
+            Code::UnknownType | Code::UnknownMethod | Code::BadArguments
+        );
+        // A grain that is still waiting for its upgrade may have the method afterwards.
+        let is_up_to_date = self.revision == now.target || self.refusal.is_some();
+        if let Origin::Step(task) = delivery.origin {
+            if !self.ledger(now).fail_step(task, &failure, has_run, !is_up_to_date) {
+                return self.reply(now, running, Err(failure), RestsOn::State, 0, out);
+            }
+            let reply = self.active().after(now, &delivery, request);
+            return self.record(now, running, reply, out);
+        }
+        if is_misfit && !is_up_to_date {
+            self.report_held(now, &delivery, &request, out);
+        }
+        // Tasks that wait for room in each other's tables would wait forever.
+        let is_full = failure.code == Code::TooManyTasks && delivery.awaited_by().is_some();
+        let is_refused = is_full || matches!(failure.code, Code::UnknownTask | Code::TaskExists | Code::Duplicate);
+        let (verdict, calls) = match failure.aftermath.take().map(|aftermath| *aftermath) {
+            Some(Aftermath::Undone(verdict, calls)) => (Some(verdict), Some(calls)),
+            _ if is_misfit || is_refused => (Some(Verdict::Final), None),
+            _ => (
+                (has_run && failure.code != Code::Overloaded).then_some(Verdict::Trap),
+                None,
+            ),
+        };
+        let verdict = verdict.filter(|_| is_up_to_date || !is_misfit);
+        let progress = match &delivery.origin {
+            Origin::Message(_, number) => Some(Receipt::Through(number - 1).to_bytes()),
+            Origin::Schedule(..) | Origin::Step(_) => None,
+            Origin::Fetch(_) => Some(false.to_bytes()),
+        };
+        if verdict.is_none() && calls.as_ref().is_none_or(Vec::is_empty) {
+            return self.reply(now, running, progress.ok_or(failure), RestsOn::State, 0, out);
+        }
+        let verdict = verdict.unwrap_or(Verdict::Transient(u64::MAX));
+        let is_finished = self.ledger(now).fail(&delivery, &failure, (verdict, calls));
+        let reply = match progress {
+            Some(receipt) if !is_finished => receipt,
+            _ => self.active().after(now, &delivery, request),
+        };
+        self.record(now, running, reply, out);
+    }
+
+    /// Commits the ledger's edits without running a turn.
+    pub(super) fn record(&mut self, now: Now, running: Running, reply: Vec<u8>, out: &mut Vec<Output>) {
+        self.ledger(now);
+        let stored = self.stored_replies(now, &running, &Outcome::Value(reply.clone()));
+        stored.iter().for_each(|stored| self.replies.insert(stored.clone()));
+        let (makes, replies) = match &mut self.unsaved {
+            // Storage may not know this `volatile` grain yet, so the commit has to bring its memory.
+            Some(count) => {
+                *count += stored.len();
+                (Makes::Changes, self.unsaved_replies())
+            }
+            None if self.exists => (Makes::SystemOnly, stored),
+            None => (Makes::Vacancy, stored),
+        };
+        let has_instance = matches!(self.phase, Phase::Idle);
+        self.order_commit(makes, replies, out);
+        self.phase = Phase::Recording(running, reply, has_instance);
+    }
+
+    /// Whether the next commit must be made even for a `volatile` grain. `deletes` cancels its schedules.
+    pub(super) fn prepare_effects(&mut self, now: Now, deletes: bool) -> bool {
+        if self.effects.is_none() {
+            return false;
+        }
+        let ledger = self.ledger(now);
+        if deletes {
+            ledger.vacate();
+        }
+        ledger.has_edits()
+    }
+
+    /// The effects' part of the commit that is being ordered.
+    pub(super) fn take_effects(&mut self, makes: Makes) -> Option<Box<EffectsChange>> {
+        let is_pinned = self.is_pinned();
+        let ActiveEffects { ledger, held_from, .. } = &mut **self.effects.as_mut()?;
+        held_from.take_if(|_| !is_pinned);
+        if makes == Makes::Deletion {
+            ledger.clear();
+        }
+        ledger.take_change(makes == Makes::Vacancy)
+    }
+
+    /// Notes the position of a commit. If it has effects, the activation stays until it is durable.
+    pub(super) fn effects_appended(&mut self, now: Now, lsn: Lsn) {
+        self.queue_publication(now, Some(lsn));
+        if self.effects.as_mut().is_some_and(|active| active.ledger.appended(lsn)) && lsn > now.durable {
+            self.pipeline.push(Pending {
+                place: lsn,
+                bytes: 0,
+                answer: None,
+            });
+        }
+    }
+
+    /// Answers a system request, or puts it back in the mailbox if it has more to do.
+    pub(super) fn reply(
+        &mut self,
+        now: Now,
+        mut running: Running,
+        result: Result<Vec<u8>, CallFailure>,
+        mut rests_on: RestsOn,
+        bytes: usize,
+        out: &mut Vec<Output>,
+    ) {
+        self.forget_call(running.once);
+        let active = self.active();
+        let (unfinished, lsn) = (active.unfinished.take(), active.ledger.lsn);
+        if let Some((request, token)) = unfinished.and_then(|request| Some((request, running.token.take()?))) {
+            let has_time = self.active().slice_ends.take_if(|ends| *ends <= now.time).is_none();
+            match (self.departing, has_time) {
+                (true, _) => self.fail(token, departing(), out),
+                (false, true) => self.mailbox.push_front(request),
+                (false, false) => self.mailbox.push(request),
+            }
+        }
+        if (running.token.is_some() || self.durability == Durability::Committed) && Rule::DurableReplies.holds() {
+            // Other grains act on these replies, so they are durable whatever the type promises its clients.
+            self.horizon = self.horizon.max(lsn);
+        }
+        if rests_on == RestsOn::OwnChange {
+            rests_on = RestsOn::OwnCommit;
+        }
+        self.answer(now, (running.token, running.caller), result, rests_on, bytes, out);
+    }
+}
+
+impl ActiveEffects {
+    fn new(ledger: Ledger) -> Box<ActiveEffects> {
+        Box::new(ActiveEffects {
+            ledger,
+            publications: VecDeque::new(),
+            staged: None,
+            delivery: None,
+            unfinished: None,
+            slice_ends: None,
+            held_from: None,
+            claims: Claims::default(),
+            announced: Lsn(0),
+            is_announcing: false,
+        })
+    }
+
+    /// Returns the request's reply if `delivery` was its last. Otherwise the request continues after the delivery's commit.
+    fn after(&mut self, now: Now, delivery: &Delivery, request: Request) -> Vec<u8> {
+        let is_last = |number: u64| matches!(&request.work, Work::System(work) if work.last_number() == Some(number));
+        let is_late = request.deadline <= now.time;
+        let is_part = matches!(&request.work, Work::System(work) if matches!(**work, SystemWork::Part(_)));
+        let reply = match delivery.origin {
+            _ if is_part => PartReceipt::Taken.to_bytes(),
+            Origin::Message(_, number) if is_late || is_last(number) => Receipt::Through(number).to_bytes(),
+            Origin::Schedule(..) | Origin::Step(_) if is_late => Awake::after(0).to_bytes(),
+            Origin::Fetch(_) => true.to_bytes(),
+            _ => {
+                self.unfinished = Some(request);
+                return Vec::new();
+            }
+        };
+        self.slice_ends = None;
+        reply
+    }
+}
+
+impl Running {
+    /// The work of a system request, or of the activation itself.
+    pub(super) fn of(request: Option<&Request>) -> Running {
+        Running {
+            token: request.map(|request| request.token),
+            caller: Caller::Outside,
+            may_commit: true,
+            delete: false,
+            is_system: true,
+            is_retried: true,
+            once: request.and_then(|request| request.once),
+        }
+    }
+}
