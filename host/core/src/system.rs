@@ -5,25 +5,9 @@
 //!
 //! A grain that has never had an effect has no [`Effects`], and its commits and images stay in format 1.
 //!
-//! # Messages
-//!
-//! 1. A message is numbered by the commit that makes it sendable, and leaves only when that commit is durable.
-//! 2. Per target, one batch is in flight at a time, starting at the oldest unacknowledged message ([`Lanes`]).
-//! 3. The receiver commits a [`Mark`] per sender with each message's turn, skips messages up to the mark, and
-//!    acknowledges only what is durable.
-//! 4. A mark is dropped only after the sender has confirmed that it durably removed every message up to the mark. A
-//!    receiver with many marks probes their senders. A workflow does not wait for that, and sends a [`Release`].
-//! 5. A receiver without a mark cannot tell a first message from a late copy. It issues a *ticket*, which is valid
-//!    until it drops a mark or is activated again. The sender confirms with a quorum that it still owns its grain,
-//!    and sends the batch again with the ticket. So the messages were pending after the ticket was issued, and any
-//!    run since then has left a mark.
-//!
-//! **Not here:** when turns run and commits are made ([`activation`](crate::activation)).
+//! **Not here:** the rules that change it (`granary_grain`).
 
 mod call_record;
-// The SDK is copied into projects, so it cannot depend on this crate.
-#[path = "../../../guest-sdk/src/testing/effects/cron.rs"]
-mod cron;
 mod due;
 mod edit;
 mod effects;
@@ -63,18 +47,18 @@ pub use self::fetches::{
 };
 pub use self::presence::{Declaration, Hook};
 pub use self::retries::{Attempted, Holdup, Retry, RetryKey};
-pub use self::row::{CLAIM_LIMIT, Claims, Contest, ROW_LIMIT, Row, RowReply, Stance, UniqueValue};
+pub use self::row::{CLAIM_LIMIT, Contest, ROW_LIMIT, Row, RowReply, Stance, UniqueValue};
 pub use self::sockets::{
     Audience, Frame, Offer, SOCKET_MESSAGE_LIMIT, SOCKET_METHOD, SOCKET_REASON_LIMIT, SOCKET_TOPIC, SOCKET_UNANSWERED,
     Socket, SocketEvent, SocketId, SocketOutput, Sockets,
 };
 pub use self::tasks::{
-    CANCEL, Control, Ended, EventKind, PendingCall, Progress, Pull, Pulled, REPLY, Resume, SIGNAL_LIMIT, Search,
-    Signal, TASK_BYTE_LIMIT, TASK_LIMIT, TASK_METHOD, Task, TaskEdit, TaskError, TaskEvent, TaskFilter, TaskId,
-    TaskRequest, TaskResult, TaskState, TaskView, Tasks, USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitGraph, WaitId,
-    WaitKind, WaitingTask, disconnected, search,
+    CANCEL, Control, Ended, EventKind, PendingCall, Progress, Pull, Pulled, REPLY, Resume, SIGNAL_LIMIT, Signal,
+    TASK_BYTE_LIMIT, TASK_LIMIT, TASK_METHOD, Task, TaskEdit, TaskError, TaskEvent, TaskFilter, TaskId, TaskRequest,
+    TaskResult, TaskState, TaskView, Tasks, USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitGraph, WaitId, WaitKind,
+    WaitingTask, disconnected,
 };
-pub use self::timing::{INTERVAL_LEAST_MS, Repeat, STEP_MS, TIME_LIMIT_MS, Timing};
+pub use self::timing::{Repeat, STEP_MS, TIME_LIMIT_MS, Timing};
 pub use self::webhooks::{Webhook, WebhookState, Webhooks};
 pub use self::work::{
     Awake, Batch, Details, FetchView, Held, Listing, Receipt, Resolution, Resolved, SystemWork, TopicView, call_id,

@@ -1,13 +1,19 @@
 //! Every decision about a grain.
 
 pub mod activation;
-pub mod child_calls;
+mod commits;
+mod deliveries;
+pub mod events;
 #[cfg(test)]
 mod fixtures;
-pub mod lanes;
-pub mod ledger;
-pub mod replay;
-pub mod rerun;
+mod ledger;
+pub mod messages;
+mod requests;
+pub mod rows;
 mod rules;
+pub mod schedules;
+mod sockets;
 pub mod staged;
-pub mod stream;
+pub mod tasks;
+pub mod turn;
+mod webhooks;

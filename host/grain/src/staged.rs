@@ -1,26 +1,17 @@
 //! The effects of a running turn. They are checked against the limits as the guest asks for them, and reach the
-//! grain's state only if the turn commits.
-
-mod events;
-mod fetches;
-mod sockets;
-mod tasks;
-mod webhooks;
+//! grain's state only if the turn commits. Each feature adds its methods in its own `staged.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) use self::events::StagedEvents;
-pub(crate) use self::fetches::StagedFetches;
-pub(crate) use self::sockets::StagedSockets;
-pub use self::tasks::StepInput;
-pub(crate) use self::tasks::{StagedStep, StagedTasks};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::CallId;
-use granary_core::system::{
-    ARGUMENT_LIMIT, Effects, Message, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, Row, SCHEDULE_LIMIT, SCHEDULE_NAME_LIMIT,
-    Schedule, TaskId, Timing, Webhook,
-};
+use granary_core::system::{ARGUMENT_LIMIT, Effects, Message, OUTBOX_BYTE_LIMIT, Row, Schedule, TaskId, Webhook};
+
+use crate::events::StagedEvents;
+use crate::requests::StagedFetches;
+use crate::sockets::StagedSockets;
+use crate::tasks::StagedTasks;
 
 /// What a turn has asked for so far. A refused request changes nothing.
 #[derive(Debug, Default)]
@@ -48,8 +39,8 @@ pub struct TurnEffects {
     pub(crate) nonce: u64,
     pub(crate) deletes: bool,
     /// The size of the outbox and the number of schedules, including this turn's changes.
-    bytes: usize,
-    schedule_count: usize,
+    pub(crate) bytes: usize,
+    pub(crate) schedule_count: usize,
 }
 
 impl TurnEffects {
@@ -76,56 +67,6 @@ impl TurnEffects {
             && !self.deletes
     }
 
-    /// Sends a message `delay_ms` after `now_ms`.
-    pub fn send(&mut self, message: Arc<Message>, delay_ms: u64, now_ms: u64) -> Result<(), CallFailure> {
-        let (due_ms, _) = Timing::After(delay_ms).start(now_ms)?;
-        let committed = self.base.as_ref().map_or(0, |base| base.pending_messages());
-        if committed + self.messages.len() >= OUTBOX_LIMIT {
-            let detail = format!("the grain's outbox is full ({OUTBOX_LIMIT} pending messages): retry later");
-            return Err(CallFailure::before(Code::OutboxFull, detail));
-        }
-        self.check_size(&message, 0)?;
-        self.bytes += message.cost();
-        self.messages.push(((delay_ms > 0).then_some(due_ms), message));
-        Ok(())
-    }
-
-    /// Sets the schedule of this name.
-    pub fn schedule(&mut self, name: &str, timing: Timing, message: Message, now_ms: u64) -> Result<(), CallFailure> {
-        if !(1..=SCHEDULE_NAME_LIMIT).contains(&name.len()) {
-            let length = name.len();
-            let detail = format!("the schedule's name has {length} bytes: expected 1 to {SCHEDULE_NAME_LIMIT}");
-            return Err(CallFailure::before(Code::BadSchedule, detail));
-        }
-        let (next_ms, repeat) = timing.start(now_ms)?;
-        let replaced = self.find(name).map(|old| old.message.cost());
-        if replaced.is_none() && self.schedule_count >= SCHEDULE_LIMIT {
-            let detail =
-                format!("the grain already has {SCHEDULE_LIMIT} schedules: cancel one, or use delayed messages");
-            return Err(CallFailure::before(Code::TooManySchedules, detail));
-        }
-        self.check_size(&message, replaced.unwrap_or(0))?;
-        let schedule = Schedule {
-            number: 0,
-            next_ms,
-            repeat,
-            message: Arc::new(message),
-            traps: 0,
-            retry_ms: None,
-        };
-        self.replace(name, Some(schedule));
-        Ok(())
-    }
-
-    /// Cancels a schedule and returns whether it existed.
-    pub fn cancel(&mut self, name: &str) -> bool {
-        let exists = self.find(name).is_some();
-        if exists {
-            self.replace(name, None);
-        }
-        exists
-    }
-
     /// The row that was committed when the turn began.
     pub fn committed_row(&self) -> Option<&Arc<Row>> {
         self.base.as_ref()?.row.as_ref()
@@ -141,39 +82,7 @@ impl TurnEffects {
         self.deletes
     }
 
-    /// All schedules, including this turn's changes.
-    pub fn schedules(&self) -> BTreeMap<&str, &Schedule> {
-        let committed = self.base.iter().flat_map(|base| base.schedules.keys());
-        let names = committed.chain(self.schedules.keys());
-        names.filter_map(|name| Some((&**name, self.find(name)?))).collect()
-    }
-
-    pub(crate) fn replace(&mut self, name: &str, schedule: Option<Schedule>) {
-        if let Some(cost) = self.find(name).map(|old| old.message.cost()) {
-            self.bytes -= cost;
-            self.schedule_count -= 1;
-        }
-        if let Some(new) = &schedule {
-            self.bytes += new.message.cost();
-            self.schedule_count += 1;
-        }
-        let is_committed = self.base.as_ref().is_some_and(|base| base.schedules.contains_key(name));
-        if schedule.is_some() || is_committed {
-            self.schedules.insert(name.into(), schedule.map(Arc::new));
-        } else {
-            // Otherwise a turn that sets and cancels in a loop would grow this map without a limit.
-            self.schedules.remove(name);
-        }
-    }
-
-    fn find(&self, name: &str) -> Option<&Schedule> {
-        match self.schedules.get(name) {
-            Some(changed) => changed.as_deref(),
-            None => self.base.as_ref()?.schedules.get(name).map(|schedule| &**schedule),
-        }
-    }
-
-    fn check_size(&self, message: &Message, freed: usize) -> Result<(), CallFailure> {
+    pub(crate) fn check_size(&self, message: &Message, freed: usize) -> Result<(), CallFailure> {
         check_arguments(message)?;
         if self.bytes - freed + message.cost() > OUTBOX_BYTE_LIMIT {
             let detail = format!("the grain's outbox is full ({OUTBOX_BYTE_LIMIT} bytes of messages and schedules)");
@@ -183,7 +92,7 @@ impl TurnEffects {
     }
 }
 
-fn check_arguments(message: &Message) -> Result<(), CallFailure> {
+pub(crate) fn check_arguments(message: &Message) -> Result<(), CallFailure> {
     if message.args.len() > ARGUMENT_LIMIT {
         let bytes = message.args.len();
         let detail = format!("the arguments have {bytes} bytes: a message may carry at most {ARGUMENT_LIMIT}");

@@ -53,7 +53,7 @@ use granary_core::id::{GrainId, GrainName, Lsn};
 use granary_core::message::{Caller, Envelope, Reply};
 use granary_core::system::Held;
 use granary_core::time::Time;
-use granary_grain::ledger::Release;
+use granary_grain::messages::releases::Release;
 use granary_protocol::balance::CallGraph;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::task::JoinSet;

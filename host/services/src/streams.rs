@@ -4,7 +4,7 @@
 //! back their notices, which `topics`, `watches` and `presence` act on. Results go to each connection's [`Inbox`]. An idle
 //! feed has no task and keeps no grain in memory. `sockets` builds the WebSockets of handlers on a subscription.
 //!
-//! **Not here:** the protocol (`granary_grain::stream`), authorization and sockets (`granary_http`).
+//! **Not here:** the protocol (`granary_grain::events::stream`), authorization and sockets (`granary_http`).
 
 mod changes;
 mod inbox;
@@ -28,7 +28,7 @@ use granary_core::id::{GrainId, GrainName, GrainType, HostId, Revision};
 use granary_core::identity::Identity;
 use granary_core::message::Reply;
 use granary_core::system::{Claim, Cursor, Publication};
-use granary_grain::stream::{Input, Notice};
+use granary_grain::events::stream::{Input, Notice};
 use granary_runtime::activation::Parts;
 use granary_runtime::calls::{Calls, Invocation};
 use granary_runtime::modules::TypeRevisions;

@@ -6,7 +6,7 @@ use granary_core::identity::Identity;
 use granary_core::system::{
     Awake, Edit, EffectsChange, Encoding, Listing, Receipt, SystemChange, SystemState, SystemWork,
 };
-use granary_grain::stream::{Notice, SessionRequest};
+use granary_grain::events::stream::{Notice, SessionRequest};
 
 /// Whatever decodes is encoded and decoded again unchanged. Any edits apply, and a copy of the result is equal to it.
 pub(crate) fn effects(bytes: &[u8]) {

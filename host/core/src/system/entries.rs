@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::encoding::{Encoding, fields};
 use super::task_ids::{CANCEL, REPLY, WaitId};
-use super::timing::{Repeat, STEP_MS};
+use super::timing::Repeat;
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, RequestId, Revision, SpanId};
 use crate::identity::Identity;
@@ -149,22 +149,6 @@ impl Schedule {
     /// When the next attempt is due.
     pub fn due_ms(&self) -> u64 {
         self.retry_ms.unwrap_or(self.next_ms)
-    }
-
-    /// The schedule after its run at `now_ms`, unless that was the last one.
-    pub fn advanced(&self, now_ms: u64) -> Option<Schedule> {
-        // Only the retry of a run from before the clock was set back is that early.
-        let due_ms = if self.next_ms > now_ms.saturating_add(STEP_MS) {
-            now_ms
-        } else {
-            self.next_ms
-        };
-        Some(Schedule {
-            next_ms: self.repeat.next(due_ms, now_ms)?,
-            traps: 0,
-            retry_ms: None,
-            ..self.clone()
-        })
     }
 }
 

@@ -1,21 +1,7 @@
-//! A grain's row, and the claims of its running turn on unique values.
-//!
-//! # Unique values
-//!
-//! No third party owns a value. A turn that needs a new one announces that in its own grain, and then looks for others:
-//!
-//! 1. It commits the value as *wanted*, without its memory, and waits until that is durable. Replicas index a wanted
-//!    value like a row's, so of two rivals at least one finds the other.
-//! 2. It looks the value up, and asks each grain that has it or wants it.
-//! 3. A grain whose running turn wants the value answers [`Stance::Busy`], and is asked again. Only if that turn has
-//!    not passed its own check, and the asker has the lower key, does it yield. It then has to start its check again, and
-//!    finds the asker.
-//! 4. A grain that wants the value without a running turn first commits that it no longer does. An earlier activation
-//!    may have left a row with the value on one replica, which could otherwise still win.
+//! A grain's row, and what grains tell each other about their claims on unique values.
 //!
 //! **Not here:** indexes and lookups (`granary_protocol::rows`).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::encoding::{fields, variants};
@@ -66,72 +52,6 @@ pub enum Stance {
     Busy,
 }
 variants!(Stance: Clear = "clear", Busy = "busy");
-
-/// The claims of a running turn.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Claims {
-    /// Whether each value has passed its check.
-    values: BTreeMap<UniqueValue, bool>,
-    round: u64,
-}
-
-impl Claims {
-    /// Whether the turn has claimed nothing.
-    pub fn is_empty(&self) -> bool {
-        self.values.is_empty()
-    }
-
-    /// Adds values, and returns whether one is new and so has to be announced.
-    pub fn want(&mut self, values: Vec<UniqueValue>) -> bool {
-        let count = self.values.len();
-        for value in values {
-            self.values.entry(value).or_default();
-        }
-        self.values.len() > count
-    }
-
-    /// All values, as they are announced.
-    pub fn wanted(&self) -> Vec<UniqueValue> {
-        self.values.keys().cloned().collect()
-    }
-
-    /// Whether the turn wants the value, and if so whether it may commit it.
-    pub fn has_passed(&self, value: &[u8]) -> Option<bool> {
-        self.values.get(value).copied()
-    }
-
-    /// Names a check that begins now.
-    pub fn round(&self) -> u64 {
-        self.round
-    }
-
-    /// Ends a check that has found no obstacle. Returns false if the turn has yielded meanwhile, and must check again.
-    pub fn pass(&mut self, round: u64, values: &[UniqueValue]) -> bool {
-        if round != self.round {
-            return false;
-        }
-        self.values.extend(values.iter().map(|value| (value.clone(), true)));
-        true
-    }
-
-    /// Drops values whose check has failed, so that they keep no rival waiting for the rest of the turn.
-    pub fn give_up(&mut self, values: &[UniqueValue]) {
-        self.values
-            .retain(|value, has_passed| *has_passed || !values.contains(value));
-    }
-
-    /// Answers a rival.
-    pub fn contest(&mut self, value: &[u8], has_priority: bool) -> Stance {
-        match self.has_passed(value) {
-            None => Stance::Clear,
-            Some(false) if has_priority => {
-                self.round += 1;
-                Stance::Clear
-            }
-            Some(_) => Stance::Busy,
-        }
-    }
-}
 
 /// A grain's reply to [`SystemWork::ReadRow`](super::SystemWork::ReadRow).
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,17 +12,17 @@
 //!
 //! **Not here:** the guest's protocol (`granary_runtime`), and waiting for a result (`granary_services`).
 
-mod cycles;
 mod exchanges;
+mod graph;
 mod replies;
 mod requests;
 mod table;
 
 use std::sync::Arc;
 
-pub use self::cycles::{PendingCall, Search, WaitGraph, WaitingTask, search};
 pub use self::exchanges::disconnected;
 pub use self::exchanges::{Pull, Pulled, Resume};
+pub use self::graph::{PendingCall, WaitGraph, WaitingTask};
 pub use self::requests::{Control, TaskFilter, TaskRequest, TaskView};
 pub use self::table::Ended;
 pub use self::table::{TaskEdit, Tasks};

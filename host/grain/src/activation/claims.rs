@@ -3,9 +3,11 @@
 //! **Not here:** looking for rivals (`granary_services`).
 
 use granary_core::id::Lsn;
-use granary_core::system::{Claims, Contest, Row, RowReply, Stance, SystemChange, UniqueValue};
+use granary_core::system::{Contest, Row, RowReply, Stance, SystemChange, UniqueValue};
 
 use super::{Activation, CommitOrder, Makes, Now, Output, Phase};
+use crate::rows::claims::Claims;
+use crate::rows::committed;
 
 impl Activation {
     /// The claims of the running turn or upgrade, and the position that must be durable before they are checked.
@@ -30,7 +32,7 @@ impl Activation {
     pub fn stage_row(&mut self, row: Option<Row>) {
         if row.is_some() || self.effects.is_some() {
             // Replicas learn from the row's commit which module has written it.
-            self.active().ledger.set_row(row, true);
+            committed::set_row(&mut self.active().ledger, row, true);
         }
     }
 
@@ -44,7 +46,7 @@ impl Activation {
             return;
         }
         let wanted = self.active().claims.wanted();
-        let effects = Some(self.ledger(now).announce(wanted));
+        let effects = Some(committed::announce(self.ledger(now), wanted));
         self.active().is_announcing = true;
         self.seq = self.seq.next();
         out.push(Output::Commit(CommitOrder {
@@ -77,7 +79,7 @@ impl Activation {
         // Every turn begins without leftovers, so whatever is wanted during one is its own.
         let is_running = matches!(self.phase, Phase::Running(_) | Phase::Upgrading(_));
         let (exists, active) = (self.exists, self.active());
-        if contest.is_some() && !is_running && active.ledger.has_wanted() {
+        if contest.is_some() && !is_running && committed::has_wanted(&active.ledger) {
             return None;
         }
         Some(RowReply {

@@ -11,7 +11,7 @@ use granary_core::id::{GrainName, Lsn, RequestId, Revision};
 use granary_core::message::{Caller, Once, Request, RestsOn, Work};
 use granary_core::reply_table::Outcome;
 use granary_core::system::{
-    Aftermath, Awake, Claims, Effects, EffectsChange, Encoding, PartReceipt, Publication, Receipt, SystemWork, Verdict,
+    Aftermath, Awake, Effects, EffectsChange, Encoding, PartReceipt, Publication, Receipt, SystemWork, Verdict,
 };
 use granary_core::time::Time;
 
@@ -19,10 +19,16 @@ use super::departing::departing;
 use super::mailbox::SLICE_NANOS;
 use super::pipeline::Pending;
 use super::{Activation, Makes, Now, Output, Phase, Running, TurnEnd};
-use crate::lanes::Shipment;
-use crate::ledger::{Delivery, Ledger, Origin};
+use crate::commits;
+use crate::deliveries::{Delivery, Origin, attempts, failures};
+use crate::events::topics;
+use crate::ledger::Ledger;
+use crate::messages::lanes::Shipment;
+use crate::messages::{marks, outbox};
+use crate::rows::claims::Claims;
 use crate::rules::Rule;
 use crate::staged::TurnEffects;
+use crate::tasks::{controls, due, replies, steps};
 
 /// How long one request runs turns before it reports its progress. A host that stops waits for this.
 const REQUEST_NANOS: u64 = 1_000_000_000;
@@ -59,9 +65,7 @@ impl Activation {
     /// The effects that the turn of [`Output::Run`] starts with.
     pub fn begin_turn(&self) -> TurnEffects {
         let begin = |active: &ActiveEffects| {
-            active
-                .ledger
-                .begin_turn(active.delivery.as_ref().map(|(delivery, _)| delivery))
+            commits::begin_turn(&active.ledger, active.delivery.as_ref().map(|(delivery, _)| delivery))
         };
         let mut turn = self.effects.as_deref().map_or_else(TurnEffects::default, begin);
         (turn.salt, turn.nonce) = (self.seed ^ self.seq.0, self.nonce);
@@ -72,7 +76,7 @@ impl Activation {
     pub fn is_recalled(&self, shipment: &Shipment) -> bool {
         self.effects
             .as_ref()
-            .is_some_and(|active| active.ledger.is_recalled(shipment))
+            .is_some_and(|active| outbox::is_recalled(&active.ledger, shipment))
     }
 
     /// Hands back the turn's effects, before [`Input::Ended`](super::Input::Ended).
@@ -111,15 +115,20 @@ impl Activation {
     /// The commit that the effect gate is waiting for.
     pub(super) fn gate_waits_for(&self) -> Option<Lsn> {
         let is_active = !self.ousted && !self.departing && !matches!(self.phase, Phase::Gone);
-        self.effects.as_ref().filter(|_| is_active)?.ledger.waits_for()
+        outbox::waits_for(&self.effects.as_ref().filter(|_| is_active)?.ledger)
     }
 
     /// Releases the messages whose commits are durable.
     pub(super) fn ship(&mut self, now: Now, out: &mut Vec<Output>) {
         if let Some(active) = self.effects.as_mut().filter(|_| !matches!(self.phase, Phase::Gone)) {
-            active.ledger.forget_synced_steps(now.durable);
-            out.extend(std::iter::from_fn(|| active.ledger.next_shipment(now.durable, now.time)).map(Output::Send));
-            out.extend(std::iter::from_fn(|| active.ledger.next_release(now.durable)).map(Output::Release));
+            due::forget_synced_steps(&mut active.ledger, now.durable);
+            out.extend(
+                std::iter::from_fn(|| outbox::next_shipment(&mut active.ledger, now.durable, now.time))
+                    .map(Output::Send),
+            );
+            out.extend(
+                std::iter::from_fn(|| outbox::next_release(&mut active.ledger, now.durable)).map(Output::Release),
+            );
         }
     }
 
@@ -128,7 +137,7 @@ impl Activation {
             // Evicting a sender that is making progress would only make it repeat some of that.
             self.last_used = now.time;
         }
-        self.ledger(now).delivered(target, receipt);
+        outbox::delivered(self.ledger(now), target, receipt);
     }
 
     /// Commits acknowledgements if no turn is likely to carry them, and the end of a failed turn's claims. Returns whether it did.
@@ -137,7 +146,7 @@ impl Activation {
         let is_wanted = self
             .effects
             .as_ref()
-            .is_some_and(|active| active.ledger.wants_commit(is_busy, self.exists));
+            .is_some_and(|active| commits::wants_commit(&active.ledger, is_busy, self.exists));
         if is_wanted {
             self.record(now, Running::of(None), Vec::new(), out);
         }
@@ -152,7 +161,7 @@ impl Activation {
         out: &mut Vec<Output>,
     ) -> bool {
         request.deadline = request.deadline.min(now.time.plus_nanos(REQUEST_NANOS));
-        if self.ledger(now).complete_for_task(&delivery) {
+        if controls::complete_for_task(self.ledger(now), &delivery) {
             let running = Running::of(Some(&request));
             let reply = self.active().after(now, &delivery, request);
             self.record(now, running, reply, out);
@@ -215,29 +224,32 @@ impl Activation {
                 // Before the turn's own edits, which would make the retry look cancelled.
                 delivery
                     .iter()
-                    .for_each(|(delivery, _)| drop(ledger.end_retry(&delivery.origin)));
+                    .for_each(|(delivery, _)| drop(attempts::end_retry(ledger, &delivery.origin)));
                 let mut caller = delivery.as_ref().and_then(|(delivery, _)| delivery.awaited_by());
-                running.delete = staged.is_some_and(|staged| ledger.accept_awaited(staged, &mut caller));
+                running.delete = staged.is_some_and(|staged| commits::accept_awaited(ledger, staged, &mut caller));
                 let Some((delivery, request)) = delivery else {
                     return Some((running, TurnEnd::Done(outcome)));
                 };
                 // Unless a task waits for the method's result, the driver has logged an error.
                 if let Some(caller) = caller {
                     let result = outcome.into_result().map(Box::from);
-                    ledger.send_reply(
+                    replies::send_reply(
+                        ledger,
                         caller,
                         &result.map_err(|it| it.for_guest(true).into()),
                         &delivery.message,
                     );
                 }
                 if let Origin::Message(sender, number) = &delivery.origin {
-                    ledger.advance_mark(sender, *number, 0);
+                    marks::advance_mark(ledger, sender, *number, 0);
                 }
                 let reply = active.after(now, &delivery, request);
                 return Some((running, TurnEnd::Done(Outcome::Value(reply))));
             }
             TurnEnd::Done(outcome) => {
-                staged.into_iter().for_each(|staged| ledger.accept_read(staged));
+                staged
+                    .into_iter()
+                    .for_each(|staged| topics::accept_read(ledger, staged));
                 return Some((running, TurnEnd::Done(outcome)));
             }
             TurnEnd::Refused(failure) if delivery.is_some() => (failure, false),
@@ -274,7 +286,7 @@ impl Activation {
         // A grain that is still waiting for its upgrade may have the method afterwards.
         let is_up_to_date = self.revision == now.target || self.refusal.is_some();
         if let Origin::Step(task) = delivery.origin {
-            if !self.ledger(now).fail_step(task, &failure, has_run, !is_up_to_date) {
+            if !steps::fail_step(self.ledger(now), task, &failure, has_run, !is_up_to_date) {
                 return self.reply(now, running, Err(failure), RestsOn::State, 0, out);
             }
             let reply = self.active().after(now, &delivery, request);
@@ -304,7 +316,7 @@ impl Activation {
             return self.reply(now, running, progress.ok_or(failure), RestsOn::State, 0, out);
         }
         let verdict = verdict.unwrap_or(Verdict::Transient(u64::MAX));
-        let is_finished = self.ledger(now).fail(&delivery, &failure, (verdict, calls));
+        let is_finished = failures::fail(self.ledger(now), &delivery, &failure, (verdict, calls));
         let reply = match progress {
             Some(receipt) if !is_finished => receipt,
             _ => self.active().after(now, &delivery, request),
@@ -338,7 +350,7 @@ impl Activation {
         }
         let ledger = self.ledger(now);
         if deletes {
-            ledger.vacate();
+            commits::vacate(ledger);
         }
         ledger.has_edits()
     }
@@ -351,13 +363,18 @@ impl Activation {
         if makes == Makes::Deletion {
             ledger.clear();
         }
-        ledger.take_change(makes == Makes::Vacancy)
+        commits::take_change(ledger, makes == Makes::Vacancy)
     }
 
     /// Notes the position of a commit. If it has effects, the activation stays until it is durable.
     pub(super) fn effects_appended(&mut self, now: Now, lsn: Lsn) {
         self.queue_publication(now, Some(lsn));
-        if self.effects.as_mut().is_some_and(|active| active.ledger.appended(lsn)) && lsn > now.durable {
+        if self
+            .effects
+            .as_mut()
+            .is_some_and(|active| commits::appended(&mut active.ledger, lsn))
+            && lsn > now.durable
+        {
             self.pipeline.push(Pending {
                 place: lsn,
                 bytes: 0,

@@ -9,8 +9,8 @@ use granary_core::reply_table::{Outcome, TableTime, Window};
 use granary_core::system::{Held, Publication, Receipt, SystemChange, SystemState, UniqueValue};
 use granary_core::time::Time;
 
-use crate::lanes::Shipment;
-use crate::ledger::Release;
+use crate::messages::lanes::Shipment;
+use crate::messages::releases::Release;
 
 /// How much an activation takes in and lets run ahead.
 #[derive(Clone, Copy, Debug)]

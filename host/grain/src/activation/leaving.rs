@@ -5,6 +5,7 @@ use granary_core::reply_table::{Outcome, ReplyTable};
 
 use super::effects::ActiveEffects;
 use super::{Activation, Makes, Now, Output, Phase, Running};
+use crate::rows::committed;
 
 impl Activation {
     /// Deletes the grain if `may_delete`. Returns whether that takes a commit: none is needed without a state to delete
@@ -24,7 +25,8 @@ impl Activation {
     pub(super) fn must_stay_vacant(&self, now: Now) -> bool {
         // A lagging replica may get a tombstone in the place of the commits that are still in flight. It would
         // acknowledge their rows without ever having indexed them.
-        let is_row_in_flight = |active: &ActiveEffects| active.ledger.has_written_row() && !self.pipeline.is_empty();
+        let is_row_in_flight =
+            |active: &ActiveEffects| committed::has_written_row(&active.ledger) && !self.pipeline.is_empty();
         self.has_entries()
             || self.replies.is_needed(self.table_time(now.time))
             || self.effects.as_deref().is_some_and(is_row_in_flight)

@@ -9,6 +9,8 @@ use granary_core::message::Request;
 
 use super::upgrade::PendingUpgrade;
 use super::{Activation, Now, Output, Phase, Upgraded};
+use crate::commits;
+use crate::tasks::endings;
 
 impl Activation {
     pub(super) fn start_memory_work(&mut self, now: Now, request: Request, out: &mut Vec<Output>) {
@@ -33,9 +35,8 @@ impl Activation {
         order.commits_again = switches_module;
         self.exists = true;
         self.backoff.succeeded();
-        self.ledger(now).reset_streams();
-        self.ledger(now)
-            .kill_tasks("the state of the task's grain was replaced");
+        commits::reset_streams(self.ledger(now));
+        endings::kill_tasks(self.ledger(now), "the state of the task's grain was replaced");
         self.commit_memory(order, upgraded, out);
     }
 }

@@ -7,13 +7,14 @@ use granary_core::id::Lsn;
 
 use super::pipeline::Pending;
 use super::{Activation, Now, Output, Phase};
+use crate::events::topics;
 use crate::rules::Rule;
 
 impl Activation {
     /// Queues what the last turn has published. `commit` is the position of its commit, if it made one.
     pub(super) fn queue_publication(&mut self, now: Now, commit: Option<Lsn>) {
         let Some(active) = &mut self.effects else { return };
-        let Some(publication) = active.ledger.take_publication() else {
+        let Some(publication) = topics::take_publication(&mut active.ledger) else {
             return;
         };
         // Ephemeral events wait as long as the turn's reply does. Durable ones wait whatever the type promises.

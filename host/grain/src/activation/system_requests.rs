@@ -7,6 +7,15 @@ use granary_core::message::{Caller, Request, RestsOn, Work};
 use granary_core::system::{Awake, Claimed, Contest, Encoding, Receipt, Resolution, SystemWork};
 
 use super::{Activation, Now, Output, Running};
+use crate::commits;
+use crate::deliveries::{attempts, listing, repairs, waking};
+use crate::events::{declarations, topics};
+use crate::messages::{inbox, marks, outbox};
+use crate::requests::{parts, senders};
+use crate::schedules::clock_steps;
+use crate::sockets::table;
+use crate::tasks::{controls, due, endings, exchanges, held, replies};
+use crate::webhooks::expiry;
 
 impl Activation {
     /// Answers a system request that needs neither a turn nor a commit, and returns whether it did. Such requests
@@ -20,10 +29,10 @@ impl Activation {
         }
         let ledger = self.ledger(now);
         let reply = match &**work {
-            SystemWork::Deliver(batch) if ledger.has_new_replies(batch) && ledger.takes_results() => return false,
+            SystemWork::Deliver(batch) if replies::takes_replies(ledger, batch) => return false,
             SystemWork::Tasks(request) if request.control.is_some() || request.filter.is_behind => return false,
-            SystemWork::Tasks(request) => ledger.serve_tasks(request, false).to_bytes(),
-            SystemWork::Deliver(batch) => match ledger.next_message(batch) {
+            SystemWork::Tasks(request) => controls::serve_tasks(ledger, request, false).to_bytes(),
+            SystemWork::Deliver(batch) => match inbox::next_message(ledger, batch) {
                 Ok(_) => return false,
                 Err(ticket @ Receipt::Ticket(_)) => {
                     // A ticket promises nothing, so it waits for no commit and no quorum.
@@ -33,7 +42,7 @@ impl Activation {
                 }
                 Err(receipt) => receipt.to_bytes(),
             },
-            SystemWork::Wake => match ledger.asleep() {
+            SystemWork::Wake => match waking::asleep(ledger) {
                 Some(awake) => awake.to_bytes(),
                 None => return false,
             },
@@ -41,9 +50,9 @@ impl Activation {
                 target,
                 generation,
                 number,
-            } => ledger.is_pending(target, *generation, *number).to_bytes(),
-            SystemWork::List { after } => ledger.listing(*after).to_bytes(),
-            SystemWork::ClaimFetch(claim) => match ledger.answer_claim(claim) {
+            } => outbox::is_pending(ledger, target, *generation, *number).to_bytes(),
+            SystemWork::List { after } => listing::list(ledger, *after).to_bytes(),
+            SystemWork::ClaimFetch(claim) => match senders::answer_claim(ledger, claim) {
                 // The response would occupy its sender's memory for as long as the pause lasts.
                 None | Some(Claimed::Granted(_)) if ledger.is_paused() => {
                     let paused = CallFailure::before(Code::EffectNotAllowed, "the grain's deliveries are paused");
@@ -53,20 +62,20 @@ impl Activation {
                 Some(claimed) => claimed.to_bytes(),
                 None => return false,
             },
-            SystemWork::CompleteFetch(complete) => match ledger.callback(complete) {
-                Some(delivery) if ledger.is_held(&delivery) => false.to_bytes(),
+            SystemWork::CompleteFetch(complete) => match senders::callback_of(ledger, complete) {
+                Some(delivery) if attempts::is_held(ledger, &delivery) => false.to_bytes(),
                 Some(_) => return false,
                 None => true.to_bytes(),
             },
-            SystemWork::Part(part) => match ledger.answer_part(part) {
-                Some(receipt) if ledger.step_for_part(part, now.durable).is_none() => receipt.to_bytes(),
+            SystemWork::Part(part) => match parts::answer_part(ledger, part) {
+                Some(receipt) if parts::step_for_part(ledger, part, now.durable).is_none() => receipt.to_bytes(),
                 _ => return false,
             },
-            SystemWork::Resume(resume) if !ledger.awaits(resume) => false.to_bytes(),
-            SystemWork::Pull(pull) if !ledger.settles(pull) => ledger.pull(pull).to_bytes(),
-            SystemWork::ListSockets(claim) => ledger.sockets_of(*claim).to_bytes(),
-            SystemWork::ReadTopic(topic, cursor) => ledger.read_topic(topic, *cursor).to_bytes(),
-            SystemWork::Inspect(after) => (ledger.listing(*after), ledger.details(*after)).to_bytes(),
+            SystemWork::Resume(resume) if !exchanges::awaits(ledger, resume) => false.to_bytes(),
+            SystemWork::Pull(pull) if !exchanges::settles(ledger, pull) => exchanges::pull(ledger, pull).to_bytes(),
+            SystemWork::ListSockets(claim) => table::sockets_of(ledger, *claim).to_bytes(),
+            SystemWork::ReadTopic(topic, cursor) => topics::read_topic(ledger, topic, *cursor).to_bytes(),
+            SystemWork::Inspect(after) => (listing::list(ledger, *after), listing::details(ledger, *after)).to_bytes(),
             SystemWork::Forget(_)
             | SystemWork::Seal
             | SystemWork::ReadRow(_)
@@ -99,57 +108,57 @@ impl Activation {
         };
         let (work, exists, is_held, ledger) = (work.clone(), self.exists, self.is_held(now), self.ledger(now));
         let result = match &*work {
-            SystemWork::Deliver(batch) if ledger.has_new_replies(batch) => {
+            SystemWork::Deliver(batch) if replies::has_new_replies(ledger, batch) => {
                 ledger.witness(batch.clock);
-                ledger.accept_replies(batch);
+                replies::accept_replies(ledger, batch);
                 self.active().unfinished = Some(request);
                 Ok(Vec::new())
             }
-            SystemWork::Tasks(request) => Ok(ledger.serve_tasks(request, is_held).to_bytes()),
-            SystemWork::WaitGraph => Ok(ledger.wait_graph(is_held).to_bytes()),
+            SystemWork::Tasks(request) => Ok(controls::serve_tasks(ledger, request, is_held).to_bytes()),
+            SystemWork::WaitGraph => Ok(held::wait_graph(ledger, is_held).to_bytes()),
             SystemWork::BreakCycle(held, detail) => {
-                is_held.then(|| ledger.break_cycle(held, detail));
+                is_held.then(|| held::break_cycle(ledger, held, detail));
                 Ok(Vec::new())
             }
             SystemWork::Deliver(batch) => {
                 ledger.witness(batch.clock);
-                let delivery = ledger
-                    .next_message(batch)
-                    .expect("otherwise the request has been answered");
+                let delivery = inbox::next_message(ledger, batch).expect("otherwise the request has been answered");
                 return self.run_delivery(now, delivery, request, out);
             }
             SystemWork::Wake => {
                 return self.wake(now, request, out);
             }
             SystemWork::Forget(marks) => {
-                ledger.forget(marks);
+                marks::forget(ledger, marks);
                 Ok(Vec::new())
             }
             SystemWork::Post { message, delay_ms } => {
-                let mut turn = ledger.begin_turn(None);
+                let mut turn = commits::begin_turn(ledger, None);
                 let sent = turn.send(message.clone(), *delay_ms, now.wall_ms);
-                ledger.accept(turn);
+                commits::accept(ledger, turn);
                 sent.map(|()| Vec::new())
             }
             &SystemWork::Resolve { id, retries } => {
                 let mut resolution = Resolution::default();
                 (resolution.id, resolution.retries) = (id, retries);
-                ledger.resolve(&resolution).map(|resolved| resolved.count.to_bytes())
+                repairs::resolve(ledger, &resolution).map(|resolved| resolved.count.to_bytes())
             }
-            SystemWork::ResolveSome(resolution) => ledger.resolve(resolution).map(|resolved| resolved.to_bytes()),
-            SystemWork::Pause(is_paused) => Ok(ledger.set_paused(*is_paused).to_bytes()),
-            SystemWork::DropMessages(method) => Ok(ledger.drop_messages(method.as_deref()).to_bytes()),
-            SystemWork::ClaimFetch(claim) => Ok(ledger.claim(claim).to_bytes()),
+            SystemWork::ResolveSome(resolution) => {
+                repairs::resolve(ledger, resolution).map(|resolved| resolved.to_bytes())
+            }
+            SystemWork::Pause(is_paused) => Ok(repairs::set_paused(ledger, *is_paused).to_bytes()),
+            SystemWork::DropMessages(method) => Ok(repairs::drop_messages(ledger, method.as_deref()).to_bytes()),
+            SystemWork::ClaimFetch(claim) => Ok(senders::record_claim(ledger, claim).to_bytes()),
             SystemWork::CompleteFetch(complete) => {
-                let delivery = ledger
-                    .callback(complete)
-                    .expect("otherwise the request has been answered");
+                let delivery = senders::callback_of(ledger, complete).expect("otherwise the request has been answered");
                 return self.run_delivery(now, delivery, request, out);
             }
             SystemWork::Part(part) => return self.start_part(now, part, request, out),
-            SystemWork::Declare(declared) => ledger.declare(declared, exists).map(|is_kept| is_kept.to_bytes()),
-            SystemWork::Resume(resume) => ledger.use_url(resume).map(|is_used| is_used.to_bytes()),
-            SystemWork::Pull(pull) => Ok(ledger.pull(pull).to_bytes()),
+            SystemWork::Declare(declared) => {
+                declarations::declare(ledger, declared, exists).map(|is_kept| is_kept.to_bytes())
+            }
+            SystemWork::Resume(resume) => exchanges::use_url(ledger, resume).map(|is_used| is_used.to_bytes()),
+            SystemWork::Pull(pull) => Ok(exchanges::pull(ledger, pull).to_bytes()),
             SystemWork::Seal => Ok(ledger.touch().to_bytes()),
             // What a turn has left wanted is committed away before the next request begins.
             SystemWork::ListSockets(_)
@@ -171,17 +180,17 @@ impl Activation {
     fn wake(&mut self, now: Now, request: Request, out: &mut Vec<Output>) -> bool {
         self.recheck_held(now, out);
         let (running, ledger) = (Running::of(Some(&request)), self.ledger(now));
-        ledger.promote();
-        ledger.resume_stranded();
-        ledger.remove_acknowledged();
-        ledger.expire_webhooks();
-        if ledger.expire_tasks() {
+        outbox::promote(ledger);
+        clock_steps::resume_stranded(ledger);
+        outbox::remove_acknowledged(ledger);
+        expiry::expire_webhooks(ledger);
+        if endings::expire_tasks(ledger) {
             self.end_workflow(now, running, out);
             return true;
         }
-        let reply = match ledger.next_due() {
+        let reply = match waking::next_due(ledger) {
             // This reply waits for that step's commit, and then the scheduler comes back.
-            Some(delivery) if !ledger.has_edits() && ledger.is_early(&delivery, now.durable) => {
+            Some(delivery) if !ledger.has_edits() && due::is_early(ledger, &delivery, now.durable) => {
                 self.active().slice_ends = None;
                 self.reply(now, running, Ok(Awake::after(0).to_bytes()), RestsOn::State, 0, out);
                 return false;
@@ -191,7 +200,7 @@ impl Activation {
                 self.active().unfinished = Some(request);
                 Vec::new()
             }
-            _ => ledger.sweep().to_bytes(),
+            _ => waking::sweep(ledger).to_bytes(),
         };
         self.record(now, running, reply, out);
         true

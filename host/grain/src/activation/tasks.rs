@@ -8,8 +8,11 @@ use granary_core::system::{Awake, Batch, Encoding, Part, SystemWork, Tasks};
 
 use super::upgrade::PendingUpgrade;
 use super::{Activation, Now, Output, Phase, Running};
-use crate::ledger::{Delivery, Origin};
+use crate::deliveries::{Delivery, Origin, repairs};
+use crate::messages::outbox;
+use crate::requests::parts;
 use crate::rules::Rule;
+use crate::tasks::{endings, held, replies};
 
 impl Activation {
     /// The grain's committed tasks.
@@ -29,10 +32,10 @@ impl Activation {
     /// commit has it, and a crash would then leave a gap in the response.
     pub(super) fn start_part(&mut self, now: Now, part: &Part, request: Request, out: &mut Vec<Output>) -> bool {
         let (running, ledger) = (Running::of(Some(&request)), self.ledger(now));
-        if let Some(step) = ledger.step_for_part(part, now.durable) {
+        if let Some(step) = parts::step_for_part(ledger, part, now.durable) {
             return self.run_delivery(now, step, request, out);
         }
-        ledger.accept_part(part);
+        parts::accept_part(ledger, part);
         self.active().unfinished = Some(request);
         self.record(now, running, Vec::new(), out);
         true
@@ -47,7 +50,7 @@ impl Activation {
     /// Reports the queued tasks whose time for a search has come.
     pub(super) fn recheck_held(&mut self, now: Now, out: &mut Vec<Output>) {
         if self.is_held(now) {
-            let due = self.ledger(now).recheck_held();
+            let due = held::recheck_held(self.ledger(now));
             if self.tasks().is_some_and(Tasks::pins_await_calls) {
                 out.extend(due.into_iter().map(|id| Output::Held(Ok(id))));
             }
@@ -60,7 +63,7 @@ impl Activation {
             && let SystemWork::Deliver(batch) = &**work
             && self.tasks().is_some_and(Tasks::pins_await_calls)
         {
-            self.ledger(now).hold_message(&batch.sender, *number);
+            held::hold_message(self.ledger(now), &batch.sender, *number);
             let (sender, messages) = (batch.sender.clone(), vec![(*number, delivery.message.clone())]);
             out.push(Output::Held(Err(Batch {
                 sender,
@@ -86,14 +89,14 @@ impl Activation {
             return false;
         }
         let ledger = self.ledger(now);
-        ledger.kill_tasks("the task's type was deleted");
-        ledger.remove_acknowledged();
-        if !ledger.owes_replies() {
+        endings::kill_tasks(ledger, "the task's type was deleted");
+        outbox::remove_acknowledged(ledger);
+        if !replies::owes_replies(ledger) {
             return false;
         }
-        ledger.set_paused(false);
+        repairs::set_paused(ledger, false);
         // The deletion would drop them anyway, and their receivers may be waiting to be deleted too.
-        ledger.drop_messages(None);
+        repairs::drop_messages(ledger, None);
         let has_edits = ledger.has_edits();
         let token = order.asked.map(|(token, _)| token).or_else(|| {
             let request = self.mailbox.next(now.time)?;

@@ -12,6 +12,8 @@ use granary_core::message::{Caller, MemoryWork, Request, RestsOn, Token, Work};
 use super::departing::departing;
 use super::pipeline::Pending;
 use super::{Activation, Makes, Now, Output, Phase, Running, UpgradeEnd, Upgraded};
+use crate::commits;
+use crate::tasks::endings;
 
 /// A begun upgrade to another revision.
 #[derive(Debug)]
@@ -109,11 +111,10 @@ impl Activation {
             }
             UpgradeEnd::Done(upgraded) | UpgradeEnd::DoneWithoutSockets(upgraded) => {
                 if matches!(end, UpgradeEnd::DoneWithoutSockets(_)) && self.effects.is_some() {
-                    self.ledger(now)
-                        .close_sockets(1012, "the application has changed: reconnect");
+                    commits::close_sockets(self.ledger(now), 1012, "the application has changed: reconnect");
                 }
                 if self.tasks().is_some() {
-                    self.ledger(now).restart_tasks();
+                    endings::restart_tasks(self.ledger(now));
                 }
                 self.commit_memory(order, upgraded, out);
             }

@@ -6,10 +6,18 @@ use granary_core::api::Code;
 use granary_core::codec::Reader;
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainKey, GrainName, GrainType, Lsn, RequestId, Revision, SpanId};
-use granary_core::system::*;
+use granary_core::identity::Identity;
+use granary_core::system::{
+    ARGUMENT_LIMIT, Agenda, CallState, DeadLetter, DueIndex, Edit, Effects, Encoding, Message, OUTBOX_LIMIT, Receipt,
+    RecordedCall, RecordedError, Repeat, SCHEDULE_LIMIT, Sender, SystemChange, SystemState, Timing, Verdict,
+};
 use jiff::Timestamp;
 
-use super::{Delivery, Ledger, Origin};
+use super::Ledger;
+use crate::commits;
+use crate::deliveries::{Delivery, Origin, failures, listing, repairs, waking};
+use crate::messages::{marks, outbox};
+use crate::schedules::timing;
 use crate::staged::TurnEffects;
 
 fn grain(key: &str) -> GrainName {
@@ -40,7 +48,7 @@ fn cron(expression: &str, zone: &str) -> Repeat {
 /// A change with an entry in every section, and one in a section of a later release.
 fn every_section() -> SystemChange {
     let mut ledger = Ledger::new(None, Lsn(0), 7);
-    let mut turn = ledger.begin_turn(None);
+    let mut turn = commits::begin_turn(&ledger, None);
     turn.send(Arc::new(message(2)), 0, 0).unwrap();
     turn.send(Arc::new(message(2)), 900, 0).unwrap();
     turn.schedule("once", Timing::At(0), message(2), 0).unwrap();
@@ -48,15 +56,16 @@ fn every_section() -> SystemChange {
         .unwrap();
     turn.schedule("cron", Timing::Repeat(cron("0 9 * * *", "UTC")), message(2), 0)
         .unwrap();
-    ledger.accept(turn);
+    commits::accept(&mut ledger, turn);
     let failure = granary_core::api::CallFailure::before(Code::UnknownMethod, "gone");
-    assert!(ledger.fail(&ledger.next_due().unwrap(), &failure, (Verdict::Final, None)));
+    let due = waking::next_due(&ledger).unwrap();
+    assert!(failures::fail(&mut ledger, &due, &failure, (Verdict::Final, None)));
     let sender = Sender {
         grain: grain("s"),
         generation: 9,
     };
-    ledger.advance_mark(&sender, 300, 1);
-    let mut change = ledger.take_change(false).unwrap();
+    marks::advance_mark(&mut ledger, &sender, 300, 1);
+    let mut change = commits::take_change(&mut ledger, false).unwrap();
     change.edits.push(Edit::Unknown((200, [1].into()), Some([2, 3].into())));
     SystemChange {
         replies: Vec::new(),
@@ -101,11 +110,11 @@ fn images_and_copies_keep_every_section_including_unknown_ones() {
 #[test]
 fn a_schedule_that_is_cancelled_between_attempts_leaves_a_dead_letter_with_its_calls() {
     let (mut ledger, failure) = (Ledger::new(None, Lsn(0), 7), granary_core::api::CallFailure::stopped());
-    let mut turn = ledger.begin_turn(None);
+    let mut turn = commits::begin_turn(&ledger, None);
     for name in ["a", "b"] {
         turn.schedule(name, Timing::At(0), message(2), 0).unwrap();
     }
-    ledger.accept(turn);
+    commits::accept(&mut ledger, turn);
     let failed = CallState::Failed(Arc::new(RecordedError {
         code: "guest_error".into(),
         detail: "no".into(),
@@ -125,13 +134,14 @@ fn a_schedule_that_is_cancelled_between_attempts_leaves_a_dead_letter_with_its_c
     });
     for _ in 0..2 {
         let attempt = (Verdict::Transient(1000), Some(calls.to_vec()));
-        assert!(!ledger.fail(&ledger.next_due().unwrap(), &failure, attempt));
+        let due = waking::next_due(&ledger).unwrap();
+        assert!(!failures::fail(&mut ledger, &due, &failure, attempt));
     }
-    let mut turn = ledger.begin_turn(None);
+    let mut turn = commits::begin_turn(&ledger, None);
     assert!(turn.cancel("a"));
-    ledger.accept(turn);
-    ledger.set_paused(true);
-    let (listing, details) = (ledger.listing(0), ledger.details(0));
+    commits::accept(&mut ledger, turn);
+    repairs::set_paused(&mut ledger, true);
+    let (listing, details) = (listing::list(&ledger, 0), listing::details(&ledger, 0));
     assert_eq!(&*listing.dead_letters[0].1.code, "partly_applied");
     assert_eq!(
         (details.retry_count, details.dead_calls[0].1.record.calls.len()),
@@ -170,8 +180,11 @@ fn a_turn_is_refused_at_each_limit_and_keeps_what_it_had() {
     (0..OUTBOX_LIMIT).for_each(|_| turn.send(small.clone(), 0, 0).unwrap());
     assert_eq!(code(turn.send(small.clone(), 0, 0)), Some(Code::OutboxFull));
     let mut ledger = Ledger::new(None, Lsn(0), 0);
-    ledger.accept(turn);
-    assert_eq!(code(ledger.begin_turn(None).send(small, 1, 0)), Some(Code::OutboxFull));
+    commits::accept(&mut ledger, turn);
+    assert_eq!(
+        code(commits::begin_turn(&ledger, None).send(small, 1, 0)),
+        Some(Code::OutboxFull)
+    );
 
     let (mut turn, large) = (TurnEffects::default(), Arc::new(message(ARGUMENT_LIMIT)));
     assert_eq!(
@@ -193,8 +206,8 @@ fn a_turn_is_refused_at_each_limit_and_keeps_what_it_had() {
 /// The first `count` runs after `start`, each made on time, as UTC.
 fn runs(repeat: Repeat, start: &str, count: usize) -> Vec<String> {
     let start_ms = start.parse::<Timestamp>().unwrap().as_millisecond() as u64;
-    let (first_ms, repeat) = Timing::Repeat(repeat).start(start_ms).unwrap();
-    let all = std::iter::successors(Some(first_ms), |due_ms| repeat.next(*due_ms, due_ms + 3));
+    let (first_ms, repeat) = timing::first_run(Timing::Repeat(repeat), start_ms).unwrap();
+    let all = std::iter::successors(Some(first_ms), |due_ms| timing::next_run(&repeat, *due_ms, due_ms + 3));
     let shown = |ms| Timestamp::from_millisecond(ms as i64).unwrap().to_string()[5..16].to_owned();
     all.take(count).map(shown).collect()
 }
@@ -234,12 +247,12 @@ fn daylight_saving_neither_loses_nor_doubles_a_fixed_time() {
 
 #[test]
 fn missed_runs_collapse_and_a_clock_that_is_behind_repeats_none() {
-    assert_eq!(Repeat::Every(100).next(1030, 1030), Some(1130));
-    assert_eq!(Repeat::Every(100).next(1030, 5555), Some(5630));
-    assert_eq!(Repeat::Every(100).next(1030, 0), Some(1130));
+    assert_eq!(timing::next_run(&Repeat::Every(100), 1030, 1030), Some(1130));
+    assert_eq!(timing::next_run(&Repeat::Every(100), 1030, 5555), Some(5630));
+    assert_eq!(timing::next_run(&Repeat::Every(100), 1030, 0), Some(1130));
     let minutely = cron("* * * * *", "UTC");
-    assert_eq!(minutely.next(60_000, 600_500), Some(660_000));
-    assert_eq!(minutely.next(600_000, 0), Some(660_000));
+    assert_eq!(timing::next_run(&minutely, 60_000, 600_500), Some(660_000));
+    assert_eq!(timing::next_run(&minutely, 600_000, 0), Some(660_000));
 }
 
 #[test]
@@ -304,37 +317,50 @@ fn a_clock_that_jumps_back_does_not_delay_a_resend() {
 fn a_few_small_acknowledgements_wait_for_the_next_turn_or_wake_up() {
     for (count, bytes, can_wait) in [(1, 2, true), (16, 2, true), (17, 2, false), (1, 20_000, false)] {
         let mut ledger = Ledger::new(None, Lsn(0), 7);
-        let mut turn = ledger.begin_turn(None);
+        let mut turn = commits::begin_turn(&ledger, None);
         (0..count).for_each(|_| turn.send(Arc::new(message(bytes)), 0, 0).unwrap());
-        ledger.accept(turn);
-        ledger.take_change(false);
-        ledger.appended(Lsn(1));
-        let target = ledger
-            .next_shipment(Lsn(1), granary_core::time::Time(0))
+        commits::accept(&mut ledger, turn);
+        commits::take_change(&mut ledger, false);
+        commits::appended(&mut ledger, Lsn(1));
+        let target = outbox::next_shipment(&mut ledger, Lsn(1), granary_core::time::Time(0))
             .unwrap()
             .target;
-        assert!(ledger.asleep().is_some());
+        assert!(waking::asleep(&mut ledger).is_some());
 
-        ledger.delivered(target, Some(Receipt::Through(count)));
-        assert_eq!(ledger.wants_commit(false, true), !can_wait, "{count} of {bytes} bytes");
-        assert!(ledger.wants_commit(false, false), "a deleted sender does not wait");
-        assert!(ledger.asleep().is_none(), "a wake-up must commit them");
-        assert_eq!(ledger.listing(0).message_count, 0);
+        outbox::delivered(&mut ledger, target, Some(Receipt::Through(count)));
+        assert_eq!(
+            commits::wants_commit(&ledger, false, true),
+            !can_wait,
+            "{count} of {bytes} bytes"
+        );
+        assert!(
+            commits::wants_commit(&ledger, false, false),
+            "a deleted sender does not wait"
+        );
+        assert!(waking::asleep(&mut ledger).is_none(), "a wake-up must commit them");
+        assert_eq!(listing::list(&ledger, 0).message_count, 0);
 
         let mut next = Ledger::new(ledger.state().cloned(), Lsn(1), 8);
-        let target = next.next_shipment(Lsn(1), granary_core::time::Time(0)).unwrap().target;
-        next.delivered(target, Some(Receipt::Through(count)));
+        let target = outbox::next_shipment(&mut next, Lsn(1), granary_core::time::Time(0))
+            .unwrap()
+            .target;
+        outbox::delivered(&mut next, target, Some(Receipt::Through(count)));
         assert!(
-            next.wants_commit(false, true),
+            commits::wants_commit(&next, false, true),
             "after an eviction, they do not wait again"
         );
-        assert!(!ledger.take_change(false).unwrap().header.agenda.is_sending);
+        assert!(
+            !commits::take_change(&mut ledger, false)
+                .unwrap()
+                .header
+                .agenda
+                .is_sending
+        );
     }
 }
 
 #[test]
 fn a_retried_dead_letter_keeps_its_caller() {
-    use granary_core::identity::Identity;
     let service = Identity::Service(Some("ci".into()));
     for (sender, schedule, on_behalf_of, expected) in [
         (Some(grain("s")), None, None, Identity::Grain(grain("s"))),

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use granary_core::id::{Ballot, GrainName, Lsn, Seq};
 use granary_core::message::{Envelope, Reply};
 use granary_core::system::{Held, Receipt};
-use granary_grain::lanes::Shipment;
-use granary_grain::ledger::Release;
+use granary_grain::messages::lanes::Shipment;
+use granary_grain::messages::releases::Release;
 
 /// Replies, each with the place up to which it has seen commits of this host's log.
 pub(crate) type Replies = Pin<Box<dyn Future<Output = Vec<(Reply, Lsn)>> + Send>>;

@@ -29,9 +29,9 @@ use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::system::Held;
 use granary_core::time::Time;
 use granary_grain::activation::{Input, Now, Output, UpgradeEnd};
-use granary_grain::lanes::Shipment;
-use granary_grain::ledger::Release;
-use granary_grain::stream::Notice;
+use granary_grain::events::stream::Notice;
+use granary_grain::messages::lanes::Shipment;
+use granary_grain::messages::releases::Release;
 use granary_schema::compat;
 use granary_wasm::LogLevel;
 

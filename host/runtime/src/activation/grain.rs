@@ -4,8 +4,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use granary_core::id::{GrainId, GrainName, Lsn, RequestId};
-use granary_core::system::{Claims, Row, UniqueValue};
-use granary_grain::stream::Notice;
+use granary_core::system::{Row, UniqueValue};
+use granary_grain::events::stream::Notice;
+use granary_grain::rows::claims::Claims;
 use granary_wasm::LogLevel;
 
 use super::Parts;

@@ -1,6 +1,6 @@
 //! Where this host's activations leave notices for the hosts that follow their grains, including this one.
 //!
-//! It outlives activations, so a follower needs no grain in memory. **Not here:** the rules (`granary_grain::stream`).
+//! It outlives activations, so a follower needs no grain in memory. **Not here:** the rules (`granary_grain::events::stream`).
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use granary_base::clock::Clock;
 use granary_core::id::GrainId;
 use granary_core::time::Time;
-use granary_grain::stream::{Notice, SessionId, SessionRequest, Sessions};
+use granary_grain::events::stream::{Notice, SessionId, SessionRequest, Sessions};
 use serde_json::value::RawValue;
 use tokio::sync::Notify;
 

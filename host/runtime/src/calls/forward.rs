@@ -12,7 +12,7 @@ use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{Ballot, GrainId, GrainType, HostId, Revision};
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Principal, Reply, RestsOn, Work};
-use granary_grain::rerun::is_misfit;
+use granary_grain::turn::rerun::is_misfit;
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::placement::Policy;
 use granary_protocol::routing::{ForwardState, RouteError};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use granary_core::id::GrainName;
 use granary_core::system::{Sender, SystemWork};
-use granary_grain::ledger::Release;
+use granary_grain::messages::releases::Release;
 use tokio::task::JoinSet;
 
 use super::Calls;

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
-use granary_core::system::{Held, Search, SystemWork, TaskId, WaitGraph, search};
+use granary_core::system::{Held, SystemWork, TaskId, WaitGraph};
+use granary_grain::tasks::cycles::{Search, search};
 use tokio::sync::Semaphore;
 
 use super::Calls;

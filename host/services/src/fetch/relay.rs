@@ -6,7 +6,7 @@ use std::time::Duration;
 use granary_core::api::CallFailure;
 use granary_core::backoff::Backoff;
 use granary_core::system::{self, ClaimFetch, PartReceipt, Publication, SystemWork};
-use granary_grain::stream::Notice;
+use granary_grain::events::stream::Notice;
 use granary_outgoing::{Chunk, Part, Receiver, Request};
 use tokio::time::timeout;
 

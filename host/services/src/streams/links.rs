@@ -9,7 +9,7 @@ use std::time::Duration;
 use granary_cluster::{Router, Topic};
 use granary_core::id::{GrainId, HostId};
 use granary_core::system::Encoding;
-use granary_grain::stream::{Notice, SessionId, SessionRequest};
+use granary_grain::events::stream::{Notice, SessionId, SessionRequest};
 use granary_protocol::configuration::config::Config;
 use granary_protocol::slot::Slot;
 use tokio::sync::Notify;

@@ -8,7 +8,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId};
 use granary_core::message::Work;
 use granary_core::system::{Cursor, Encoding, Run, SystemWork};
-use granary_grain::stream::{Follower, Input, Output};
+use granary_grain::events::stream::{Follower, Input, Output};
 
 use super::inbox::{Inbox, Subscriber, Subscribers, Update};
 use super::{Feed, REQUEST_TIMEOUT, Streams};

@@ -2,9 +2,10 @@
 //!
 //! **Not here:** several grains and their replicas (the model in `granary_protocol::rows`).
 
-use granary_core::system::{Claims, Contest, Encoding, Row, RowReply, Stance, SystemState, SystemWork, UniqueValue};
+use granary_core::system::{Contest, Encoding, Row, RowReply, Stance, SystemState, SystemWork, UniqueValue};
 
 use super::*;
+use crate::rows::claims::Claims;
 
 /// The token of a request for a seal.
 const SEAL: u64 = 99;

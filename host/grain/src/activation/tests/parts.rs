@@ -36,7 +36,9 @@ impl Reader {
         let (task, _) = start_fetching(&mut turn);
         world.machine.stage(turn);
         world.end_well();
-        let listed = world.machine.active().ledger.asleep().unwrap().fetches;
+        let listed = crate::deliveries::waking::asleep(&mut world.machine.active().ledger)
+            .unwrap()
+            .fetches;
         let claim = ClaimFetch {
             id: listed[0].id,
             claim: Claim {

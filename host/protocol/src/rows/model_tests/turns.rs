@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use granary_core::system::{Claims, Contest, Stance, UniqueValue};
+use granary_core::system::{Contest, Stance, UniqueValue};
+use granary_grain::rows::claims::Claims;
 
 use super::activations::Reply;
 use super::history::{Version, unique_values};

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use granary_core::api::CallFailure;
 use granary_core::id::Lsn;
-use granary_core::system::{Claims, Row, UniqueValue};
+use granary_core::system::{Row, UniqueValue};
 use granary_grain::activation::Input;
+use granary_grain::rows::claims::Claims;
 
 use super::Driver;
 use crate::activation::grain::Claimant;

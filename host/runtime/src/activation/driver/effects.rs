@@ -9,7 +9,7 @@ use granary_core::id::Lsn;
 use granary_core::message::{Reply, Request, Work};
 use granary_core::system::{Edit, Effects, EffectsChange, SystemWork};
 use granary_grain::activation::Input;
-use granary_grain::lanes::Shipment;
+use granary_grain::messages::lanes::Shipment;
 use granary_wasm::LogLevel;
 
 use super::Driver;

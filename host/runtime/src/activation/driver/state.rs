@@ -8,7 +8,7 @@ use granary_core::id::{Ballot, Lsn, Seq};
 use granary_core::system::SystemState;
 use granary_core::time::Time;
 use granary_grain::activation::{Activation, CommitOrder, Input, Limits, Makes};
-use granary_grain::stream::Notice;
+use granary_grain::events::stream::Notice;
 use granary_protocol::balance::WorkWindow;
 use granary_protocol::query::plan::Head;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use granary_core::api::CallFailure;
 use granary_core::message::{Caller, Request, Work};
-use granary_grain::rerun::{Interruption, Origin, TurnWrites, is_misfit};
+use granary_grain::turn::rerun::{Interruption, Origin, TurnWrites, is_misfit};
 
 use crate::activation::grain::Grain;
 use crate::modules::Deployment;

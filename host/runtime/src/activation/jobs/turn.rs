@@ -12,8 +12,8 @@ use granary_core::id::{Lsn, Seq};
 use granary_core::message::{Caller, Request, Work};
 use granary_core::reply_table::Outcome;
 use granary_grain::activation::TurnEnd;
-use granary_grain::rerun::Interruption;
 use granary_grain::staged::TurnEffects;
+use granary_grain::turn::rerun::Interruption;
 use granary_schema::description::Contract;
 use granary_wasm::{Answer, FaultKind, Instance, LogLevel, TurnFailure};
 

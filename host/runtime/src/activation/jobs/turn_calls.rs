@@ -15,10 +15,10 @@ use granary_core::reply_table::Window;
 use granary_core::system::{CallRecord, Cursor};
 use granary_core::time::Time;
 use granary_grain::activation::TurnEnd;
-use granary_grain::child_calls::ChildCalls;
-use granary_grain::replay::{Replay, Step};
-use granary_grain::rerun::Interruption;
 use granary_grain::staged::TurnEffects;
+use granary_grain::turn::child_calls::ChildCalls;
+use granary_grain::turn::replay::{Replay, Step};
+use granary_grain::turn::rerun::Interruption;
 use granary_schema::description::Contract;
 use granary_wasm::{
     EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal,

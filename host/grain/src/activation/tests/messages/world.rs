@@ -16,7 +16,7 @@ use granary_core::time::Time;
 use super::oracle::{Event, Oracle};
 use crate::activation::tests::request;
 use crate::activation::{Activation, CommitOrder, Input, Limits, Loaded, Makes, Now, Output, TurnEnd};
-use crate::lanes::Shipment;
+use crate::messages::lanes::Shipment;
 
 const GRAINS: usize = 3;
 /// Messages and schedules whose id is a multiple of this always trap.

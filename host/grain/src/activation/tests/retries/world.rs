@@ -18,9 +18,9 @@ use granary_core::time::Time;
 
 use crate::activation::tests::request;
 use crate::activation::{Activation, Input, Limits, Loaded, Now, Output, TurnEnd};
-use crate::child_calls::ChildCalls;
-use crate::lanes::Shipment;
-use crate::replay::{Replay, Step};
+use crate::messages::lanes::Shipment;
+use crate::turn::child_calls::ChildCalls;
+use crate::turn::replay::{Replay, Step};
 
 pub(super) const SENDER: usize = 0;
 pub(super) const RECEIVER: usize = 1;

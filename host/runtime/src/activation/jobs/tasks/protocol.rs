@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use granary_core::identity::Identity;
 use granary_core::system::{TASK_METHOD, TaskError, TaskId, TaskResult};
-use granary_grain::staged::StepInput;
+use granary_grain::tasks::staged::StepInput;
 use granary_wasm::{Answer, TurnFailure};
 use serde::{Deserialize, Serialize};
 

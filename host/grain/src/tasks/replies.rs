@@ -1,0 +1,92 @@
+//! The two ends of a task's call: the callee sends a reply, and the caller ends its wait with it.
+
+use std::sync::Arc;
+
+use granary_core::api::{Code, PROPAGATED, ROLLED_BACK};
+use granary_core::id::GrainName;
+use granary_core::system::{Batch, Edit, Encoding, Message, Task, TaskEdit, TaskError, TaskId, TaskResult, WaitId};
+
+use super::{results, table};
+use crate::ledger::Ledger;
+use crate::messages::outbox;
+use crate::rules::Rule;
+
+/// Sends the result of `call` to the task that waits for it.
+pub(crate) fn send_reply(ledger: &mut Ledger, caller: (GrainName, WaitId), result: &TaskResult, call: &Message) {
+    outbox::send(ledger, call.reply(caller, result));
+}
+
+/// Sends a task's result. Its steps have committed, which guests conclude from the start of an error's message.
+pub(crate) fn send_outcome(ledger: &mut Ledger, caller: (GrainName, WaitId), result: &TaskResult, call: &Message) {
+    let mut result = result.clone();
+    if let Err(error) = &mut result {
+        let message = error
+            .message
+            .trim_start_matches(PROPAGATED)
+            .trim_start_matches(ROLLED_BACK);
+        error.message = match Code::from_word(&error.code) {
+            Some(Code::GuestError | Code::Cancelled) => message.into(),
+            // Its caller may pass this on, and has not been killed itself.
+            Some(Code::Killed) => format!("`{}` of {}: {message}", call.method, call.target).into(),
+            _ => format!("{PROPAGATED}{message}").into(),
+        };
+    }
+    send_reply(ledger, caller, &result, call);
+}
+
+/// Lets another task wait for a workflow.
+pub(crate) fn add_caller(ledger: &mut Ledger, id: TaskId, caller: (GrainName, WaitId)) {
+    let (Some(task), Some(progress)) = (table::task_of(ledger, id), table::progress_of(ledger, id)) else {
+        return;
+    };
+    if let Some((_, result)) = &progress.end {
+        return send_outcome(ledger, caller, result, &task.call);
+    }
+    let mut task = Task::clone(&task);
+    task.callers.push(caller);
+    table::edit_tasks(ledger, TaskEdit::Task(id, Some(Arc::new(task))));
+}
+
+/// Whether a reply in the batch would end a wait.
+pub(crate) fn has_new_replies(ledger: &Ledger, batch: &Batch) -> bool {
+    let mut replies = batch.messages.iter().filter_map(|(_, message)| message.replies_to());
+    replies.any(|wait| table::wait_of(ledger, wait).is_some_and(|wait| wait.end.is_none()))
+}
+
+/// Whether there is also room for those replies.
+pub(crate) fn takes_replies(ledger: &Ledger, batch: &Batch) -> bool {
+    has_new_replies(ledger, batch) && table::takes_results(ledger)
+}
+
+/// Ends the waits that the batch has replies for, wherever in it they are.
+pub(crate) fn accept_replies(ledger: &mut Ledger, batch: &Batch) {
+    for (number, message) in &batch.messages {
+        let Some(wait) = message.replies_to() else { continue };
+        // A stateless type has no mark that would stop a second run, so its reply has the call's number and removes it.
+        let own = ledger
+            .state()
+            .filter(|state| state.header.generation == batch.sender.generation);
+        let call = own.and_then(|state| state.outbox.get(number));
+        if call.is_some_and(|call| call.reply_to == Some(wait) && call.is_awaited()) {
+            ledger.edit(Edit::Outbox(*number, None));
+            ledger.lanes.remove(&[*number].into());
+        }
+        let invalid = |error| {
+            Err(TaskError::new(
+                Code::BadReply.as_str(),
+                format!("invalid reply: {error}"),
+            ))
+        };
+        results::end_wait(
+            ledger,
+            wait,
+            TaskResult::from_bytes(&message.args).unwrap_or_else(invalid),
+        );
+    }
+}
+
+/// Whether deleting the whole system state would leave a task of another grain waiting.
+pub(crate) fn owes_replies(ledger: &Ledger) -> bool {
+    let mut outbox = ledger.state().into_iter().flat_map(|state| state.outbox.values());
+    outbox.any(|message| message.replies_to().is_some()) && Rule::ReplyBeforeDeletion.holds()
+}

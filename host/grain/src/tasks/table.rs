@@ -1,0 +1,122 @@
+//! Reads and edits a grain's table of tasks, and their timelines.
+
+use std::sync::Arc;
+
+use granary_core::system::{
+    Edit, EventKind, Progress, TASK_BYTE_LIMIT, Task, TaskEdit, TaskEvent, TaskId, TaskResult, Wait, WaitId,
+};
+
+use crate::ledger::Ledger;
+
+/// Entries kept of a timeline.
+const TIMELINE: u64 = 32;
+/// Characters kept of an error in it.
+const ERROR_LIMIT: usize = 500;
+
+pub(crate) fn task_of(ledger: &Ledger, id: TaskId) -> Option<Arc<Task>> {
+    ledger.tasks()?.tasks.get(&id).cloned()
+}
+
+pub(crate) fn progress_of(ledger: &Ledger, id: TaskId) -> Option<Arc<Progress>> {
+    ledger.tasks()?.progress.get(&id).cloned()
+}
+
+pub(crate) fn wait_of(ledger: &Ledger, id: WaitId) -> Option<Arc<Wait>> {
+    ledger.tasks()?.waits.get(&id).cloned()
+}
+
+pub(crate) fn takes_results(ledger: &Ledger) -> bool {
+    ledger.tasks().is_none_or(|tasks| tasks.bytes < 2 * TASK_BYTE_LIMIT)
+}
+
+pub(crate) fn has_ended_waits(ledger: &Ledger, id: TaskId) -> bool {
+    ledger
+        .tasks()
+        .is_some_and(|it| !it.ended_waits(id, ledger.wall_ms).is_empty())
+}
+
+pub(crate) fn edit_tasks(ledger: &mut Ledger, edit: TaskEdit) {
+    ledger.edit(Edit::Task(edit));
+}
+
+pub(crate) fn update(ledger: &mut Ledger, id: TaskId, change: impl FnOnce(&mut Progress)) {
+    let Some(old) = progress_of(ledger, id) else { return };
+    let mut new = Progress::clone(&old);
+    change(&mut new);
+    if new != *old {
+        edit_tasks(ledger, TaskEdit::Progress(id, Some(Arc::new(new))));
+    }
+}
+
+/// Makes a live task's next step due. One that has failed keeps its backoff.
+pub(crate) fn wake(ledger: &mut Ledger, id: TaskId) {
+    let wall_ms = ledger.wall_ms;
+    update(ledger, id, |progress| {
+        if progress.is_live && progress.traps == 0 && !progress.is_ready {
+            (progress.is_ready, progress.due_ms) = (true, Some(wall_ms));
+        }
+    });
+}
+
+/// Forgets a task's failed steps.
+pub(crate) fn unpause(ledger: &mut Ledger, id: TaskId) {
+    if let Some(number) = progress_of(ledger, id).and_then(|progress| progress.dead_letter) {
+        ledger.edit(Edit::DeadLetter(number, None));
+    }
+    update(ledger, id, |progress| {
+        (progress.traps, progress.dead_letter) = (0, None)
+    });
+}
+
+pub(crate) fn remove_task(ledger: &mut Ledger, id: TaskId) {
+    let Some(tasks) = ledger.tasks() else { return };
+    let waits = tasks.waits_of(id).map(|(id, _)| TaskEdit::Wait(id, None));
+    let events = tasks.events_of(id).map(|(id, _)| TaskEdit::Event(id, None));
+    let own = [TaskEdit::Progress(id, None), TaskEdit::Task(id, None)];
+    for edit in waits.chain(events).chain(own).collect::<Vec<_>>() {
+        edit_tasks(ledger, edit);
+    }
+}
+
+pub(crate) fn note(ledger: &mut Ledger, task: TaskId, kind: EventKind, label: Arc<str>, error: Option<&str>) {
+    let event = TaskEvent {
+        kind,
+        at_ms: ledger.wall_ms,
+        took_ms: 0,
+        label,
+        error: error.map(shortened),
+    };
+    add_event(ledger, task, event);
+}
+
+pub(crate) fn add_event(ledger: &mut Ledger, task: TaskId, event: TaskEvent) {
+    let Some(number) = progress_of(ledger, task).map(|progress| progress.events) else {
+        return;
+    };
+    update(ledger, task, |progress| progress.events += 1);
+    edit_tasks(ledger, TaskEdit::Event(WaitId { task, number }, Some(Arc::new(event))));
+    if let Some(number) = number.checked_sub(TIMELINE) {
+        edit_tasks(ledger, TaskEdit::Event(WaitId { task, number }, None));
+    }
+}
+
+/// Keeps only the last of a commit's edits to each task's progress. One step makes several.
+pub(crate) fn without_superseded(edits: &mut Vec<Edit>) {
+    let mut seen = std::collections::BTreeSet::new();
+    edits.reverse();
+    edits.retain(|edit| !matches!(edit, Edit::Task(TaskEdit::Progress(id, _)) if !seen.insert(*id)));
+    edits.reverse();
+}
+
+pub(crate) fn label(wait: &Wait) -> Arc<str> {
+    format!("{} {}", wait.kind.as_str(), wait.label()).trim_end().into()
+}
+
+pub(crate) fn error_text(result: &TaskResult) -> Option<String> {
+    let error = result.as_ref().err()?;
+    Some(format!("{}: {}", error.code, error.message))
+}
+
+pub(crate) fn shortened(text: &str) -> Arc<str> {
+    text[..text.floor_char_boundary(ERROR_LIMIT)].into()
+}

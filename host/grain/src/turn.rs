@@ -1,0 +1,5 @@
+//! A turn.
+
+pub mod child_calls;
+pub mod replay;
+pub mod rerun;
