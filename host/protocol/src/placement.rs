@@ -22,6 +22,7 @@ mod reporter;
 use std::collections::{BTreeMap, BTreeSet};
 
 use granary_core::id::HostId;
+pub use granary_core::placement::Policy;
 use granary_core::rng::Rng;
 use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
@@ -37,38 +38,6 @@ use crate::slot::Slot;
 const MEMORY_FULL: f64 = 0.85;
 /// A queue wait from which on a host counts as full, in milliseconds: requests are shed there.
 const WAIT_FULL_MS: f64 = 500.0;
-
-/// How a grain type wants to be placed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Policy {
-    /// On the slot's primary.
-    #[default]
-    Primary,
-    /// On the host that asks, unless that one is overloaded.
-    Local,
-    /// On a random host.
-    Random,
-    /// On the less loaded of two random hosts.
-    Balanced,
-}
-
-impl Policy {
-    /// The policy's word in a type's description.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Policy::Primary => "primary",
-            Policy::Local => "prefer-local",
-            Policy::Random => "random",
-            Policy::Balanced => "balanced",
-        }
-    }
-
-    /// The policy of that name.
-    pub fn from_word(word: &str) -> Option<Policy> {
-        let all = [Policy::Primary, Policy::Local, Policy::Random, Policy::Balanced];
-        all.into_iter().find(|policy| policy.as_str() == word)
-    }
-}
 
 /// What a host tells the others of itself: its load, in thousandths, so that the values compare and travel exactly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,18 +15,18 @@
 //! an activation acknowledges nothing after one until a quorum has all commits that were in flight.
 //!
 //! The change feed lists the grains whose record has changed on any replica ([`feed`]), and confirms each one by rule 1.
-//! Unique values are lookups too; their rules are in [`granary_core::system::Claims`], and those of a new unique index
+//! Unique values are lookups too; their rules are in `granary_grain::rows`, and those of a new unique index
 //! in [`check`].
 //!
 //! **Not here:** storing records and entries (`granary_storage`, `granary_postgres`), and the RPCs (`granary_services`).
 
 pub mod check;
 pub mod feed;
-pub mod key;
-pub mod layout;
 #[cfg(test)]
 mod model_tests;
 pub mod page;
 pub mod quorums;
 pub mod record;
 mod rules;
+
+pub use granary_core::rows::{key, layout};

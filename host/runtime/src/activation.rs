@@ -31,7 +31,7 @@ mod unsaved_changes;
 mod waiter;
 mod work_meter;
 
-pub(crate) use granary_wasm::LogLevel;
+pub(crate) use granary_core::guest::LogLevel;
 
 pub use backlog::{Backlog, BacklogLimits};
 pub use call_router::{CallRouter, Delivery};

@@ -19,8 +19,8 @@ use std::sync::Arc;
 use granary_core::api::{CallFailure, Code, Durability};
 use granary_core::fingerprint::fingerprint;
 use granary_core::message::Principal;
+use granary_core::placement::Policy;
 use granary_core::reply_table::Window;
-use granary_protocol::placement::Policy;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -13,38 +13,8 @@
 //! result<_, call-error>     tag @0, payload @4                                          32 bytes, aligned 4
 //! ```
 
-use super::failure::{Fault, FaultKind, TurnFailure};
-
-/// A call to another grain.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GuestCall {
-    /// The callee's grain type, as the guest wrote it.
-    pub kind: String,
-    /// The callee's key.
-    pub key: String,
-    /// The method to call.
-    pub method: String,
-    /// A JSON array of arguments, unchecked.
-    pub args: Vec<u8>,
-}
-
-impl GuestCall {
-    /// Bytes of all parts of the call.
-    pub(super) fn size(&self) -> usize {
-        self.kind.len() + self.key.len() + self.method.len() + self.args.len()
-    }
-}
-
-/// Why a call gave no value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GuestCallError {
-    /// A code as in problem documents.
-    pub code: String,
-    /// A text for a person.
-    pub message: String,
-    /// The callee's own error as JSON.
-    pub error: Option<Vec<u8>>,
-}
+use granary_core::guest::{Fault, FaultKind, TurnFailure};
+use granary_core::guest::{GuestCall, GuestCallError};
 
 /// A guest's memory, read by rules of the ABI.
 pub(super) struct GuestMemory<'a> {

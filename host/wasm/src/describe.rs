@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::abi::{GuestCall, GuestCallError};
+use granary_core::guest::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnFailure, TurnHost};
+
 use super::engine::Engine;
-use super::failure::{StartError, TurnFailure};
-use super::imports::{LogLevel, LogSource, Replies, TurnHost};
+use super::failure::StartError;
 use super::instance::Instance;
 use super::module::Module;
 

@@ -19,138 +19,26 @@ mod returned;
 mod wasi;
 
 use std::any::Any;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::api::{CallFailure, Code};
-use granary_core::id::CallId;
-use granary_core::identity::Identity;
-use granary_core::system::Cursor;
+use granary_core::guest::TurnHost;
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
 pub(super) use self::arguments::Arguments;
-pub use self::calls::REVOKE;
 use self::calls::Reply;
-pub use self::effects::{EffectOutcome, GuestEffect};
-pub use self::events::GuestEvent;
-pub use self::http::GuestFetch;
 pub(super) use self::last_words::Words;
 use self::log::LogGate;
 pub(super) use self::log_rate::LogRate;
-pub use self::returned::Refusal;
-use super::abi::{GuestCall, GuestCallError, GuestMemory, place};
+use granary_core::guest::{Fault, TurnFailure};
+
+use super::abi::{GuestMemory, place};
 use super::config::WasmConfig;
-use super::failure::{Fault, Refused, TurnFailure, raise};
+use super::failure::{Refused, raise};
 use super::gate::MemoryGate;
 use super::module::{HOST, HOST_IMPORTS};
-
-/// Replies to a turn's calls, in the order of the calls.
-pub type Replies = Pin<Box<dyn Future<Output = Vec<Result<Vec<u8>, GuestCallError>>> + Send>>;
-
-/// The host's side of one turn.
-pub trait TurnHost: Send + Sync {
-    /// Makes these calls at the same time and answers all of them, in their order.
-    fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies;
-
-    /// The ID of the turn's call, if a repeat of the call would have the same one.
-    fn call_id(&self) -> Option<CallId> {
-        None
-    }
-
-    /// Who has made the turn's call. Queries and reads of a replica are open only to services.
-    fn caller(&self) -> Identity {
-        Identity::default()
-    }
-
-    /// Records an effect for the turn's commit. Only a turn that commits can have effects.
-    fn effect(&self, _effect: GuestEffect) -> EffectOutcome<'_> {
-        let detail = "messages, schedules and self-deletion are only available in a grain's write methods";
-        Box::pin(std::future::ready(Err(CallFailure::before(
-            Code::EffectNotAllowed,
-            detail,
-        ))))
-    }
-
-    /// The grain's schedules, as the JSON array that the `effects` interface describes.
-    fn schedules(&self) -> Vec<u8> {
-        b"[]".to_vec()
-    }
-
-    /// Records an HTTP request for the turn's commit, and returns its id.
-    fn fetch(&self, _fetch: GuestFetch<'_>) -> Result<u64, Refusal> {
-        Err(http::not_allowed())
-    }
-
-    /// Cancels an HTTP request and returns whether it was pending.
-    fn cancel_fetch(&self, _id: u64) -> Result<bool, Refusal> {
-        Err(http::not_allowed())
-    }
-
-    /// Records an event for the grain's subscribers.
-    fn publish(&self, _event: GuestEvent<'_>) -> Result<(), CallFailure> {
-        let detail =
-            "events can only be published by a grain's own turns, not by upgrade hooks or reads of a stored copy";
-        Err(CallFailure::before(Code::EffectNotAllowed, detail))
-    }
-
-    /// The position after a topic's last durable event.
-    fn cursor(&self, _topic: &str) -> Cursor {
-        Cursor::START
-    }
-
-    /// A configuration value of the grain's type.
-    fn config(&self, _name: &str) -> Option<String> {
-        None
-    }
-
-    /// The value of one of the type's secrets, for a cryptographic operation, or why there is none.
-    fn secret_key(&self, _name: &str) -> Result<Vec<u8>, String> {
-        Err("secrets cannot be used here".to_owned())
-    }
-
-    /// Answers a call of the reserved type `#host`. `docs/reference/handler-protocol.md` lists its functions.
-    fn function(&self, name: &str, _args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        let detail = format!(
-            "`{name:.40}` is only available in a grain's own turns, not in upgrade hooks or reads of a stored copy"
-        );
-        Err(CallFailure::before(Code::EffectNotAllowed, detail))
-    }
-
-    /// How long the turn may still wait. A longer wait ends the turn.
-    fn time_left(&self) -> Duration;
-
-    /// Takes one log record; must be quick and not block.
-    fn log(&self, level: LogLevel, source: LogSource, message: &str);
-}
-
-/// How grave a log record is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LogLevel {
-    /// For the author while looking for an error.
-    Trace,
-    /// For the author.
-    Debug,
-    /// A normal event.
-    Info,
-    /// An event that is worth a look.
-    Warn,
-    /// Something is broken.
-    Error,
-}
-
-/// Where a log record comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogSource {
-    /// The world's `log` interface.
-    Log,
-    /// A line on standard output.
-    Stdout,
-    /// A line on standard error.
-    Stderr,
-}
 
 /// The host's state of an instance, which the engine keeps with it.
 pub(super) struct GuestState {

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use granary_core::guest::TurnFailure;
 use granary_core::id::ModuleHash;
 use wasmtime::{Caller, ExternType, Linker};
 
@@ -16,7 +17,7 @@ use crate::abi::place;
 use crate::config::WasmConfig;
 use crate::describe::Listener;
 use crate::engine::Engine;
-use crate::failure::{TurnFailure, raise};
+use crate::failure::raise;
 use crate::imports::{GuestState, memory_and_state};
 use crate::instance::Instance;
 use crate::module::{HOST, LOG, Module, ModuleError, WASI, initialized, loaded, machine_code};

@@ -15,13 +15,15 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use granary_core::commit::Delta;
+use granary_core::guest::Answer;
+use granary_core::guest::{Fault, TurnFailure, TurnHost};
 use granary_core::page::PAGE_SIZE;
 use wasmparser::ValType;
 use wasmtime::{Extern, Global, Memory, Store, TypedFunc, V128, Val, WasmParams};
 
 use super::engine::Engine;
-use super::failure::{Circumstances, Fault, StartError, TurnFailure, UsedUp};
-use super::imports::{Arguments, GuestState, Turn, TurnHost, TurnKind};
+use super::failure::{Circumstances, StartError, UsedUp};
+use super::imports::{Arguments, GuestState, Turn, TurnKind};
 use super::module::{Entry, INIT_HOOK, Module};
 use super::slab::{KeptMemory, Slab, Slot, punch_hole};
 use super::stacks::Stacks;
@@ -55,9 +57,6 @@ pub struct Instance {
 
 /// How often a start evicts other grains before it fails for lack of a slot.
 const EVICTION_ATTEMPTS: usize = 4;
-
-/// The result of a turn that ended well: the value, or the guest's own refusal.
-pub type Answer = Result<Vec<u8>, Fault>;
 
 impl Instance {
     /// Makes an instance with the base image and `parts` applied over it in order. With no parts it's a fresh grain.
@@ -446,7 +445,7 @@ impl Instance {
         };
         let turn = self.store.data_mut().end_turn().expect("set above");
         if let Err(error) = ended {
-            let failure = TurnFailure::of(&error, &self.circumstances(&turn));
+            let failure = crate::failure::turn_failure(&error, &self.circumstances(&turn));
             self.spent = !failure.did_not_run();
             return Err(failure);
         }

@@ -28,20 +28,16 @@ mod tests;
 mod ticker;
 mod trace;
 
-pub use self::abi::{GuestCall, GuestCallError};
 pub use self::compiler::compile_child;
 pub use self::config::{CompilerConfig, CompilerPlace, ModuleLimits, WasmConfig};
 pub use self::describe::{DescribeError, DescribeFailure, describe};
 pub use self::engine::{Engine, Prepared};
 pub use self::engine_error::EngineError;
-pub use self::failure::{Fault, FaultKind, StartError, TurnFailure};
+pub use self::failure::StartError;
 pub use self::gate::{Growth, MemoryGate};
-pub use self::imports::{
-    EffectOutcome, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, REVOKE, Refusal, Replies, TurnHost,
-};
 pub use self::initialize::{InitError, initialize};
+pub use self::instance::Instance;
 pub use self::instance::scratch::scratch_memory_bytes;
-pub use self::instance::{Answer, Instance};
 pub use self::module::{
     CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, has_init_hook, unwrap_component,
     without_save_check,

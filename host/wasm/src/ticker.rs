@@ -17,10 +17,11 @@ use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
 use granary_base::threads;
+use granary_core::guest::TurnFailure;
 use rustix::time::{ClockId, clock_gettime};
 use wasmtime::{StoreContextMut, UpdateDeadline};
 
-use super::failure::{TurnFailure, raise};
+use super::failure::raise;
 use super::imports::GuestState;
 
 /// Sleeps after this many ticks without a turn.

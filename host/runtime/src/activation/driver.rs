@@ -24,6 +24,7 @@ use std::time::Duration;
 use granary_base::threads::{Background, run_until_promoted};
 use granary_cluster::{ActivationEvent, ActivationListener};
 use granary_core::api::{CallFailure, Code, Durability};
+use granary_core::guest::LogLevel;
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Revision};
 use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::system::Held;
@@ -33,7 +34,6 @@ use granary_grain::events::stream::Notice;
 use granary_grain::messages::lanes::Shipment;
 use granary_grain::messages::releases::Release;
 use granary_schema::compat;
-use granary_wasm::LogLevel;
 
 pub use self::record::Recorded;
 use self::state::DriverState;

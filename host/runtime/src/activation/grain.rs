@@ -3,11 +3,11 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
+use granary_core::guest::LogLevel;
 use granary_core::id::{GrainId, GrainName, Lsn, RequestId};
 use granary_core::system::{Row, UniqueValue};
 use granary_grain::events::stream::Notice;
 use granary_grain::rows::claims::Claims;
-use granary_wasm::LogLevel;
 
 use super::Parts;
 use super::commit_path::CommitPath;

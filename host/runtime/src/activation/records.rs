@@ -10,8 +10,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use granary_base::clock::wall_millis;
+use granary_core::guest::{LogLevel, LogSource};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId};
-use granary_wasm::{LogLevel, LogSource};
 use serde::{Deserialize, Serialize};
 
 use self::retained::Retained;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use granary_core::identity::User;
-use granary_protocol::rows::key::Kind;
-use granary_protocol::rows::layout::{Field, Index, IndexId};
+use granary_core::rows::key::Kind;
+use granary_core::rows::layout::{Field, Index, IndexId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

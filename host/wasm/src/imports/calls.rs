@@ -6,20 +6,16 @@
 
 use std::sync::Arc;
 
+use granary_core::guest::{GuestCall, GuestCallError, TurnFailure};
+use granary_core::guest::{HOST_TYPE, REVOKE};
 use wasmtime::{Caller, Linker};
 
 use super::returned::Returned;
 use super::{GuestState, TurnKind, crypto, memory_and_state};
 use crate::abi::{CALL_RESULT, GuestMemory, Shape, call_result, place, reply_buffers};
-use crate::abi::{GuestCall, GuestCallError};
-use crate::failure::{TurnFailure, raise};
+use crate::failure::raise;
 
 const MODULE: &str = "granary:grain/calls@0.1.0";
-/// The reserved type whose calls [`TurnHost::function`](super::TurnHost::function) answers.
-const HOST_TYPE: &str = "#host";
-/// The type and method of the one such function that waits for other hosts, and so takes the way of a call.
-pub const REVOKE: (&str, &str) = (HOST_TYPE, "token.revoke");
-
 /// Replies on their way into the guest's memory.
 pub(super) struct Reply {
     /// Where the guest wants the result.

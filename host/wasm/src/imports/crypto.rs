@@ -4,12 +4,12 @@
 
 use std::sync::{Arc, LazyLock};
 
+use granary_core::guest::{GuestCall, GuestCallError, LogLevel, LogSource, TurnFailure};
 use granary_crypto::{Cost, CryptoError, Operation};
 use tokio::sync::Semaphore;
 
-use super::{GuestState, LogLevel, LogSource};
-use crate::abi::{GuestCall, GuestCallError};
-use crate::failure::{TurnFailure, raise};
+use super::GuestState;
+use crate::failure::raise;
 use crate::ticker::thread_cpu;
 
 /// Slow operations of each cost get half of the cores, so that logins do not delay the checks of tokens. A grain has one

@@ -3,45 +3,20 @@
 //! Pointers outside the memory and invalid UTF-8 end the turn. Anything else that is wrong with a request, including
 //! its size, is a refusal that the guest can handle.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::GuestEffect;
+use granary_core::guest::{GuestCall, TurnFailure};
 use granary_core::system::{ARGUMENT_LIMIT, Repeat, Timing};
 use wasmtime::{Caller, Linker};
 
 use super::calls::Reply;
 use super::returned::Returned;
 use super::{GuestState, memory_and_state};
-use crate::abi::{GuestCall, GuestMemory};
-use crate::failure::{TurnFailure, raise};
+use crate::abi::GuestMemory;
+use crate::failure::raise;
 use crate::module::EFFECTS;
-
-/// An effect that a guest asks for, unchecked.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GuestEffect {
-    /// Send a message after this many milliseconds.
-    Send(GuestCall, u64),
-    /// Set a schedule.
-    Schedule {
-        /// Its name.
-        name: String,
-        /// When it runs.
-        timing: Timing,
-        /// A method of the same grain.
-        method: String,
-        /// A JSON array or object.
-        args: Vec<u8>,
-    },
-    /// Cancel the schedule of this name.
-    Cancel(String),
-    /// Delete the grain.
-    DeleteSelf,
-}
-
-/// Whether the effect changed anything, or why it was refused.
-pub type EffectOutcome<'a> = Pin<Box<dyn Future<Output = Result<bool, CallFailure>> + Send + 'a>>;
 
 type Guest<'a> = Caller<'a, GuestState>;
 type SendParams = (u32, u32, u32, u32, u32, u32, u32, u32, u64, u32);

@@ -1,28 +1,19 @@
 //! `granary:grain/events`. As in `effects`, only bad pointers and invalid UTF-8 end the turn.
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::GuestEvent;
+use granary_core::guest::TurnFailure;
 use wasmtime::{Caller, Linker};
 
 use super::calls::Reply;
 use super::returned::Returned;
 use super::{GuestState, memory_and_state};
 use crate::abi::GuestMemory;
-use crate::failure::{TurnFailure, raise};
+use crate::failure::raise;
 use crate::module::EVENTS;
 
 /// Bounds the work of one import. The turn's host checks the lower limit of each part.
 const PART_LIMIT: usize = 1 << 20;
-
-/// An event that a guest publishes, unchecked.
-#[derive(Clone, Copy, Debug)]
-pub struct GuestEvent<'a> {
-    /// The topic's name.
-    pub topic: &'a str,
-    /// What should be JSON.
-    pub json: &'a [u8],
-    /// Whether the event has no history.
-    pub is_ephemeral: bool,
-}
 
 type Guest<'a> = Caller<'a, GuestState>;
 

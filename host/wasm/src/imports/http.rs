@@ -1,40 +1,20 @@
 //! `granary:grain/http` and `granary:grain/config`. As in `effects`, only bad pointers and invalid UTF-8 end the turn.
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::GuestFetch;
+use granary_core::guest::{Refusal, TurnFailure};
 use granary_core::system::OUTBOX_BYTE_LIMIT;
 use wasmtime::{Caller, Linker};
 
 use super::calls::Reply;
-use super::returned::{Refusal, Returned};
+use super::returned::Returned;
 use super::{GuestState, memory_and_state};
 use crate::abi::GuestMemory;
-use crate::failure::{TurnFailure, raise};
+use crate::failure::raise;
 use crate::module::{CONFIG, HTTP};
 
 /// Nothing larger could be stored. The turn's host checks the lower limit of each part.
 const PART_LIMIT: usize = OUTBOX_BYTE_LIMIT;
-
-/// An HTTP request that a guest asks for, unchecked.
-#[derive(Clone, Copy, Debug)]
-pub struct GuestFetch<'a> {
-    /// The JSON of method, URL, headers and options.
-    pub head: &'a [u8],
-    /// The body.
-    pub body: &'a [u8],
-    /// A method of the same grain.
-    pub callback: &'a str,
-    /// Its arguments before the result.
-    pub args: &'a [u8],
-}
-
-/// The refusal of a host whose turn commits nothing.
-pub(super) fn not_allowed() -> Refusal {
-    CallFailure::before(
-        Code::EffectNotAllowed,
-        "HTTP requests are only available in a grain's write methods",
-    )
-    .into()
-}
 
 type Guest<'a> = Caller<'a, GuestState>;
 

@@ -4,7 +4,8 @@
 //! record of level error. Others write to standard error, where the first line says what happened and many more say
 //! where.
 
-use super::{LogLevel, LogSource};
+use granary_core::guest::{LogLevel, LogSource};
+
 use crate::trace::escaped;
 
 /// The longest message that goes into an error, in characters. The log record has the whole message.

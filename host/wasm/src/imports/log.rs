@@ -4,14 +4,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use granary_core::guest::{LogLevel, LogSource, TurnFailure, TurnHost};
 use wasmtime::{Caller, Linker};
 
 use super::last_words::{LastWords, Words};
 use super::log_rate::LogRate;
-use super::{GuestState, LogLevel, LogSource, TurnHost, memory_and_state};
+use super::{GuestState, memory_and_state};
 use crate::abi::GuestMemory;
 use crate::config::WasmConfig;
-use crate::failure::{TurnFailure, raise};
+use crate::failure::raise;
 
 /// Rust's runtime writes this after a panic or a failed allocation. A guest has no environment to set it in, and its
 /// error already holds a backtrace.

@@ -7,12 +7,13 @@
 use std::time::Duration;
 
 use granary_base::clock::unix_time;
+use granary_core::guest::TurnFailure;
 use wasmtime::{Caller, Linker};
 use wasmtime_wasi::HostMonotonicClock;
 
 use super::wasi::{BADF, FAULT, INVAL, MODULE, SUCCESS, SteadyClock};
 use super::{GuestState, memory_and_state};
-use crate::failure::{TurnFailure, raise};
+use crate::failure::raise;
 
 /// Bytes of a subscription: userdata @0, tag @8, then clock @16, timeout @24, flags @40 or the descriptor @16.
 const SUBSCRIPTION: usize = 48;

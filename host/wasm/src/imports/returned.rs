@@ -1,27 +1,9 @@
 //! The return area of an import, laid out by the canonical ABI, with the buffers that it points to.
 
-use granary_core::api::CallFailure;
+use granary_core::guest::Refusal;
+use granary_core::guest::TurnFailure;
 
 use crate::abi::place;
-use crate::failure::TurnFailure;
-
-/// The `refusal` of the guest interface. Some of its codes are not those of any call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// What the guest matches on.
-    pub code: &'static str,
-    /// For a person.
-    pub message: String,
-}
-
-impl From<CallFailure> for Refusal {
-    fn from(failure: CallFailure) -> Refusal {
-        Refusal {
-            code: failure.code.as_str(),
-            message: failure.detail,
-        }
-    }
-}
 
 /// A result on its way into the guest's memory.
 pub(super) struct Returned {

@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use granary_base::clock::unix_time;
+use granary_core::guest::{LogLevel, LogSource};
 use wasmtime::{Caller, Linker};
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p1::WasiP1Ctx;
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamResult};
 use wasmtime_wasi::{HostMonotonicClock, HostWallClock, WasiCtxBuilder};
 
+use super::GuestState;
 use super::log::LogGate;
-use super::{GuestState, LogLevel, LogSource};
 
 pub(super) const MODULE: &str = "wasi_snapshot_preview1";
 

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use crate::failure::after;
-
 /// Advice for a module that was linked as a command.
 const REACTOR: &str =
     "link as a reactor with `-mexec-model=reactor` (clang) or `-Clink-arg=--export=__wasm_call_ctors` (Rust)";
@@ -119,7 +117,7 @@ pub enum ModuleError {
         memory: u64,
     },
     /// A part of the module is above a limit.
-    #[error("{what}: {found} exceeds the limit of {limit}{}", after(": ", remedy.as_deref()))]
+    #[error("{what}: {found} exceeds the limit of {limit}{}", remedy.as_ref().map_or_else(String::new, |remedy| format!(": {remedy}")))]
     TooLarge {
         /// The part that is above its limit.
         what: String,

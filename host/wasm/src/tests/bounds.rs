@@ -1,7 +1,9 @@
 //! A guest stays inside its memory: there's no guard around it, only the checks that are compiled in.
 
+use granary_core::guest::TurnFailure;
+
 use super::guest::*;
-use crate::{Instance, TurnFailure};
+use crate::Instance;
 
 /// Arguments: mode byte (0 load, 1 store, 2 grow), then an i32 address or number of pages. Loads and stores eight bytes
 /// there.

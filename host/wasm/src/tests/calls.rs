@@ -1,7 +1,9 @@
 //! Calls from guests to other grains, logs, WASI.
 
+use granary_core::guest::{GuestCallError, LogLevel, LogSource, TurnFailure};
+
 use super::guest::*;
-use crate::{Engine, GuestCallError, Instance, LogLevel, LogSource, TurnFailure, WasmConfig, describe};
+use crate::{Engine, Instance, WasmConfig, describe};
 
 const INVOKE: &str = r#"
     (import "granary:grain/calls@0.1.0" "invoke" (func $invoke (param i32 i32 i32 i32 i32 i32 i32 i32 i32)))

@@ -3,8 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use granary_core::guest::{LogSource, TurnFailure};
+
 use super::guest::*;
-use crate::{Instance, LogSource, TurnFailure, unwrap_component};
+use crate::{Instance, unwrap_component};
 
 const TIMERS: &str = r#"
     (import "wasi:clocks/monotonic-clock@0.2.6" "subscribe-duration" (func $after (param i64) (result i32)))

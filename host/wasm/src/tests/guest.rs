@@ -4,14 +4,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_core::commit::Delta;
+use granary_core::guest::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnFailure, TurnHost};
 use granary_core::id::ModuleHash;
 use granary_core::page::Patches;
 
 use crate::snapshot::{Choice, SnapshotConfig, Tracker, Tracking};
-use crate::{
-    Engine, GuestCall, GuestCallError, Instance, LogLevel, LogSource, Module, Replies, TurnFailure, TurnHost,
-    WasmConfig,
-};
+use crate::{Engine, Instance, Module, WasmConfig};
 
 /// A guest whose parts can be replaced.
 ///

@@ -4,8 +4,10 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use granary_core::guest::TurnFailure;
+
 use super::guest::*;
-use crate::{Engine, Instance, StartError, TurnFailure, WasmConfig};
+use crate::{Engine, Instance, StartError, WasmConfig};
 
 /// Runs one turn of a hostile guest next to a counter that must not notice.
 fn failure(guest: Guest) -> TurnFailure {

@@ -2,8 +2,9 @@
 
 use std::time::Instant;
 
+use granary_core::guest::{LogSource, TurnFailure};
+
 use super::guest::*;
-use crate::{LogSource, TurnFailure};
 
 /// A guest with these imports; `$errno` returns a number as four bytes.
 fn guest(imports: &'static str, call: &'static str) -> Guest {

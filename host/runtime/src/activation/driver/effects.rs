@@ -5,12 +5,12 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use granary_core::guest::LogLevel;
 use granary_core::id::Lsn;
 use granary_core::message::{Reply, Request, Work};
 use granary_core::system::{Edit, Effects, EffectsChange, SystemWork};
 use granary_grain::activation::Input;
 use granary_grain::messages::lanes::Shipment;
-use granary_wasm::LogLevel;
 
 use super::Driver;
 use crate::activation::grain::Grain;

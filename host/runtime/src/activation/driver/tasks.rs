@@ -1,9 +1,9 @@
 //! Reports what commits do to a grain's tasks, and which task holds its upgrade back.
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::LogLevel;
 use granary_core::id::Revision;
 use granary_core::system::{Edit, Effects, EffectsChange, EventKind, Pull, Pulled, TaskEdit, TaskEvent, TaskId, Tasks};
-use granary_wasm::LogLevel;
 
 use super::Driver;
 use crate::activation::grain::Grain;

@@ -7,9 +7,9 @@
 //! **Not here:** whether the answer fits the method's schema: that's between a guest and its callers.
 
 use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::guest::{Answer, Fault, FaultKind, TurnFailure};
 use granary_core::reply_table::Outcome;
 use granary_grain::activation::TurnEnd;
-use granary_wasm::{Answer, Fault, FaultKind, TurnFailure};
 use serde_json::value::RawValue;
 
 use crate::json_depth;

@@ -77,7 +77,7 @@ impl CalleeTraps {
 
 #[cfg(test)]
 mod tests {
-    use granary_wasm::TurnFailure;
+    use granary_core::guest::TurnFailure;
 
     use super::super::answer::turn_failure;
     use super::*;

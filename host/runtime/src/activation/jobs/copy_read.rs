@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::{GuestCall, LogLevel, LogSource, Replies, TurnHost};
 use granary_core::id::{GrainName, RequestId, Revision, Seq};
 use granary_core::message::{Reply, RestsOn};
 use granary_core::system::Effects;
 use granary_protocol::replication::messages::CommitHash;
 use granary_storage::Stored;
-use granary_wasm::{GuestCall, Instance, LogLevel, LogSource, Replies, TurnHost};
+use granary_wasm::Instance;
 use tokio::sync::Semaphore;
 
 use super::answer::{result_alone, turn_end, turn_failure};

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use granary_base::clock::wall_millis;
 use granary_core::api::{CallFailure, Code, Durability};
+use granary_core::guest::{GuestCall, GuestEffect, LogLevel, LogSource, Replies, TurnHost};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, SpanId};
 use granary_core::message::{Principal, Request};
 use granary_core::system::{Cursor, Effects, Message, Repeat, Schedule};
 use granary_grain::staged::TurnEffects;
 use granary_schema::description::MethodKind;
-use granary_wasm::{GuestCall, GuestEffect, LogLevel, LogSource, Replies, TurnHost};
 use serde_json::{Value, json};
 
 use super::translate::by_name;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use granary_core::api::Code;
+use granary_core::guest::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 use granary_core::id::{GrainName, RequestId};
-use granary_wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 
 use crate::activation::Records;
 use crate::type_config::{TypeConfig, TypeConfigs};

@@ -49,7 +49,10 @@ pub(super) async fn after_turn(
             Ok(())
         }
         Err(failure) => {
-            let (level, message) = (granary_wasm::LogLevel::Warn, format!("the turn was undone: {failure}"));
+            let (level, message) = (
+                granary_core::guest::LogLevel::Warn,
+                format!("the turn was undone: {failure}"),
+            );
             grain.parts.records.note(&grain.name, id, level, message);
             // A duplicate is an ordinary refusal: the grain need not rest, and a delivery is not tried again.
             Err(if failure.code == Code::Duplicate {

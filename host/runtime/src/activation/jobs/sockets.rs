@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::LogLevel;
 use granary_core::id::{CallId, Lsn, RequestId, Seq};
 use granary_core::identity::Identity;
 use granary_core::message::{Once, Request, Work};
@@ -19,7 +20,6 @@ use granary_core::system::{
 use granary_grain::activation::TurnEnd;
 use granary_grain::staged::TurnEffects;
 use granary_schema::description::SocketHook;
-use granary_wasm::LogLevel;
 use serde_json::json;
 
 use super::admission::admit_soon;

@@ -9,9 +9,10 @@ mod waits;
 use std::sync::Arc;
 
 use granary_base::clock::wall_millis;
+use granary_core::guest::{Answer, FaultKind, TurnFailure};
 use granary_core::id::Revision;
 use granary_core::system::{Signal, TASK_METHOD, TaskId};
-use granary_wasm::{Answer, FaultKind, Instance, TurnFailure};
+use granary_wasm::Instance;
 
 pub(super) use self::admission::{Admitted, Plan, admit};
 use self::protocol::Reply;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use granary_base::spans::{OpenSpan, SpanKind};
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
+use granary_core::guest::{Answer, FaultKind, LogLevel, TurnFailure};
 use granary_core::id::{Lsn, Seq};
 use granary_core::message::{Caller, Request, Work};
 use granary_core::reply_table::Outcome;
@@ -15,7 +16,7 @@ use granary_grain::activation::TurnEnd;
 use granary_grain::staged::TurnEffects;
 use granary_grain::turn::rerun::Interruption;
 use granary_schema::description::Contract;
-use granary_wasm::{Answer, FaultKind, Instance, LogLevel, TurnFailure};
+use granary_wasm::Instance;
 
 use super::admission::admit_soon;
 use super::answer::{cause, turn_end, turn_failure};

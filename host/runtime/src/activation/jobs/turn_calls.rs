@@ -8,6 +8,10 @@ use std::time::Duration;
 
 use granary_base::clock::wall_millis;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::{
+    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal,
+    Replies, TurnHost,
+};
 use granary_core::id::{CallId, CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
 use granary_core::identity::Identity;
 use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Principal, Request, Work};
@@ -20,10 +24,6 @@ use granary_grain::turn::child_calls::ChildCalls;
 use granary_grain::turn::replay::{Replay, Step};
 use granary_grain::turn::rerun::Interruption;
 use granary_schema::description::Contract;
-use granary_wasm::{
-    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal,
-    Replies, TurnHost,
-};
 
 use super::callee_statuses::CalleeStatuses;
 use super::callee_traps::CalleeTraps;
@@ -204,7 +204,7 @@ impl TurnCalls {
                 *result = Some(Box::pin(row::function((&self.grain, &self.running), call, turn, self.claimer())).await);
                 continue;
             }
-            if (&*call.kind, &*call.method) == granary_wasm::REVOKE {
+            if (&*call.kind, &*call.method) == granary_core::guest::REVOKE {
                 *result = Some(Box::pin(self.revoke(&call.args)).await);
                 continue;
             }

@@ -2,12 +2,12 @@
 //!
 //! **Not here:** traps, which are recorded for every turn, and dead letters (the driver).
 
+use granary_core::guest::LogLevel;
 use granary_core::identity::Identity;
 use granary_core::message::Request;
 use granary_core::reply_table::Outcome;
 use granary_core::system::{Aftermath, Verdict};
 use granary_grain::activation::TurnEnd;
-use granary_wasm::LogLevel;
 
 use crate::activation::grain::Grain;
 

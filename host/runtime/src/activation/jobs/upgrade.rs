@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
+use granary_core::guest::{LogLevel, TurnHost};
 use granary_core::id::{GrainName, RequestId};
-use granary_wasm::{LogLevel, TurnHost};
 
 use self::loading::{Loaded, Loader, StepError, ended};
 pub(super) use self::saving::{save_readably, save_verified};

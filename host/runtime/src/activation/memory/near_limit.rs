@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use granary_base::clock;
-use granary_wasm::LogLevel;
+use granary_core::guest::LogLevel;
 
 use crate::activation::grain::Grain;
 

@@ -1,7 +1,7 @@
 //! Declarations that are refused, the kinds of fields, and whom a rule admits.
 
 use granary_core::identity::User;
-use granary_protocol::rows::key::Kind;
+use granary_core::rows::key::Kind;
 use serde_json::{Value, json};
 
 use crate::compat::differences;

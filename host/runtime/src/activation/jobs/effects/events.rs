@@ -3,8 +3,8 @@
 //! **Not here:** their limits (`granary_core::system`), and their way to subscribers (`streams`).
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::GuestEvent;
 use granary_core::system::Cursor;
-use granary_wasm::GuestEvent;
 
 use super::Recorder;
 use crate::activation::hub::json_line;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::{GuestFetch, Refusal};
 use granary_core::message::Principal;
 use granary_core::system::Fetch;
 use granary_outgoing::{Failure, FailureCode, Request};
 use granary_protocol::format_level::FormatLevel;
-use granary_wasm::{GuestFetch, Refusal};
 use serde_json::value::RawValue;
 
 use super::{Recorder, message_to};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::GuestCall;
 use granary_core::id::{GrainType, Lsn};
 use granary_core::system::Row;
 use granary_protocol::rows::layout::{Members, Values};
-use granary_wasm::GuestCall;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
+use granary_core::guest::{Answer, TurnFailure};
 use granary_core::identity::Identity;
 use granary_core::system::{TASK_METHOD, TaskError, TaskId, TaskResult};
 use granary_grain::tasks::staged::StepInput;
-use granary_wasm::{Answer, TurnFailure};
 use serde::{Deserialize, Serialize};
 
 use crate::activation::jobs::answer::check_json;

@@ -7,11 +7,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use granary_base::clock::wall_millis;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::{GuestCall, GuestCallError, TurnFailure, TurnHost};
 use granary_core::id::GrainName;
 use granary_core::message::Principal;
 use granary_core::system::{Fetch, Message, REPLY, TIME_LIMIT_MS, TaskError, Wait, WaitId, WaitKind};
 use granary_schema::description::{Method, MethodKind};
-use granary_wasm::{GuestCall, GuestCallError, TurnFailure, TurnHost};
 
 use super::protocol::{NewWait, What, invalid};
 use crate::activation::jobs::effects::target_of;

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::TurnFailure;
 use granary_core::id::GrainName;
-use granary_wasm::TurnFailure;
 
 use super::loading::{Loader, StepError};
 use crate::activation::Parts;

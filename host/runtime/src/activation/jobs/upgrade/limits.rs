@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::TurnFailure;
 use granary_core::id::GrainName;
-use granary_wasm::{Instance, TurnFailure};
+use granary_wasm::Instance;
 
 use crate::activation::Parts;
 use crate::activation::jobs::answer::turn_failure;

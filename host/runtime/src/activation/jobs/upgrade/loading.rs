@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::{Fault, GuestCall, LogLevel, LogSource, Replies, TurnFailure, TurnHost};
 use granary_core::id::GrainName;
-use granary_wasm::{Fault, GuestCall, Instance, LogLevel, LogSource, Replies, TurnFailure, TurnHost};
+use granary_wasm::Instance;
 use serde::de::DeserializeOwned;
 
 use super::limits::{DECODED_PER_ENCODED, copy_cpu, is_large_to_load, step_failure};

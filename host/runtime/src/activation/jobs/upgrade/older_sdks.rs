@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use granary_core::api::{CallFailure, Code};
-use granary_wasm::{Answer, FAILED_SAVE_CHECK, Instance, TurnFailure, TurnHost};
+use granary_core::guest::{Answer, TurnFailure, TurnHost};
+use granary_wasm::{FAILED_SAVE_CHECK, Instance};
 
 use super::floats::Floats;
 use super::loading::{StepError, ended};

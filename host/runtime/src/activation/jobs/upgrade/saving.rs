@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use granary_wasm::{Answer, Fault, Instance, TurnFailure, TurnHost};
+use granary_core::guest::{Answer, Fault, TurnFailure, TurnHost};
+use granary_wasm::Instance;
 
 use super::older_sdks::{self, failed_save_check};
 use crate::activation::Parts;

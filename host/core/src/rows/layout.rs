@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use granary_core::id::{ModuleHash, Revision};
-use granary_core::system::UniqueValue;
+use crate::id::{ModuleHash, Revision};
+use crate::system::UniqueValue;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
