@@ -240,6 +240,20 @@ pub struct Rerun {
     pub calls: BTreeSet<CallId>,
 }
 
+impl Once {
+    /// For a turn that something else keeps from running twice. Its own calls derive their IDs from `call`.
+    pub fn root(call: CallId) -> Once {
+        Once {
+            call,
+            fingerprint: [0; 16],
+            client: 0,
+            legacy: None,
+            alias: None,
+            exact: None,
+        }
+    }
+}
+
 impl Request {
     /// Bytes that the request counts for in its mailbox.
     pub fn cost(&self) -> usize {

@@ -58,7 +58,7 @@ use std::sync::Arc;
 use self::answers::stored_replies;
 use self::backoff::Backoff;
 use self::effects::ActiveEffects;
-pub use self::event::{CommitOrder, Input, Limits, Loaded, Makes, Now, Output, TurnEnd, UpgradeEnd, Upgraded};
+pub use self::event::{CommitOrder, Input, Limits, Loaded, Makes, Now, Output, UpgradeEnd, Upgraded};
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{CallId, Lsn, Revision, Seq};
 use granary_core::message::{Caller, Once, Request, RestsOn, Token, Work};
@@ -69,6 +69,7 @@ use granary_core::time::Time;
 use self::mailbox::Mailbox;
 use self::pipeline::{Pending, Pipeline};
 use self::upgrade::{FailedUpgrade, PendingUpgrade};
+pub use crate::turn::TurnEnd;
 
 #[derive(Debug)]
 enum Phase {

@@ -1,6 +1,7 @@
 //! A grain's topics, the users who are present, and how hosts follow both.
 
 pub(crate) mod declarations;
+pub(crate) mod functions;
 pub(crate) mod presence;
 mod staged;
 pub mod stream;

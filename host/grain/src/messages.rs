@@ -11,6 +11,7 @@
 //!    and sends the batch again with the ticket. So the messages were pending after the ticket was issued, and any
 //!    run since then has left a mark.
 
+pub mod functions;
 pub(crate) mod inbox;
 pub mod lanes;
 pub(crate) mod marks;

@@ -3,6 +3,7 @@
 //! **Not here:** a request's format, and how it is sent (`granary_outgoing`).
 
 pub(crate) mod bodies;
+pub(crate) mod functions;
 pub(crate) mod parts;
 pub(crate) mod pending;
 pub(crate) mod senders;

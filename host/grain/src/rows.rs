@@ -13,5 +13,11 @@
 //! 4. A grain that wants the value without a running turn first commits that it no longer does. An earlier activation
 //!    may have left a row with the value on one replica, which could otherwise still win.
 
+mod admission;
+pub mod claimer;
 pub mod claims;
 pub(crate) mod committed;
+pub mod evaluation;
+pub mod finder;
+pub(crate) mod functions;
+pub mod values;

@@ -1,5 +1,7 @@
 //! The WebSockets that a grain has accepted. Their protocol is in `granary_core::system::sockets`.
 
+pub(crate) mod batch;
+pub(crate) mod functions;
 mod staged;
 pub(crate) mod table;
 #[cfg(test)]

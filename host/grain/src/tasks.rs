@@ -1,16 +1,21 @@
 //! Functions that wait between turns. Their protocol is in `granary_core::system::tasks`.
 
+pub(crate) mod admission;
 pub(crate) mod controls;
 pub mod cycles;
 pub(crate) mod due;
 pub(crate) mod endings;
 pub(crate) mod exchanges;
+pub(crate) mod guest;
 pub(crate) mod held;
+mod protocol;
 pub(crate) mod replies;
 pub(crate) mod results;
+pub mod single_use;
 pub mod staged;
 pub(crate) mod steps;
 pub(crate) mod table;
+mod waits;
 
 use std::collections::BTreeSet;
 

@@ -21,7 +21,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method};
 use granary_core::api::Code;
 use granary_core::id::{GrainKey, GrainName};
-use granary_runtime::single_use;
+use granary_grain::tasks::single_use;
 use hyper::body::Body;
 use url::Url;
 

@@ -9,8 +9,8 @@ use axum::http::{HeaderValue, Method, Request, StatusCode, header};
 use granary_base::spans::{OpenSpan, TraceParent};
 use granary_core::api::Code;
 use granary_core::id::{GrainName, RequestId, SpanId};
+use granary_grain::tasks::single_use;
 use granary_runtime::calls::Queued;
-use granary_runtime::single_use;
 use http_body_util::Either;
 use hyper::body::Body;
 use tower::ServiceExt;
@@ -20,12 +20,10 @@ use super::api::{Api, Caller, ROUTED, closed_to_users, is_load};
 use super::arguments::{body, path};
 use super::connection::arrival::{Ends, Entrance};
 use super::cors::{allow_origin, preflight_reply};
-use super::dashboard;
 use super::error::HttpError;
-use super::headers;
 use super::metrics::Metrics;
 use super::routes::{grains, invoke};
-use super::{ReplyBody, Response, app, static_files};
+use super::{ReplyBody, Response, app, dashboard, headers, static_files};
 
 /// Counts a request as long as it's worked on, also when its client goes away.
 struct InFlight<'a>(&'a Metrics);

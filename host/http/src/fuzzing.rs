@@ -6,16 +6,15 @@ use axum::http::{HeaderValue, header};
 use granary_core::id::{GrainId, GrainType};
 use granary_core::idempotency;
 use granary_core::system::{Offer, SocketOutput};
-use granary_runtime::single_use;
+use granary_grain::tasks::single_use;
 use granary_runtime::type_config::{Mount, Pattern};
 use granary_schema::description::{Contract, Method, MethodKind, Param};
 use serde_json::value::RawValue;
 
 use super::access::allowed::{HostPattern, OriginPattern};
 use super::arguments;
-use super::arguments::path;
 use super::arguments::path::Target;
-use super::arguments::query;
+use super::arguments::{path, query};
 use super::config::HttpConfig;
 use super::routes::conditions;
 pub use super::streams::protocol::socket_message;
@@ -146,7 +145,7 @@ fn plain() -> Method {
 fn check(method: &Method, args: &[u8], limit: usize) {
     let values: Vec<&RawValue> = serde_json::from_slice(args).expect("arguments are a JSON array");
     assert_eq!(values.len(), method.params.len(), "each parameter has its value");
-    assert!(granary_runtime::json_depth::of(args) <= limit, "depth is bounded");
+    assert!(granary_grain::json::depth(args) <= limit, "depth is bounded");
     let description = serde_json::json!({ "name": "t", "durability": "committed", "methods": [method] });
     if let Ok(contract) = Contract::read(description.to_string().as_bytes()) {
         let exact = |args: &[u8]| contract.exact_fingerprint(&method.name, args);

@@ -8,10 +8,8 @@
 
 pub mod activation;
 pub mod calls;
-pub mod json_depth;
 pub mod modules;
 pub mod restart;
-pub mod single_use;
 #[doc(hidden)]
 pub mod testing;
 pub mod type_config;

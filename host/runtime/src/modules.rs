@@ -3,6 +3,7 @@
 //! A deploy validates, compiles and describes before it stores anything; the revision's record is written last. A
 //! failed deploy leaves at most module bytes that no record names.
 
+pub(crate) mod adapting;
 mod agreed;
 #[cfg(test)]
 mod agreed_tests;
@@ -21,41 +22,31 @@ mod undeployed;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock, RwLock, RwLockWriteGuard, Weak};
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_grain::deployed::{Deployed, unknown_type};
 use granary_schema::description::Contract;
 use granary_storage::{ModuleRecord, Storage, StorageError};
 use granary_wasm::{Engine, Module, ModuleError, Prepared};
 use tokio::sync::{Mutex, OnceCell};
 
-pub(crate) use self::constraints::Constraints;
 pub use self::constraints::IndexChecks;
 pub use self::departures::Departures;
 pub use self::deploys::{Deploy, Fate};
 pub use self::failed_upgrades::{FailedUpgrades, UpgradeFailure, UpgradeProgress, UpgradeStatus};
 use self::following::Following;
 use self::pending::Pending;
-pub use self::revisions::Target;
 pub use self::revisions::TypeRevisions;
-use self::revisions::unknown_type;
 pub use self::switching::{DEPLOY_TRIES, Switch, breaking_change, changed_concurrently};
 pub use self::table::{Agreed, Consensus, ConsensusFuture, EditTarget, Table, TableEdit, TypeEdit};
 
-/// A deployed revision of a type.
+/// A deployed revision of a type, with its code.
 #[derive(Clone)]
 pub struct Deployment {
-    /// The type.
-    pub kind: GrainType,
-    /// The number, counted from 1.
-    pub revision: Revision,
-    /// blake3 of the module's bytes.
-    pub module: ModuleHash,
-    /// The time of the deploy, in milliseconds since 1970.
-    pub at_ms: u64,
-    /// Methods and promises.
-    pub contract: Arc<Contract>,
+    deployed: Arc<Deployed>,
     code: Arc<Module>,
     /// See [`Modules::without_save_check`].
     without_save_check: Arc<OnceCell<Option<Arc<Module>>>>,
@@ -64,11 +55,37 @@ pub struct Deployment {
 impl Deployment {
     /// Whether this revision marks its type as deleted.
     pub fn is_tombstone(&self) -> bool {
-        self.module == *tombstone::HASH
+        self.is_tombstone
+    }
+
+    /// The revision without its code.
+    pub fn deployed(&self) -> &Arc<Deployed> {
+        &self.deployed
+    }
+
+    /// The same code as another revision.
+    fn renumbered(&self, revision: Revision, at_ms: u64) -> Arc<Deployment> {
+        let deployed = Deployed {
+            revision,
+            at_ms,
+            ..Deployed::clone(self)
+        };
+        Arc::new(Deployment {
+            deployed: Arc::new(deployed),
+            ..self.clone()
+        })
     }
 
     pub fn code(&self) -> &Arc<Module> {
         &self.code
+    }
+}
+
+impl Deref for Deployment {
+    type Target = Deployed;
+
+    fn deref(&self) -> &Deployed {
+        &self.deployed
     }
 }
 
@@ -386,12 +403,17 @@ fn deployment(record: ModuleRecord, code: Arc<Module>, contract: Contract) -> De
         at_ms,
         ..
     } = record;
-    Deployment {
+    let deployed = Deployed {
         kind,
         revision,
         module,
         at_ms,
         contract: Arc::new(contract),
+        imports_effects: code.imports_effects(),
+        is_tombstone: module == *tombstone::HASH,
+    };
+    Deployment {
+        deployed: Arc::new(deployed),
         code,
         without_save_check: Arc::default(),
     }

@@ -32,14 +32,14 @@ use granary_cluster::{Router, RpcError};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId};
 use granary_core::time::Time;
+use granary_grain::deployed::Target;
 use granary_protocol::query::plan::Way;
 use granary_protocol::query::{self, BATCH_TIME, BatchId, Called, Completeness, Cut, Input, Output, Pace, Question};
-use granary_runtime::modules::{Deployment, Target};
+use granary_runtime::modules::Deployment;
 use tokio::task::JoinSet;
 
-use self::batch::PlannedResult;
-use self::batch::result_schema;
 pub(crate) use self::batch::{Batch, ReadPlanned};
+use self::batch::{PlannedResult, result_schema};
 use self::combine::Combiner;
 pub use self::condition::{Condition, fuzz_condition};
 use self::findings::Findings;

@@ -18,7 +18,7 @@ use granary_core::time::Time;
 use super::departing::departing;
 use super::mailbox::SLICE_NANOS;
 use super::pipeline::Pending;
-use super::{Activation, Makes, Now, Output, Phase, Running, TurnEnd};
+use super::{Activation, Input, Makes, Now, Output, Phase, Running, TurnEnd};
 use crate::commits;
 use crate::deliveries::{Delivery, Origin, attempts, failures};
 use crate::events::topics;
@@ -29,6 +29,7 @@ use crate::rows::claims::Claims;
 use crate::rules::Rule;
 use crate::staged::TurnEffects;
 use crate::tasks::{controls, due, replies, steps};
+use crate::turn::{Ended, Start};
 
 /// How long one request runs turns before it reports its progress. A host that stops waits for this.
 const REQUEST_NANOS: u64 = 1_000_000_000;
@@ -70,6 +71,27 @@ impl Activation {
         let mut turn = self.effects.as_deref().map_or_else(TurnEffects::default, begin);
         (turn.salt, turn.nonce) = (self.seed ^ self.seq.0, self.nonce);
         turn
+    }
+
+    /// The state that the turn of [`Output::Run`] starts in.
+    pub fn start_of_turn(&self) -> Start {
+        Start {
+            seq: self.seq,
+            is_new: !self.exists,
+            effects: self.begin_turn(),
+        }
+    }
+
+    /// Takes back a turn's effects, and returns the input that ends it.
+    pub fn end_of_turn(&mut self, ended: Ended) -> Input {
+        let Ended {
+            end,
+            effects,
+            seen,
+            rerun,
+        } = ended;
+        self.stage(effects);
+        rerun.map_or(Input::Ended { end, seen }, Input::Overtaken)
     }
 
     /// Whether a batch must not leave after its backoff. The driver then reports an unknown outcome.
@@ -187,14 +209,7 @@ impl Activation {
             deadline: now.time.plus_nanos(TURN_NANOS),
             chain: Arc::default(),
             // Only the root of the turn's own calls. The mark or the schedule prevents a second run.
-            once: Some(Once {
-                call: delivery.call,
-                fingerprint: [0; 16],
-                client: 0,
-                legacy: None,
-                alias: None,
-                exact: None,
-            }),
+            once: Some(Once::root(delivery.call)),
             record: delivery.record.clone(),
             rerun: None,
             span,

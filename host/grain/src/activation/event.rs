@@ -5,12 +5,13 @@ use std::sync::Arc;
 use granary_core::api::{CallFailure, Durability};
 use granary_core::id::{GrainName, Lsn, Revision, Seq};
 use granary_core::message::{Reply, Request, Token};
-use granary_core::reply_table::{Outcome, TableTime, Window};
+use granary_core::reply_table::{TableTime, Window};
 use granary_core::system::{Held, Publication, Receipt, SystemChange, SystemState, UniqueValue};
 use granary_core::time::Time;
 
 use crate::messages::lanes::Shipment;
 use crate::messages::releases::Release;
+use crate::turn::TurnEnd;
 
 /// How much an activation takes in and lets run ahead.
 #[derive(Clone, Copy, Debug)]
@@ -132,19 +133,6 @@ pub struct Loaded {
     pub nonce: u64,
     /// Time on the stored replies' clock, if this host has kept it since the grain was last in memory.
     pub shown: Option<TableTime>,
-}
-
-/// How a turn ended.
-#[derive(Debug)]
-pub enum TurnEnd {
-    /// The method has run to its end; its changes stand.
-    Done(Outcome),
-    /// The method did not run; nothing changed.
-    Refused(CallFailure),
-    /// The guest says that the method did nothing. Changes that it made all the same are undone.
-    Undone(CallFailure),
-    /// A trap or a limit ended the turn; the instance is unusable.
-    Failed(CallFailure),
 }
 
 /// How an upgrade to another revision ended.

@@ -15,7 +15,7 @@ type Like = (GrainId, [u8; 16]);
 
 /// The calls that one turn has made.
 #[derive(Debug)]
-pub struct ChildCalls {
+pub(crate) struct ChildCalls {
     root: CallRoot,
     caller: GrainId,
     numbers: BTreeMap<Like, Numbers>,
@@ -33,7 +33,7 @@ struct Numbers {
 
 impl ChildCalls {
     /// No calls yet, for a turn of `caller` that `root` names.
-    pub fn new(root: CallRoot, caller: GrainId) -> ChildCalls {
+    pub(crate) fn new(root: CallRoot, caller: GrainId) -> ChildCalls {
         ChildCalls {
             root,
             caller,
@@ -44,7 +44,7 @@ impl ChildCalls {
     }
 
     /// Names the next call to `callee` with this fingerprint.
-    pub fn begin(&mut self, callee: GrainId, fingerprint: [u8; 16]) -> CallId {
+    pub(crate) fn begin(&mut self, callee: GrainId, fingerprint: [u8; 16]) -> CallId {
         let like = (callee, fingerprint);
         let numbers = self.numbers.entry(like).or_default();
         let number = numbers.given_back.pop_first().unwrap_or_else(|| {
@@ -57,7 +57,7 @@ impl ChildCalls {
     }
 
     /// Notes a call's result and returns it as the guest may see it. Without an effect its number is free again.
-    pub fn end<T>(&mut self, call: CallId, result: Result<T, CallFailure>) -> Result<T, CallFailure> {
+    pub(crate) fn end<T>(&mut self, call: CallId, result: Result<T, CallFailure>) -> Result<T, CallFailure> {
         let Some((like, number)) = self.under_way.remove(&call) else {
             return result;
         };

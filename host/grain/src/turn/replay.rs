@@ -29,15 +29,15 @@ use granary_core::system::{
     Aftermath, CallRecord, CallState, RECORD_REPLY_LIMIT, RecordedCall, RecordedError, SMALL_REPLY, Verdict, trim,
 };
 
-use crate::activation::TurnEnd;
 use crate::rules::Rule;
+use crate::turn::TurnEnd;
 
 /// How long a call may be under way before its callee looks for a stored reply.
 const TRANSIT_MS: u64 = 30_000;
 
 /// The calls of one attempt and of those before it.
 #[derive(Debug)]
-pub struct Replay {
+pub(crate) struct Replay {
     is_forced: bool,
     /// Whether the guest is running `activate`.
     pub is_activating: bool,
@@ -76,7 +76,7 @@ struct Entry {
 
 /// What becomes of a writing call.
 #[derive(Debug)]
-pub enum Step {
+pub(crate) enum Step {
     /// The guest gets this, and nothing is sent.
     Answer(Result<Vec<u8>, CallFailure>),
     /// Send the call under this ID with this record, and give its result to [`Replay::end`].
@@ -85,7 +85,7 @@ pub enum Step {
 
 impl Replay {
     /// Begins an attempt.
-    pub fn new(record: &CallRecord) -> Replay {
+    pub(crate) fn new(record: &CallRecord) -> Replay {
         let mut entries: Vec<Entry> = Vec::new();
         for call in record.calls.iter().filter(|_| Rule::FollowRecord.holds()) {
             match (entries.last_mut(), call.depth.checked_sub(1)) {
@@ -110,7 +110,7 @@ impl Replay {
     }
 
     /// Announces the calls that the guest makes at once, before [`Replay::begin`] for any of them: their order is free.
-    pub fn announce(&mut self, calls: impl IntoIterator<Item = CallId>) {
+    pub(crate) fn announce(&mut self, calls: impl IntoIterator<Item = CallId>) {
         self.is_last_transient = true;
         for index in calls.into_iter().filter_map(|id| self.by_id.get(&id)) {
             let entry = &mut self.entries[*index];
@@ -121,7 +121,7 @@ impl Replay {
     }
 
     /// Decides about a writing call. `window` is how long its callee stores replies.
-    pub fn begin(
+    pub(crate) fn begin(
         &mut self,
         id: CallId,
         (callee, method): (&GrainName, &Arc<str>),
@@ -175,7 +175,7 @@ impl Replay {
     }
 
     /// Records the result of a call that [`Replay::begin`] has sent.
-    pub fn end(&mut self, id: CallId, result: &Result<Vec<u8>, CallFailure>) {
+    pub(crate) fn end(&mut self, id: CallId, result: &Result<Vec<u8>, CallFailure>) {
         let Some(entry) = self.by_id.get(&id).map(|index| &mut self.entries[*index]) else {
             return;
         };
@@ -212,7 +212,7 @@ impl Replay {
     }
 
     /// Notes the failures, as the guest sees them, of the calls that it made at once or of one effect.
-    pub fn observe<'a>(&mut self, failures: impl IntoIterator<Item = &'a CallFailure>) {
+    pub(crate) fn observe<'a>(&mut self, failures: impl IntoIterator<Item = &'a CallFailure>) {
         self.is_last_transient = false;
         for failure in failures {
             self.failed_in.retain(|(code, _)| *code != failure.code);
@@ -226,7 +226,7 @@ impl Replay {
     }
 
     /// The cause to assume for a guest that names none: the last failure that it has seen, if it ends with an error.
-    pub fn presumed_cause(&self, end: &TurnEnd) -> Option<Code> {
+    pub(crate) fn presumed_cause(&self, end: &TurnEnd) -> Option<Code> {
         let is_error = matches!(end, TurnEnd::Done(outcome) if !matches!(outcome, Outcome::Value(_)));
         self.failed_in.last().filter(|_| is_error).map(|(code, _)| *code)
     }
@@ -234,7 +234,7 @@ impl Replay {
     /// Decides whether the turn commits. If not, its failure carries the record and the [`Verdict`].
     ///
     /// `cause` is the code of the failed call or effect to which the guest attributes its error.
-    pub fn conclude(&self, end: TurnEnd, cause: Option<Code>, retry_for: Window) -> TurnEnd {
+    pub(crate) fn conclude(&self, end: TurnEnd, cause: Option<Code>, retry_for: Window) -> TurnEnd {
         let transient = Verdict::Transient(retry_for.as_millis());
         // The guest names only a code, which is taken to mean the last failure with that code.
         let blamed = self.failed_in.iter().find(|(code, _)| Some(*code) == cause);

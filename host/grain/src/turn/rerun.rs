@@ -19,7 +19,7 @@ use granary_core::message::Rerun;
 
 /// What a turn was started for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub(crate) enum Origin {
     /// A call whose caller waits.
     Call,
     /// A delivery of edition 1, whose retry may make any calls.
@@ -30,7 +30,7 @@ pub enum Origin {
 
 /// Why a turn must not commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Interruption {
+pub(crate) enum Interruption {
     /// Its request runs again on this host.
     Rerun(Arc<Rerun>),
     /// It is a delivery or a call below one, and the delivery is retried.
@@ -41,7 +41,7 @@ pub enum Interruption {
 
 impl Interruption {
     /// What the guest gets for all further calls, and what the turn ends with.
-    pub fn failure(&self) -> CallFailure {
+    pub(crate) fn failure(&self) -> CallFailure {
         match self {
             Interruption::Diverged(failure) => failure.clone(),
             // This code makes a delivery's retry count neither as a trap nor against its time.
@@ -52,7 +52,7 @@ impl Interruption {
 
 /// The writing calls of one run.
 #[derive(Debug, Default)]
-pub struct TurnWrites {
+pub(crate) struct TurnWrites {
     earlier: Option<Arc<Rerun>>,
     /// The earlier calls that this run has not repeated yet.
     unmatched: BTreeSet<CallId>,
@@ -63,7 +63,7 @@ pub struct TurnWrites {
 
 impl TurnWrites {
     /// Begins a run.
-    pub fn new(earlier: Option<Arc<Rerun>>) -> TurnWrites {
+    pub(crate) fn new(earlier: Option<Arc<Rerun>>) -> TurnWrites {
         TurnWrites {
             unmatched: earlier.as_ref().map(|rerun| rerun.calls.clone()).unwrap_or_default(),
             earlier,
@@ -72,7 +72,7 @@ impl TurnWrites {
     }
 
     /// Checks the writing calls that the guest makes at once. After a failure none may be sent, and the turn is undone.
-    pub fn begin(&mut self, calls: impl Iterator<Item = CallId>) -> Result<(), CallFailure> {
+    pub(crate) fn begin(&mut self, calls: impl Iterator<Item = CallId>) -> Result<(), CallFailure> {
         let Some(earlier) = &self.earlier else { return Ok(()) };
         let mut has_new = false;
         for call in calls {
@@ -91,7 +91,7 @@ impl TurnWrites {
     }
 
     /// Notes the result of a writing call that was sent.
-    pub fn end<T>(&mut self, call: Option<CallId>, result: &Result<T, CallFailure>) {
+    pub(crate) fn end<T>(&mut self, call: Option<CallId>, result: &Result<T, CallFailure>) {
         if matches!(result, Err(failure) if failure.committed == Committed::No || is_misfit(failure)) {
             return;
         }
@@ -103,7 +103,7 @@ impl TurnWrites {
 
     /// Decides about an overtaken turn that runs `revision`. `has_method` is whether the current revision has its method.
     /// `None` leaves the failure to the guest, which can still reverse what it has done.
-    pub fn interrupt(&self, origin: Origin, revision: Revision, has_method: bool) -> Option<Interruption> {
+    pub(crate) fn interrupt(&self, origin: Origin, revision: Revision, has_method: bool) -> Option<Interruption> {
         let rerun = self.rerun(revision);
         let has_effects = rerun.as_ref().is_none_or(|rerun| !rerun.calls.is_empty());
         match origin {

@@ -5,7 +5,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, header};
 use granary_core::api::Code;
 use granary_core::system::Resume;
-use granary_runtime::single_use;
+use granary_grain::tasks::single_use;
 use hyper::body::Body;
 use url::Url;
 

@@ -6,7 +6,7 @@
 //! **Not here:** whether it is JSON at all.
 
 use granary_core::api::CallFailure;
-use granary_runtime::json_depth;
+use granary_grain::json;
 use granary_schema::description::Method;
 
 use super::bad;
@@ -14,7 +14,7 @@ use super::bad;
 /// Refuses text with more than `limit` levels of arrays and objects.
 pub(crate) fn check(method: &Method, text: &str, limit: usize) -> Result<(), CallFailure> {
     // So many brackets are wanted for that many levels: most texts end here.
-    if text.len() <= limit || json_depth::of(text.as_bytes()) <= limit {
+    if text.len() <= limit || json::depth(text.as_bytes()) <= limit {
         return Ok(());
     }
     let what = format!("JSON is nested deeper than the limit of {limit} levels");

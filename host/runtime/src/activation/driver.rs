@@ -15,6 +15,7 @@ mod replace;
 mod state;
 mod status;
 mod tasks;
+mod upgrading;
 
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -23,17 +24,16 @@ use std::time::Duration;
 
 use granary_base::threads::{Background, run_until_promoted};
 use granary_cluster::{ActivationEvent, ActivationListener};
-use granary_core::api::{CallFailure, Code, Durability};
+use granary_core::api::{Code, Durability};
 use granary_core::guest::LogLevel;
-use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Revision};
+use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn};
 use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::system::Held;
 use granary_core::time::Time;
-use granary_grain::activation::{Input, Now, Output, UpgradeEnd};
+use granary_grain::activation::{Input, Now, Output};
 use granary_grain::events::stream::Notice;
 use granary_grain::messages::lanes::Shipment;
 use granary_grain::messages::releases::Release;
-use granary_schema::compat;
 
 pub use self::record::Recorded;
 use self::state::DriverState;
@@ -42,14 +42,12 @@ use super::commit_path::LastCommit;
 use super::commit_path::replicated::{ReplicaStatus, Replicas};
 use super::grain::Grain;
 use super::jobs::load::{Before, Restored, Unsaved, load};
-use super::jobs::sockets;
-use super::jobs::turn::{self, Turn};
-use super::jobs::upgrade::{UpgradeOutcome, upgrade};
+use super::jobs::turn;
 use super::release::AwaitsDurable;
 use super::resident_instance::ResidentInstance;
 use super::turn_history::Asked;
 use super::{Catalog, Parts, Waiter, cohort, work_meter};
-use crate::modules::{TypeRevisions, UpgradeFailure};
+use crate::modules::TypeRevisions;
 
 /// One grain in memory.
 pub struct Driver {
@@ -406,118 +404,24 @@ impl Driver {
     }
 
     async fn turn(self: &Arc<Self>, request: Request) {
-        let (resident, committed, effects) = {
+        let (resident, start) = {
             let mut state = self.lock();
-            let committed = (state.machine.seq(), state.machine.exists());
-            (state.resident.take(), committed, state.machine.begin_turn())
+            (state.resident.take(), state.machine.start_of_turn())
         };
         let mut resident = resident.expect("a turn runs on an instance that was loaded");
         let asked = Asked::of(&request);
-        let (
-            (
-                Turn {
-                    end,
-                    changes,
-                    seen,
-                    rerun,
-                },
-                effects,
-            ),
-            time,
-        ) = if sockets::is_batch(&request) {
-            let batch = sockets::run(&self.grain, committed.0, &mut resident, request, effects);
-            work_meter::measure(Box::pin(batch).as_mut()).await
-        } else {
-            work_meter::measure(pin!(turn::run(&self.grain, committed, &mut resident, request, effects))).await
-        };
+        let ((ended, changes), time) =
+            work_meter::measure(pin!(turn::run(&self.grain, &mut resident, start, request))).await;
         let now = self.grain.parts.clock.time();
         let mut state = self.lock();
         state.work.count(now, time.running_nanos);
         if let Some(asked) = asked {
-            state.history.note(now, asked, time.whole, &end);
+            state.history.note(now, asked, time.whole, &ended.end);
         }
         state.put_back(resident);
         state.changes = changes;
-        state.machine.stage(effects);
-        self.step(state, rerun.map_or(Input::Ended { end, seen }, Input::Overtaken));
-    }
-
-    /// Brings the state to the current revision.
-    async fn upgrade(self: &Arc<Self>) {
-        let Grain { revisions, parts, .. } = &*self.grain;
-        let (resident, exists, unsaved) = {
-            let mut state = self.lock();
-            let resident = state.resident.take();
-            (resident, state.machine.exists(), state.unsaved_changes.is_some())
-        };
-        let resident = resident.expect("a grain is upgraded from an instance that was loaded");
-        let (from, target) = (resident.deployment.revision, revisions.current());
-        if exists && revisions.was_deleted(from) {
-            drop(resident);
-            self.step(self.lock(), Input::Upgraded(UpgradeEnd::TypeDeleted));
-            return;
-        }
-        {
-            let mut state = self.lock();
-            let tasks = state
-                .machine
-                .tasks()
-                .filter(|_| state.machine.is_pinned() && resident.deployment.module != target.module);
-            if let Some(held) = tasks.and_then(|it| tasks::hold_back(&self.grain, it, (from, target.revision))) {
-                state.put_back(resident);
-                self.step(state, Input::Upgraded(UpgradeEnd::HeldBack(held)));
-                return;
-            }
-        }
-        let upgraded = replace::upgraded(&target);
-        let keeps_sockets = compat::keeps_sockets(&resident.deployment.contract, &target.contract);
-        let outcome = upgrade(&self.grain, &target, resident, exists, unsaved).await;
-        let (outcome, row) = self.with_row(outcome).await;
-        let mut state = self.lock();
-        let end = match outcome {
-            UpgradeOutcome::Done(resident, delta) => {
-                state.adopt(&self.grain, resident, target);
-                // The unsaved changes are of the old module's memory; the commit takes the new one's whole state.
-                state.unsaved_changes = None;
-                state.changes = Some(delta);
-                state.machine.stage_row(row);
-                parts.metrics.upgrades.inc();
-                let message = format!("upgraded from revision {} to {}", from.0, upgraded.revision.0);
-                self.grain.note(LogLevel::Info, message);
-                match keeps_sockets {
-                    true => UpgradeEnd::Done(upgraded),
-                    false => UpgradeEnd::DoneWithoutSockets(upgraded),
-                }
-            }
-            UpgradeOutcome::Unwritten(resident) => {
-                state.adopt(&self.grain, resident, target);
-                UpgradeEnd::Unwritten(upgraded)
-            }
-            UpgradeOutcome::Failed(failure) => {
-                self.note_failed_upgrade((from, target.revision), &failure);
-                UpgradeEnd::Failed(failure)
-            }
-            UpgradeOutcome::Postponed(failure, resident) => {
-                let has_instance = resident.is_some();
-                state.resident = resident;
-                UpgradeEnd::Postponed { failure, has_instance }
-            }
-        };
-        self.step(state, Input::Upgraded(end));
-    }
-
-    fn note_failed_upgrade(&self, (from, to): (Revision, Revision), failure: &CallFailure) {
-        self.grain.parts.metrics.upgrade_failures.inc();
-        let message = format!("upgrade from revision {} failed: {failure}", from.0);
-        self.grain.note(LogLevel::Warn, message);
-        tracing::warn!(grain = %self.grain.name, from = from.0, to = to.0, %failure, "grain upgrade failed");
-        let stuck = UpgradeFailure {
-            key: self.grain.name.key.clone(),
-            revision: from,
-            code: failure.code,
-            reason: failure.detail.clone(),
-        };
-        self.revisions().failed_upgrades().note(to, self.grain.id, stuck);
+        let input = state.machine.end_of_turn(ended);
+        self.step(state, input);
     }
 }
 

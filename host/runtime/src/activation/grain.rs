@@ -4,10 +4,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use granary_core::guest::LogLevel;
-use granary_core::id::{GrainId, GrainName, Lsn, RequestId};
-use granary_core::system::{Row, UniqueValue};
+use granary_core::id::{GrainId, GrainName, RequestId};
+use granary_grain::environment::Claimant;
 use granary_grain::events::stream::Notice;
-use granary_grain::rows::claims::Claims;
 
 use super::Parts;
 use super::commit_path::CommitPath;
@@ -26,23 +25,7 @@ pub(crate) struct Grain {
     /// Whether the running job has a new row that it is going to commit without looking at the type's indexes again.
     pub(super) has_admitted_row: AtomicBool,
     /// `None` for a call of a type without state.
-    claimant: Option<Weak<dyn Claimant>>,
-}
-
-/// What a running turn needs of its activation for rows.
-pub(super) trait Claimant: Send + Sync {
-    /// Announces values, and returns the position that must be durable before they are checked. `None` if another
-    /// activation has taken over.
-    fn want(self: Arc<Self>, values: Vec<UniqueValue>) -> Option<Lsn>;
-
-    /// Shows `look` the turn's claims, unless another activation has taken over or nothing was ever announced.
-    fn with_claims(&self, look: &mut dyn FnMut(&mut Claims));
-
-    /// The committed row.
-    fn row(&self) -> Option<Row>;
-
-    /// The position of the last commit that earlier turns have made or seen.
-    fn horizon(&self) -> Lsn;
+    pub(super) claimant: Option<Weak<dyn Claimant>>,
 }
 
 impl Grain {
@@ -66,11 +49,6 @@ impl Grain {
     /// Tells those who look at the grain what happened to it, apart from any request.
     pub(crate) fn note(&self, level: LogLevel, message: String) {
         self.parts.records.note(&self.name, RequestId([0; 16]), level, message);
-    }
-
-    /// The grain's activation, unless it has none or that has ended.
-    pub(super) fn claimant(&self) -> Option<Arc<dyn Claimant>> {
-        self.claimant.as_ref()?.upgrade()
     }
 
     /// Tells the hosts that follow the grain.

@@ -2,7 +2,6 @@
 //!
 //! It outlives activations, so a follower needs no grain in memory. **Not here:** the rules (`granary_grain::events::stream`).
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,7 +11,6 @@ use granary_base::clock::Clock;
 use granary_core::id::GrainId;
 use granary_core::time::Time;
 use granary_grain::events::stream::{Notice, SessionId, SessionRequest, Sessions};
-use serde_json::value::RawValue;
 use tokio::sync::Notify;
 
 /// How long a poll waits for a notice.
@@ -102,14 +100,4 @@ impl Hub {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no panic under this lock")
     }
-}
-
-/// A guest's JSON, checked and on one line, so that it cannot break out of the frame that carries it.
-pub fn json_line(json: &[u8]) -> Result<Cow<'_, str>, serde_json::Error> {
-    let text = serde_json::from_slice::<&RawValue>(json)?.get();
-    // Within strings these are escaped, so here they are whitespace.
-    Ok(match text.contains(['\n', '\r']) {
-        true => text.replace(['\n', '\r'], " ").into(),
-        false => text.into(),
-    })
 }

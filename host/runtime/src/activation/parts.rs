@@ -15,6 +15,7 @@ use granary_core::message::Token;
 use granary_core::reply_table::absent::AbsentTables;
 use granary_core::waits::WaitGraph;
 use granary_grain::activation::Limits;
+use granary_grain::rows::finder::RowFinder;
 use granary_protocol::format_level::FormatLevel;
 use granary_storage::{LocalGrains, SharedStore, Storage, StorageError, Stored, StoredGrains};
 use granary_wasm::snapshot::Tracking;
@@ -23,8 +24,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::{
-    Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Holdups, Hub, Records, ResidentLimit, RowFinder, Stalls,
-    WriteStall,
+    Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Holdups, Hub, Records, ResidentLimit, Stalls, WriteStall,
 };
 use crate::modules::Modules;
 use crate::type_config::TypeConfigs;

@@ -12,10 +12,11 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, RequestId};
 use granary_core::message::{Principal, Reply, Work};
 use granary_core::system::{Encoding, Receipt, SystemWork};
+use granary_grain::messages::functions::message_to;
 
 use super::replica_health::Loss;
 use super::{Calls, Invocation};
-use crate::activation::{Delivery, message_to};
+use crate::activation::Delivery;
 
 /// Batches in flight from this host. Leaves half of a peer's 1,024 concurrent requests to calls. One method of one type
 /// gets at most half of them, so that its turns cannot overflow the mailbox of a grain that they all call.

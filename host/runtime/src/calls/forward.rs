@@ -21,8 +21,8 @@ use super::Calls;
 use super::admission::{ForwardPermit, is_from_outside};
 use super::envelope::{GrainRequest, SentEnvelope, SentReply, number_of};
 use super::local::refine_fingerprint;
-use crate::activation::adapt_to_host;
 use crate::modules::TypeRevisions;
+use crate::modules::adapting::adapt_to_host;
 
 /// Longer arguments are not parsed on the network thread, where they would hold up frames and probes.
 const SHORT_ARGUMENTS: usize = 16 << 10;

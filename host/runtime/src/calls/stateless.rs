@@ -10,10 +10,10 @@ use granary_core::id::GrainName;
 use granary_core::identity::Identity;
 use granary_core::message::{Envelope, Once, Principal};
 use granary_core::system::{Batch, Message, Receipt, SystemWork};
+use granary_grain::arguments::by_position;
 
 use super::Calls;
 use super::effects::TIMEOUT;
-use crate::activation::by_position;
 use crate::modules::Deployment;
 
 impl Calls {

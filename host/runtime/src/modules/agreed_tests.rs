@@ -17,7 +17,7 @@ use granary_storage::{MemoryStorage, SledStorage, Storage, StorageConfig};
 use granary_wasm::{Engine, WasmConfig};
 
 use super::{Agreed, Consensus, ConsensusFuture, Modules, Table, TableEdit, UpgradeFailure};
-use crate::activation::adapt_to_host;
+use crate::modules::adapting::adapt_to_host;
 
 const HOSTS: usize = 3;
 const MODULES: u64 = 3;

@@ -4,8 +4,8 @@ use std::sync::{Arc, Weak};
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
+use granary_grain::environment::Constraints;
 use granary_protocol::rows::layout::IndexId;
-use granary_schema::description::Contract;
 
 use super::{ConsensusFuture, Deployment, Modules, Shared, TypeRevisions};
 
@@ -18,16 +18,6 @@ pub trait IndexChecks: Send + Sync {
         index: IndexId,
         version: u64,
     ) -> ConsensusFuture<'static, Result<(), CallFailure>>;
-}
-
-/// A type's contracts as of one version of the table of revisions.
-pub(crate) struct Constraints {
-    /// Of the revision that is current on this host, whichever one the grain runs.
-    pub(crate) current: Arc<Contract>,
-    /// Of the revision that is current in the cluster, if that is another one.
-    pub(crate) awaited: Option<Arc<Contract>>,
-    /// See [`Row::table_version`](granary_core::system::Row::table_version).
-    pub(crate) table_version: u64,
 }
 
 impl Shared {

@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, HostId, ModuleHash, Revision};
+use granary_grain::deployed::Deployed;
 use granary_schema::description::Contract;
 use granary_storage::{ModuleRecord, StorageError};
 
@@ -139,7 +140,7 @@ impl Modules {
     /// host has not switched to yet, because the caller may rely on it.
     pub(crate) async fn find_for(
         &self,
-        caller: &Deployment,
+        caller: &Deployed,
         kind: &GrainType,
     ) -> Result<Arc<TypeRevisions>, CallFailure> {
         let revisions = self.find(kind).await?;

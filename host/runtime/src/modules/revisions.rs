@@ -9,12 +9,11 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock, RwLockWriteGuard, Weak};
-use std::time::Duration;
 
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::id::{GrainId, GrainType, ModuleHash, Revision};
-use granary_core::message::{Principal, Work};
-use granary_schema::description::{Method, MethodKind};
+use granary_core::message::Principal;
+use granary_grain::deployed::{Target, unknown_type};
 use granary_storage::ModuleRecord;
 
 use super::departures::Departures;
@@ -42,77 +41,6 @@ pub struct TypeRevisions {
     failed_upgrades: FailedUpgrades,
     held_back: FailedUpgrades,
     departures: Departures,
-}
-
-/// A caller's method in the current revision.
-#[derive(Clone, Debug)]
-pub struct Target {
-    /// The method's name, to keep.
-    pub method: Arc<str>,
-    pub read: bool,
-    /// How old the reply may be; zero when it tells of all that was acknowledged before the call.
-    pub max_age: Duration,
-    /// Whether the type's grains have no state.
-    pub stateless: bool,
-    /// The revision of the method's parameters.
-    pub revision: Revision,
-}
-
-impl Target {
-    /// A read of this revision, for the host's own ends.
-    pub fn read(method: &str, revision: Revision) -> Target {
-        Target {
-            method: method.into(),
-            read: true,
-            max_age: Duration::ZERO,
-            stateless: false,
-            revision,
-        }
-    }
-
-    /// The work of a call with these arguments.
-    pub fn work(&self, args: Vec<u8>) -> Work {
-        Work::Call {
-            method: self.method.clone(),
-            args,
-            read: self.read,
-            revision: self.revision,
-        }
-    }
-}
-
-impl Deployment {
-    /// A method that `principal` may call, and its name to keep.
-    pub(crate) fn method_for(&self, principal: Principal, name: &str) -> Result<(&Arc<str>, &Method), CallFailure> {
-        let (method, found) = self.contract.method(name).ok_or_else(|| {
-            if self.is_tombstone() {
-                return unknown_type(&self.kind);
-            }
-            let methods = self.contract.description.methods.iter();
-            let visible = methods.filter(|method| method.visibility.admit(&method.name, principal).is_ok());
-            let names: Vec<_> = visible.map(|method| method.name.as_str()).collect();
-            let detail = format!(
-                "`{}` has no method `{name}`; available methods: {}",
-                self.kind,
-                names.join(", ")
-            );
-            CallFailure::before(Code::UnknownMethod, detail)
-        })?;
-        found.visibility.admit(name, principal)?;
-        Ok((method, found))
-    }
-
-    /// The target of a call of a method that `principal` may call.
-    pub(crate) fn target(&self, principal: Principal, name: &str) -> Result<Target, CallFailure> {
-        let (method, found) = self.method_for(principal, name)?;
-        Ok(Target {
-            method: method.clone(),
-            read: found.kind == MethodKind::Read,
-            max_age: Duration::from_millis(found.stale_ms.map_or(0, u64::from)),
-            stateless: self.contract.description.stateless,
-            revision: self.revision,
-        })
-    }
 }
 
 impl TypeRevisions {
@@ -248,12 +176,7 @@ impl TypeRevisions {
 
     /// A method of the current revision that clients may call.
     pub fn method(&self, name: &str) -> Result<Target, CallFailure> {
-        self.method_for(Principal::Client, name)
-    }
-
-    /// A method of the current revision that `principal` may call.
-    pub(crate) fn method_for(&self, principal: Principal, name: &str) -> Result<Target, CallFailure> {
-        self.current().target(principal, name)
+        self.current().target(Principal::Client, name)
     }
 
     /// Makes another revision current.
@@ -342,11 +265,6 @@ impl TypeRevisions {
     fn records(&self) -> std::sync::MutexGuard<'_, Vec<ModuleRecord>> {
         self.records.lock().expect("no panic under this lock")
     }
-}
-
-pub(super) fn unknown_type(kind: &GrainType) -> CallFailure {
-    let detail = format!("no module of type `{kind}` is deployed: run `granary deploy`");
-    CallFailure::before(Code::UnknownType, detail)
 }
 
 impl std::fmt::Debug for TypeRevisions {

@@ -141,11 +141,10 @@ impl Modules {
             Some(current) => (current, EditTarget::Revision(from)),
             None => {
                 let revision = shared.revisions(kind).map_or(Revision(1), |revisions| revisions.next());
-                let to = Deployment {
-                    revision,
-                    ..Deployment::clone(&candidate)
-                };
-                (Arc::new(to), EditTarget::Module(module))
+                (
+                    candidate.renumbered(revision, candidate.at_ms),
+                    EditTarget::Module(module),
+                )
             }
         };
         Ok(Switch {
@@ -311,11 +310,7 @@ impl Deployment {
         if (self.revision, self.at_ms) == (record.revision, record.at_ms) {
             return self.clone();
         }
-        Arc::new(Deployment {
-            revision: record.revision,
-            at_ms: record.at_ms,
-            ..Deployment::clone(self)
-        })
+        self.renumbered(record.revision, record.at_ms)
     }
 }
 

@@ -10,10 +10,11 @@ use granary_api::queries::QueryFailure;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId, Revision};
+use granary_grain::deployed::Target;
 use granary_protocol::query::plan::Way;
 use granary_protocol::query::{BATCH_TIME, Pace, Tally};
 use granary_runtime::activation::{CopyRead, read_commit};
-use granary_runtime::modules::{Deployment, Target};
+use granary_runtime::modules::Deployment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
+use granary_grain::deployed::Target;
 use granary_runtime::activation::{CopyRead, read_copy};
-use granary_runtime::modules::{Target, TypeRevisions};
+use granary_runtime::modules::TypeRevisions;
 
 use super::QueryService;
 use super::reduction::{Fold, Partial};

@@ -7,9 +7,9 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType};
 use granary_core::system::{Contest, Stance, UniqueValue};
+use granary_grain::rows::finder::Rival;
 use granary_protocol::rows::layout::{Index, IndexId, Members};
 use granary_protocol::rows::page::Range;
-use granary_runtime::activation::Rival;
 use tokio::time::Instant;
 
 use super::gaps::{Audience, incomplete};
@@ -23,7 +23,7 @@ const PAGE: usize = 1000;
 const DROP_POLL: Duration = Duration::from_millis(20);
 
 impl RowService {
-    /// See [`RowFinder::rival`](granary_runtime::activation::RowFinder::rival).
+    /// See [`RowFinder::rival`](granary_grain::rows::finder::RowFinder::rival).
     pub(super) async fn find_rival(
         self: &Arc<Self>,
         claimant: &GrainName,
@@ -102,7 +102,7 @@ impl RowService {
         }
     }
 
-    /// See [`RowFinder::has_check_begun`](granary_runtime::activation::RowFinder::has_check_begun).
+    /// See [`RowFinder::has_check_begun`](granary_grain::rows::finder::RowFinder::has_check_begun).
     pub(super) async fn is_closed(
         self: &Arc<Self>,
         kind: &GrainType,

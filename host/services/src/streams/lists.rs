@@ -10,10 +10,10 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainType, RequestId};
+use granary_grain::json;
 use granary_protocol::rows::feed::Cursor;
 use granary_protocol::rows::page::Entry;
 use granary_protocol::rows::record::Content;
-use granary_runtime::activation::json_line;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -194,7 +194,7 @@ impl Lists {
         let found = self.rows.look_up(&lookup, TIMEOUT).await;
         let invalid = |error: serde_json::Error| CallFailure::before(Code::Internal, error.to_string());
         let line = |page| {
-            json_line(granary_api::encode(page).as_bytes())
+            json::one_line(granary_api::encode(page).as_bytes())
                 .map(Arc::<str>::from)
                 .map_err(invalid)
         };

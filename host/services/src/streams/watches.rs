@@ -7,7 +7,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainId, Revision};
 use granary_core::identity::Identity;
 use granary_core::system::Encoding;
-use granary_runtime::activation::json_line;
+use granary_grain::json;
 use granary_runtime::calls::{Freshness, Invocation};
 use granary_runtime::modules::TypeRevisions;
 
@@ -204,6 +204,6 @@ impl Watch {
 
 fn value(json: &[u8]) -> Result<Update, CallFailure> {
     let invalid = |error| CallFailure::before(Code::BadReply, format!("the method's value is not JSON: {error}"));
-    let json = json_line(if json.is_empty() { b"null" } else { json }).map_err(invalid)?;
+    let json = json::one_line(if json.is_empty() { b"null" } else { json }).map_err(invalid)?;
     Ok(Update::Value(json.into()))
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::GuestEffect;
-use granary_core::guest::{GuestCall, TurnFailure};
+use granary_core::guest::TurnFailure;
 use granary_core::system::{ARGUMENT_LIMIT, Repeat, Timing};
 use wasmtime::{Caller, Linker};
 

@@ -2,7 +2,7 @@
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::GuestFetch;
-use granary_core::guest::{Refusal, TurnFailure};
+use granary_core::guest::TurnFailure;
 use granary_core::system::OUTBOX_BYTE_LIMIT;
 use wasmtime::{Caller, Linker};
 

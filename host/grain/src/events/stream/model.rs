@@ -15,8 +15,9 @@ use granary_core::system::{Cursor, EVENT_LIMIT, Encoding, Run, SystemState, Syst
 use granary_core::time::Time;
 
 use super::{Follower, Input, LEASE_NANOS, Notice, Output, SessionRequest, Sessions};
-use crate::activation::{self, Activation, CommitOrder, Limits, Loaded, Makes, Now, TurnEnd};
+use crate::activation::{self, Activation, CommitOrder, Limits, Loaded, Makes, Now};
 use crate::rules::{BROKEN, Rule};
+use crate::turn::TurnEnd;
 
 const GRAIN: GrainId = GrainId([1; 16]);
 const TOPIC: &str = "t";

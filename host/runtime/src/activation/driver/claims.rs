@@ -8,11 +8,12 @@ use granary_core::api::CallFailure;
 use granary_core::id::Lsn;
 use granary_core::system::{Row, UniqueValue};
 use granary_grain::activation::Input;
+use granary_grain::environment::{Claimant, Environment};
 use granary_grain::rows::claims::Claims;
+use granary_grain::rows::evaluation::of_new_memory;
 
 use super::Driver;
-use crate::activation::grain::Claimant;
-use crate::activation::jobs::row;
+use crate::activation::jobs::turn::Untracked;
 use crate::activation::jobs::upgrade::UpgradeOutcome;
 use crate::activation::resident_instance::ResidentInstance;
 
@@ -69,7 +70,8 @@ impl Driver {
         resident: &mut ResidentInstance,
         is_upgrade: bool,
     ) -> Result<Option<Row>, CallFailure> {
-        row::of_new_memory(&self.grain, resident, Claimant::row(self).as_ref(), is_upgrade).await
+        let (env, mut guest): (Arc<dyn Environment>, _) = (self.grain.clone(), Untracked(&mut resident.instance));
+        of_new_memory(&env, &resident.deployment.contract, &mut guest, is_upgrade).await
     }
 }
 

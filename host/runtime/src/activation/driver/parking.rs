@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::Lsn;
 use granary_grain::activation::{Input, TurnEnd, UpgradeEnd};
 
 use super::{Driver, DriverState, Job};
@@ -142,13 +141,12 @@ impl Driver {
         let input = match job {
             Job::Load => Input::LoadFailed(failure),
             Job::Run(request) if !request.is_for_memory() => {
-                let effects = state.machine.begin_turn();
-                state.machine.stage(effects);
                 let end = match has_instance && failure.code == Code::Overloaded {
                     true => TurnEnd::Refused(failure),
                     false => TurnEnd::Failed(failure),
                 };
-                Input::Ended { end, seen: Lsn(0) }
+                let ended = state.machine.start_of_turn().end(end);
+                state.machine.end_of_turn(ended)
             }
             // Copying or replacing the memory runs in the phases of an upgrade.
             Job::Upgrade | Job::Run(_) => Input::Upgraded(UpgradeEnd::Postponed { failure, has_instance }),

@@ -19,7 +19,6 @@ use crate::activation::grain::Grain;
 use crate::activation::jobs::admission::admit;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
-use crate::modules::Deployment;
 
 impl Driver {
     pub(super) async fn memory_work(self: &Arc<Self>, request: Request) {
@@ -64,7 +63,7 @@ impl Driver {
         let mut state = self.lock();
         let end = match copied {
             Ok((delta, image)) => {
-                let upgraded = upgraded(&resident.deployment);
+                let upgraded = Upgraded::to(&resident.deployment);
                 state.put_back(resident);
                 match &mut state.unsaved_changes {
                     Some(unsaved) => unsaved.add(delta),
@@ -106,7 +105,7 @@ impl Driver {
         }
         drop(old);
         let delta = image.replacing(changed, |index| target.code().base().page(index));
-        let upgraded = upgraded(&target);
+        let upgraded = Upgraded::to(&target);
         let mut state = self.lock();
         state.memory_bytes = new.memory_bytes();
         state.adopt(&self.grain, new, target);
@@ -129,14 +128,6 @@ impl Driver {
             switches_module,
         };
         self.step(state, Input::Upgraded(end));
-    }
-}
-
-pub(super) fn upgraded(target: &Deployment) -> Upgraded {
-    Upgraded {
-        revision: target.revision,
-        durability: target.contract.durability,
-        window: target.contract.window,
     }
 }
 

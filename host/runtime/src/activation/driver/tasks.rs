@@ -1,13 +1,10 @@
-//! Reports what commits do to a grain's tasks, and which task holds its upgrade back.
+//! Reports what commits do to a grain's tasks.
 
-use granary_core::api::{CallFailure, Code};
 use granary_core::guest::LogLevel;
-use granary_core::id::Revision;
 use granary_core::system::{Edit, Effects, EffectsChange, EventKind, Pull, Pulled, TaskEdit, TaskEvent, TaskId, Tasks};
 
 use super::Driver;
 use crate::activation::grain::Grain;
-use crate::modules::UpgradeFailure;
 
 impl Driver {
     /// Whether this activation has the task, and it has not ended.
@@ -22,20 +19,6 @@ impl Driver {
     pub fn has_nothing_for(&self, pull: &Pull) -> bool {
         self.lock().machine.tasks().and_then(|tasks| tasks.pulled(pull)) == Some(Pulled::default())
     }
-}
-
-/// Lists the grain as held back from `target`, and returns why it is.
-pub(super) fn hold_back(grain: &Grain, tasks: &Tasks, (from, target): (Revision, Revision)) -> Option<CallFailure> {
-    let (id, task) = tasks.oldest_pin()?;
-    let held = UpgradeFailure {
-        key: grain.name.key.clone(),
-        revision: from,
-        code: Code::HeldBack,
-        reason: format!("task {id} (`{}`) has to finish on its code", task.call.method),
-    };
-    let failure = CallFailure::before(held.code, &held.reason);
-    grain.revisions.held_back().note(target, grain.id, held);
-    Some(failure)
 }
 
 /// Counts and logs a commit's events. `effects` is the state after it.

@@ -4,31 +4,32 @@
 //! **Not here:** when an old answer is good enough (`calls::stale`).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
-use granary_core::guest::{GuestCall, LogLevel, LogSource, Replies, TurnHost};
+use granary_core::guest::TurnHost;
 use granary_core::id::{GrainName, RequestId, Revision, Seq};
 use granary_core::message::{Reply, RestsOn};
 use granary_core::system::Effects;
+use granary_grain::arguments::between;
+use granary_grain::deployed::Target;
+use granary_grain::turn::answer::{result_alone, turn_end, turn_failure};
+use granary_grain::turn::log_only::LogOnly;
 use granary_protocol::replication::messages::CommitHash;
 use granary_storage::Stored;
 use granary_wasm::Instance;
 use tokio::sync::Semaphore;
 
-use super::answer::{result_alone, turn_end, turn_failure};
-use super::effects::WithSchedules;
-use super::log_only::LogOnly;
-use super::translate;
+use super::log_only::log_only;
 use super::upgrade::limits::{copy_cpu, for_saving, save_failure};
 use super::upgrade::{WAIT_LIMIT, save_readably};
 use crate::activation::Parts;
 use crate::activation::memory::budget::Charge;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::start_copy;
-use crate::modules::{Deployment, Target, TypeRevisions};
+use crate::modules::{Deployment, TypeRevisions};
 
 /// A read as its caller meant it.
 pub struct CopyRead<'a> {
@@ -103,18 +104,8 @@ pub async fn saved_copy(
         return Ok(None);
     }
     let _one_of_few = parts.upgrades.acquire().await;
-    let host: Arc<dyn TurnHost> = Arc::new(LogOnly {
-        grain: grain.clone(),
-        id: RequestId([0; 16]),
-        records: parts.records.clone(),
-        config: parts.configs.of(&grain.kind),
-        configs: parts.configs.clone(),
-        until: Instant::now() + WAIT_LIMIT,
-        refusal: (
-            Code::Forbidden,
-            "a grain cannot call other grains while its state is being saved",
-        ),
-    });
+    let refusal = "a grain cannot call other grains while its state is being saved";
+    let host: Arc<dyn TurnHost> = Arc::new(log_only(parts, grain, RequestId([0; 16]), WAIT_LIMIT, refusal));
     let cpu = copy_cpu(parts, copy.instance.memory_len());
     let instance = for_saving(parts, grain, copy.instance, cpu)?;
     let saved = save_readably(parts, (instance, &copy.deployment), &host).await;
@@ -131,7 +122,8 @@ pub async fn saved_copy(
 #[boxed]
 pub async fn read_copy(parts: &Parts, revisions: &TypeRevisions, read: CopyRead<'_>) -> Result<Reply, CallFailure> {
     let copy = stored_copy(parts, revisions, read.grain, read.restores, read.is_new).await?;
-    run(parts, revisions, read, copy, Arc::default()).await
+    let host = host_of(parts, &read, &copy);
+    run(parts, revisions, read, copy, host).await
 }
 
 /// Runs the read on the stored state if that gives what a call would give in the state after the commit `hash`. It does
@@ -147,35 +139,17 @@ pub async fn read_commit(
     let copy = copy
         .ok()
         .filter(|copy| copy.hash == Some(hash) && copy.deployment.module == revisions.current().module)?;
-    let has_called = Arc::new(AtomicBool::new(false));
-    let reply = run(parts, revisions, read, copy, has_called.clone()).await;
-    (!has_called.load(Ordering::Relaxed)).then(|| reply.and_then(|reply| reply.result))
+    let host = host_of(parts, &read, &copy);
+    let reply = run(parts, revisions, read, copy, host.clone()).await;
+    (!host.has_called.load(Ordering::Relaxed)).then(|| reply.and_then(|reply| reply.result))
 }
 
-/// The host of a read that notes when the guest tries to call other grains.
-struct Watched(Arc<LogOnly>, Arc<AtomicBool>);
-
-impl TurnHost for Watched {
-    fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {
-        self.1.store(true, Ordering::Relaxed);
-        self.0.clone().invoke(calls)
-    }
-
-    fn config(&self, name: &str) -> Option<String> {
-        self.0.config(name)
-    }
-
-    fn secret_key(&self, name: &str) -> Result<Vec<u8>, String> {
-        self.0.secret_key(name)
-    }
-
-    fn time_left(&self) -> Duration {
-        self.0.time_left()
-    }
-
-    fn log(&self, level: LogLevel, source: LogSource, message: &str) {
-        self.0.log(level, source, message);
-    }
+fn host_of(parts: &Parts, read: &CopyRead<'_>, copy: &StoredCopy) -> Arc<LogOnly> {
+    let refusal = "a read served by a replica cannot call other grains";
+    Arc::new(LogOnly {
+        effects: copy.effects.clone(),
+        ..log_only(parts, read.grain, read.id, read.timeout, refusal)
+    })
 }
 
 async fn run(
@@ -183,24 +157,13 @@ async fn run(
     revisions: &TypeRevisions,
     read: CopyRead<'_>,
     mut copy: StoredCopy,
-    has_called: Arc<AtomicBool>,
+    host: Arc<LogOnly>,
 ) -> Result<Reply, CallFailure> {
     let (deployment, seq, revision) = (copy.deployment.clone(), copy.seq, copy.revision);
     let (method, args) = translated(parts, revisions, &read, &deployment).await?;
     let method = deployment.contract.current_name(&method);
     let exact = deployment.contract.exact_args(method, &args);
     let durability = deployment.contract.durability;
-    let host = Arc::new(LogOnly {
-        grain: read.grain.clone(),
-        id: read.id,
-        records: parts.records.clone(),
-        config: parts.configs.of(&read.grain.kind),
-        configs: parts.configs.clone(),
-        until: Instant::now() + read.timeout,
-        refusal: (Code::Forbidden, "a read served by a replica cannot call other grains"),
-    });
-    let host = Arc::new(Watched(host, has_called));
-    let host = Arc::new(WithSchedules(host, copy.effects.take()));
     let (key, id) = (read.grain.key.as_str(), read.id.to_string());
     let answer = copy
         .instance
@@ -228,7 +191,7 @@ async fn translated(
     }
     let meant = parts.modules.numbered(revisions, read.target.revision).await?;
     let wanted = (&*read.target.method, true, &read.args[..]);
-    translate::between(&meant, running, wanted).map_err(|(code, what)| {
+    between(&meant, running, wanted).map_err(|(code, what)| {
         CallFailure::before(
             code,
             format!("the replica is on revision {}: {what}", running.revision.0),

@@ -4,7 +4,7 @@
 //! (`upgrade::imported`).
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use granary_base::boxed;
@@ -12,11 +12,11 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{GrainName, RequestId};
 use granary_core::image::Image;
+use granary_grain::turn::answer::{result_alone, turn_end, turn_failure};
 use granary_wasm::snapshot::digest;
 use serde_json::value::RawValue;
 
-use super::answer::{result_alone, turn_end, turn_failure};
-use super::log_only::LogOnly;
+use super::log_only::log_only;
 use super::unrepresentable;
 use super::upgrade::exported::verify_export;
 use super::upgrade::limits::{copy_cpu, for_saving, save_failure};
@@ -147,15 +147,8 @@ pub async fn read_image(
     let _room = reservation::of_bytes(&parts.budget, image.memory.memory_len).await?;
     let mut copy = start_copy(parts, grain, &image.deployment, image.parts())?;
     drop(image.memory);
-    let host = Arc::new(LogOnly {
-        grain: grain.clone(),
-        id,
-        records: parts.records.clone(),
-        config: parts.configs.of(&grain.kind),
-        configs: parts.configs.clone(),
-        until: Instant::now() + timeout,
-        refusal: (Code::Forbidden, "a read of an earlier state cannot call other grains"),
-    });
+    let refusal = "a read of an earlier state cannot call other grains";
+    let host = Arc::new(log_only(parts, grain, id, timeout, refusal));
     let (exact, id) = (image.deployment.contract.exact_args(method, args), id.to_string());
     let method = image.deployment.contract.current_name(method);
     let answer = copy.call(host, grain.key.as_str(), &id, method, exact.as_deref().unwrap_or(args));

@@ -9,11 +9,11 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Committed};
 use granary_core::id::{GrainId, GrainName, Lsn, Seq};
 use granary_core::message::{Reply, Request, RestsOn};
+use granary_grain::environment::Environment;
+use granary_grain::turn::answer::result_alone;
+use granary_grain::turn::{self, Start};
 
-use super::answer::result_alone;
-use super::translate::translate;
-use super::turn;
-use super::turn_calls::TurnCalls;
+use super::turn::{Untracked, begin_span};
 use crate::activation::grain::Grain;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::start_copy;
@@ -44,24 +44,16 @@ pub(crate) async fn run_stateless(
 async fn run(grain: &Arc<Grain>, mut request: Request) -> Result<Reply, CallFailure> {
     let (parts, may_commit) = (&grain.parts, request.may_commit());
     let _room = reservation::of_instance(&parts.budget).await?;
+    let env: Arc<dyn Environment> = grain.clone();
     let (end, deployment) = loop {
         let deployment = grain.revisions.current();
-        request = translate(grain, request, &deployment).await?;
         let mut instance = start_copy(parts, &grain.name, &deployment, &[])?;
-        let _span = turn::begin_span(grain, &mut request);
-        let calls = TurnCalls::new(grain, Seq(0), (&request, &deployment), None, false);
+        let (_span, mut guest) = (begin_span(grain, &mut request), Untracked(&mut instance));
         parts.metrics.turns.inc();
-        let ended = turn::call(
-            grain,
-            &calls,
-            (&mut instance, &deployment.contract),
-            request,
-            (None, false),
-        )
-        .await;
-        match ended {
-            (_, Some(again)) => request = *again,
-            (end, None) => break (end, deployment),
+        let ended = turn::run(&env, deployment.deployed(), &mut guest, Start::default(), request).await;
+        match ended.rerun {
+            Some(again) => request = *again,
+            None => break (ended.end, deployment),
         }
     };
     Ok(Reply {

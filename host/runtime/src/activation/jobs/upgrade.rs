@@ -21,7 +21,7 @@ pub(crate) mod trial;
 mod undo;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
@@ -32,7 +32,7 @@ use granary_core::id::{GrainName, RequestId};
 use self::loading::{Loaded, Loader, StepError, ended};
 pub(super) use self::saving::{save_readably, save_verified};
 use super::admission::admit;
-use super::log_only::LogOnly;
+use super::log_only::log_only;
 use crate::activation::Parts;
 use crate::activation::grain::Grain;
 use crate::activation::memory::budget::Charge;
@@ -70,25 +70,21 @@ struct Converted {
 /// Why there is no [`Converted`] state, with the old instance if it is still there.
 type Unconverted = (CallFailure, Option<Box<ResidentInstance>>);
 
+/// Gives a grain without state an instance of `target`.
+pub(in crate::activation) fn restart(grain: &Grain, target: &Arc<Deployment>) -> UpgradeOutcome {
+    match ResidentInstance::start(&grain.parts, &grain.name, target.clone(), &[]) {
+        Ok(fresh) => UpgradeOutcome::Unwritten(Box::new(fresh)),
+        Err(failure) => no_instance(failure),
+    }
+}
+
 /// Upgrades the state of `resident` to `target`. `unsaved`: some of the state is in memory only.
 pub(in crate::activation) async fn upgrade(
     grain: &Grain,
     target: &Arc<Deployment>,
-    mut resident: Box<ResidentInstance>,
-    exists: bool,
+    resident: Box<ResidentInstance>,
     unsaved: bool,
 ) -> UpgradeOutcome {
-    if resident.deployment.module == target.module {
-        resident.deployment = target.clone();
-        return UpgradeOutcome::Unwritten(resident);
-    }
-    if !exists {
-        drop(resident);
-        return match ResidentInstance::start(&grain.parts, &grain.name, target.clone(), &[]) {
-            Ok(fresh) => UpgradeOutcome::Unwritten(Box::new(fresh)),
-            Err(failure) => no_instance(failure),
-        };
-    }
     if let Err(failure) = admit(grain, true) {
         return UpgradeOutcome::Postponed(failure, Some(resident));
     }
@@ -184,18 +180,8 @@ fn go_back(grain: &Grain, target: &Arc<Deployment>, parts: &[Delta]) -> UpgradeO
 }
 
 pub(super) fn guest_host(parts: &Parts, grain: &GrainName) -> Arc<dyn TurnHost> {
-    Arc::new(LogOnly {
-        grain: grain.clone(),
-        id: REQUEST,
-        records: parts.records.clone(),
-        config: parts.configs.of(&grain.kind),
-        configs: parts.configs.clone(),
-        until: Instant::now() + WAIT_LIMIT,
-        refusal: (
-            Code::Forbidden,
-            "a grain cannot call other grains while it is being upgraded",
-        ),
-    })
+    let refusal = "a grain cannot call other grains while it is being upgraded";
+    Arc::new(log_only(parts, grain, REQUEST, WAIT_LIMIT, refusal))
 }
 
 /// Upgrades the state by `save` and `load`.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::TurnFailure;
 use granary_core::id::GrainName;
+use granary_grain::turn::answer::turn_failure;
 use granary_wasm::Instance;
 
 use crate::activation::Parts;
-use crate::activation::jobs::answer::turn_failure;
 use crate::activation::resident_instance::start_failure;
 
 /// A step gets `--upgrade-timeout` once for each of these that the state takes or begins.

@@ -11,9 +11,9 @@ use granary_storage::Stored;
 
 use super::limits::step_cpu;
 use super::loading::Loader;
-use super::{Converted, REQUEST, before, convert_in_time};
+use super::{Converted, before, convert_in_time};
 use crate::activation::jobs::load::Before;
-use crate::activation::jobs::row::{self, TriedValues};
+use crate::activation::jobs::row_trial::{TriedValues, row_of_copy};
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
 use crate::activation::{Catalog, Parts};
@@ -98,7 +98,7 @@ async fn try_state(
         let mut converted = convert_in_time(loader, Some(revisions), target, old)
             .await
             .map_err(|(failure, _)| failure)?;
-        let row = row::evaluate(parts, (grain, REQUEST), &mut converted.loaded.resident, None).await?;
+        let row = row_of_copy(parts, grain, &mut converted.loaded.resident).await?;
         let rows = (old_row.as_deref(), row.as_ref());
         values
             .add(parts, (grain, from.revision, &target.contract), rows)

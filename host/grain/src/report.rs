@@ -1,0 +1,81 @@
+//! What a turn tells its environment besides its result.
+
+use granary_core::api::CallFailure;
+use granary_core::guest::{LogLevel, TurnFailure};
+use granary_core::identity::Identity;
+use granary_core::reply_table::Outcome;
+use granary_core::system::{Aftermath, Verdict};
+
+use crate::turn::TurnEnd;
+
+/// Something that has happened in a turn, and that its caller may never hear of.
+#[derive(Clone, Copy, Debug)]
+pub enum Report<'a> {
+    /// The guest has trapped or exceeded a limit.
+    Trapped { method: &'a str, failure: &'a TurnFailure },
+    /// The turn is undone because a deploy has overtaken it.
+    Interrupted { method: &'a str, failure: &'a CallFailure },
+    /// The turn is undone because of its row.
+    RowRefused(&'a CallFailure),
+    /// The turn of a message, schedule, callback or step has ended.
+    Delivered {
+        method: &'a str,
+        caller: &'a Identity,
+        /// Whether a task learns the result.
+        has_listener: bool,
+        end: &'a TurnEnd,
+    },
+    /// A WebSocket's hook has returned an error, which closes the socket.
+    HookFailed { method: &'a str, message: &'a str },
+    /// A handler has accepted a WebSocket, but has not responded with it.
+    SocketUnanswered,
+}
+
+impl Report<'_> {
+    /// The record for the grain's log, if this is worth one.
+    pub fn record(&self) -> Option<(LogLevel, String)> {
+        let message = match *self {
+            Report::Trapped { method, failure } => {
+                return Some((LogLevel::Error, format!("`{method}` failed: {failure}")));
+            }
+            Report::Interrupted { method, failure } => format!("`{method}` was undone: {}", failure.detail),
+            Report::RowRefused(failure) => format!("the turn was undone: {failure}"),
+            Report::Delivered {
+                has_listener: true,
+                end: TurnEnd::Done(_),
+                ..
+            } => return None,
+            Report::Delivered { method, end, .. } => unheard(method, end)?,
+            Report::HookFailed { method, message } => {
+                format!("`{method}` returned an error, so its WebSocket is closed; its turn is committed: {message}")
+            }
+            Report::SocketUnanswered => {
+                "a handler has accepted a WebSocket but returned another response, so the socket is \
+                closed: return the response of `accept`, or refuse with a status of 300 or above"
+                    .to_owned()
+            }
+        };
+        Some((LogLevel::Warn, message))
+    }
+}
+
+/// The error of a delivery. Traps have a report of their own.
+fn unheard(method: &str, end: &TurnEnd) -> Option<String> {
+    Some(match end {
+        TurnEnd::Done(Outcome::GuestError { message, .. }) => {
+            format!("`{method}` returned an error that no caller receives, and its turn is committed: {message}")
+        }
+        TurnEnd::Done(Outcome::PassedOn { code, message, .. }) => format!(
+            "`{method}` ended with a failed call or effect: {code}: {message}. In edition 1 its turn is committed and not \
+             retried"
+        ),
+        TurnEnd::Undone(failure) => {
+            let next = match failure.aftermath.as_deref() {
+                Some(Aftermath::Undone(Verdict::Transient(_), _)) => ", and is retried until its time is up",
+                _ => "",
+            };
+            format!("`{method}` was undone{next}: {failure}")
+        }
+        TurnEnd::Done(Outcome::Value(_)) | TurnEnd::Refused(_) | TurnEnd::Failed(_) => return None,
+    })
+}

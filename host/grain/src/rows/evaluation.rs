@@ -1,0 +1,150 @@
+//! Evaluates a grain's row for a memory that is about to be committed, and claims its new unique values.
+//!
+//! **Not here:** when a commit carries the row ([`committed`](super::committed)), and indexing it (`granary_storage`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::guest::TurnHost;
+use granary_core::id::{GrainKey, RequestId};
+use granary_core::rows::layout::Members;
+use granary_core::system::{ROW_LIMIT, Row};
+use granary_schema::description::{Contract, RowContract};
+
+use super::admission::admit;
+use super::claimer::{CLAIM_TIMEOUT, Claimer};
+use crate::environment::{Environment, Guest};
+use crate::report::Report;
+use crate::staged::TurnEffects;
+use crate::turn::TurnEnd;
+use crate::turn::answer::{result_alone, turn_end, turn_failure};
+use crate::turn::log_only::LogOnly;
+use crate::turn::scope::Scope;
+
+/// Why a row method's calls fail.
+pub const NO_CALLS: &str = "a row method cannot call other grains";
+
+/// Adds the row to the effects of a method that would commit. After a failure the turn must be undone.
+pub(crate) async fn after_method(
+    scope: &Scope,
+    guest: &mut impl Guest,
+    effects: &mut TurnEffects,
+) -> Result<(), TurnEnd> {
+    let (old, env) = (effects.committed_row().cloned(), &scope.env);
+    let result = async {
+        let (host, key) = (host_of(env, scope.id), &env.name().key);
+        let row = evaluate(guest, host, (key, scope.id), &scope.running.contract, old.as_deref()).await?;
+        admit(Claimer::of(scope), old.as_deref(), row, false).await
+    };
+    match result.await {
+        Ok(row) => {
+            effects.row = row.map(Into::into);
+            Ok(())
+        }
+        Err(failure) => {
+            env.report(scope.id, Report::RowRefused(&failure));
+            // A duplicate is an ordinary refusal: the grain need not rest, and a delivery is not tried again.
+            Err(if failure.code == Code::Duplicate {
+                TurnEnd::Undone(failure)
+            } else {
+                TurnEnd::Failed(failure)
+            })
+        }
+    }
+}
+
+/// The row of an instance that is about to take the place of the grain's, with its values claimed.
+pub async fn of_new_memory(
+    env: &Arc<dyn Environment>,
+    contract: &Contract,
+    guest: &mut impl Guest,
+    is_upgrade: bool,
+) -> Result<Option<Row>, CallFailure> {
+    let (id, old) = (RequestId([0; 16]), env.claimant().and_then(|claimant| claimant.row()));
+    let row = evaluate(guest, host_of(env, id), (&env.name().key, id), contract, None).await?;
+    let claimer = Claimer {
+        env: &**env,
+        deadline: env.time().plus_nanos(CLAIM_TIMEOUT.as_nanos() as u64),
+        waiting: &[],
+        names_holder: true,
+    };
+    admit(claimer, old.as_ref(), row, is_upgrade).await
+}
+
+fn host_of(env: &Arc<dyn Environment>, id: RequestId) -> Arc<dyn TurnHost> {
+    let (config, env) = (env.config(), env.clone());
+    Arc::new(LogOnly {
+        log: Box::new(move |level, source, message| env.log(id, level, source, message)),
+        config,
+        time_left: Box::new(|| Duration::ZERO),
+        refusal: NO_CALLS,
+        effects: None,
+        has_called: false.into(),
+    })
+}
+
+/// Calls the row method, if the revision has one, and checks its result unless that equals the `known` row.
+pub async fn evaluate(
+    guest: &mut impl Guest,
+    host: Arc<dyn TurnHost>,
+    (key, id): (&GrainKey, RequestId),
+    contract: &Contract,
+    known: Option<&Row>,
+) -> Result<Option<Row>, CallFailure> {
+    let Some(contract) = &contract.row else {
+        return Ok(None);
+    };
+    let bad = |why: &dyn std::fmt::Display| {
+        CallFailure::before(Code::BadRow, format!("the row method `{}` {why}", contract.method))
+    };
+    let answer = guest
+        .call(host, key.as_str(), &id.to_string(), &contract.method, b"[]")
+        .await;
+    let json = match turn_end(answer) {
+        Ok(end) => result_alone(end, false).map_err(|failure| bad(&format!("has failed: {}", failure.detail)))?,
+        Err(failure) if failure.did_not_run() || turn_failure(&failure).code == Code::Overloaded => {
+            return Err(CallFailure::before(Code::Overloaded, failure.to_string()));
+        }
+        Err(failure) => return Err(bad(&format!("has failed: {failure}"))),
+    };
+    let json = std::str::from_utf8(json.trim_ascii()).map_err(|error| bad(&error))?;
+    let known = known
+        .filter(|known| known.shape == contract.shape)
+        .and_then(|it| it.json.as_ref());
+    let json = match known {
+        _ if json == "null" => None,
+        Some(known) if **known == *json => Some(known.clone()),
+        _ => Some(checked(contract, json).map_err(|why| bad(&why))?),
+    };
+    Ok(Some(Row {
+        shape: contract.shape,
+        json,
+        ..Row::default()
+    }))
+}
+
+/// The row with all its declared properties, so that one that is missing means an earlier revision.
+fn checked(contract: &RowContract, json: &str) -> Result<Arc<str>, String> {
+    if json.len() > ROW_LIMIT {
+        return Err(format!("has returned {} bytes: a row may have {ROW_LIMIT}", json.len()));
+    }
+    let members = Members::of(json).ok_or("has returned neither an object nor null")?;
+    let mut missing = contract
+        .properties
+        .keys()
+        .filter(|name| members.get(name).is_none())
+        .peekable();
+    if missing.peek().is_some() {
+        let start = &json[..json.len() - 1];
+        let nulls = Vec::from_iter(missing.map(|name| format!("{}:null", serde_json::Value::from(name.as_str()))));
+        let comma = if members.0.is_empty() { "" } else { "," };
+        return checked(contract, &format!("{start}{comma}{}}}", nulls.join(",")));
+    }
+    for index in &contract.indexes {
+        index
+            .values(&members)
+            .map_err(|why| format!("has returned a row that cannot be indexed: {why}"))?;
+    }
+    Ok(json.into())
+}

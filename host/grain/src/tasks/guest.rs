@@ -1,0 +1,116 @@
+//! The turns of a type that has tasks: starting one, running a step, sending a signal, and polling after any other.
+
+use std::sync::Arc;
+
+use granary_core::guest::{Answer, FaultKind, TurnFailure};
+use granary_core::id::Revision;
+use granary_core::system::{Signal, TASK_METHOD, TaskId};
+
+use super::admission::Plan;
+use super::protocol::Reply;
+use super::{protocol, waits};
+use crate::environment::Guest;
+use crate::turn::host::Imports;
+
+/// The guest of one turn.
+pub(crate) struct TaskGuest<'a, G> {
+    imports: &'a Arc<Imports>,
+    guest: &'a mut G,
+    request_id: &'a str,
+}
+
+/// The reply to a call that has started a task, or attached to one.
+pub(crate) fn started(task: TaskId) -> Vec<u8> {
+    format!(r#"{{"task":"{task}"}}"#).into_bytes()
+}
+
+impl<'a, G: Guest> TaskGuest<'a, G> {
+    pub(crate) fn new(imports: &'a Arc<Imports>, guest: &'a mut G, request_id: &'a str) -> Self {
+        TaskGuest {
+            imports,
+            guest,
+            request_id,
+        }
+    }
+
+    /// Carries out the plan for a call of `method`.
+    pub(crate) async fn run(mut self, plan: Plan, method: &str, args: &[u8]) -> Result<Answer, TurnFailure> {
+        let signal = match plan {
+            Plan::Step(task, revision) => return self.step(task, revision, (method, args)).await,
+            Plan::Signal(task, value) => Some((task, value)),
+            Plan::Ordinary => None,
+            Plan::Drop(killed) => {
+                self.imports.calls().is_in_step = true;
+                let polled = self.poll(killed).await;
+                self.imports.calls().is_in_step = false;
+                return polled.map(|()| Ok(b"null".to_vec()));
+            }
+        };
+        let answer = self.call(method, args).await?;
+        match (&answer, signal) {
+            (Ok(result), Some((task, value))) => {
+                let signal = Signal {
+                    name: method.into(),
+                    value: value.unwrap_or_else(|| result[..].into()),
+                    at_ms: self.imports.scope.env.wall_ms(),
+                };
+                self.imports
+                    .effects()
+                    .signal(task, signal)
+                    .map_err(TurnFailure::TooLarge)?;
+            }
+            (Err(fault), _) if !matches!(fault.kind, FaultKind::GuestError | FaultKind::CallFailed) => {
+                return Ok(answer);
+            }
+            _ => {}
+        }
+        self.poll(Vec::new()).await.map(|()| answer)
+    }
+
+    /// Asks which tasks the turn has made ready.
+    async fn poll(&mut self, killed: Vec<String>) -> Result<(), TurnFailure> {
+        let live = self.imports.effects().live_tasks();
+        if !live.is_empty() || !killed.is_empty() {
+            let reply = Reply::read(self.call(TASK_METHOD, &protocol::poll(&live, killed)).await?)?;
+            self.imports.effects().wake_tasks(reply.ready()?);
+        }
+        Ok(())
+    }
+
+    async fn step(&mut self, task: TaskId, revision: Revision, call: (&str, &[u8])) -> Result<Answer, TurnFailure> {
+        let (input, live) = {
+            let mut effects = self.imports.effects();
+            (
+                effects.begin_step(task, revision, self.imports.scope.env.wall_ms()),
+                effects.live_tasks(),
+            )
+        };
+        let input = input.ok_or_else(|| TurnFailure::Abi(format!("the table of tasks lacks {task}")))?;
+        self.imports.calls().is_in_step = true;
+        let answer = self.call(TASK_METHOD, &protocol::step(&live, task, &input, call)).await;
+        self.imports.calls().is_in_step = false;
+        let mut reply = match answer? {
+            Err(fault) if input.is_start && !matches!(fault.kind, FaultKind::GuestError | FaultKind::CallFailed) => {
+                return Ok(Err(fault));
+            }
+            answer => Reply::read(answer)?,
+        };
+        let waits = waits::begin(self.imports, &input.call, std::mem::take(&mut reply.waits)).await?;
+        let mut effects = self.imports.effects();
+        let withdrawn = reply
+            .withdrawn
+            .iter()
+            .filter_map(|number| effects.wait_id(*number))
+            .collect();
+        effects.wake_tasks(reply.ready()?);
+        let ended = effects.end_step(waits, withdrawn, reply.outcome()?);
+        ended.map(|()| Ok(started(task))).map_err(TurnFailure::TooLarge)
+    }
+
+    async fn call(&mut self, method: &str, args: &[u8]) -> Result<Answer, TurnFailure> {
+        let key = self.imports.scope.env.name().key.as_str();
+        self.guest
+            .call(self.imports.clone(), key, self.request_id, method, args)
+            .await
+    }
+}

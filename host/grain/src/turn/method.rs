@@ -1,0 +1,170 @@
+//! Runs one method within a turn: admits it, calls the guest, concludes how it has ended, and evaluates the row.
+
+use std::sync::Arc;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::guest::{Answer, FaultKind, TurnFailure};
+use granary_core::id::{Lsn, Seq};
+use granary_core::message::{Caller, Request, Work};
+use granary_core::reply_table::Outcome;
+
+use super::answer::{cause, turn_end, turn_failure};
+use super::host::Imports;
+use super::rerun::Interruption;
+use super::scope::Scope;
+use super::translate::translate;
+use crate::deployed::Deployed;
+use crate::environment::{Environment, Guest};
+use crate::report::Report;
+use crate::rows::evaluation;
+use crate::staged::TurnEffects;
+use crate::tasks::admission;
+use crate::tasks::admission::{Admitted, Plan};
+use crate::tasks::guest::{TaskGuest, started};
+use crate::turn::TurnEnd;
+
+/// A turn in progress. Most call one method, and a batch of WebSocket frames calls one for each frame.
+pub(crate) struct Turn<'a, G> {
+    pub(crate) env: &'a Arc<dyn Environment>,
+    pub(crate) running: &'a Arc<Deployed>,
+    pub(crate) guest: &'a mut G,
+    /// The grain's last commit.
+    pub(crate) seq: Seq,
+    /// Whether this turn would create the grain's state.
+    pub(crate) is_new: bool,
+    pub(crate) effects: &'a mut TurnEffects,
+    /// The highest position in the log that a reply to its calls rests on.
+    pub(crate) seen: Lsn,
+    /// Whether it has called a method that may write.
+    pub(crate) has_written: bool,
+    /// Its request, if that has to run again because the revision was replaced.
+    pub(crate) rerun: Option<Box<Request>>,
+    /// Those of its last method.
+    pub(crate) imports: Option<Arc<Imports>>,
+}
+
+impl<G: Guest> Turn<'_, G> {
+    pub(crate) async fn run_method(&mut self, request: Request) -> TurnEnd {
+        let (env, running, may_commit) = (self.env, self.running, request.may_commit());
+        let has_listener = self.effects.is_awaited || self.effects.step.is_some();
+        let involves_tasks = may_commit && (running.contract.tasks.is_some() || self.effects.step.is_some());
+        let imports = Imports::new(Scope::new(env, running, &request), self.seq, &request, self.effects);
+        // Boxed here and below, to keep the future of every turn small.
+        let admitted = match involves_tasks {
+            true => Box::pin(admission::admit(&imports, request, self.is_new)).await,
+            false => (translate(&**env, request, running).await).map(|request| Admitted::Runs(request, None)),
+        };
+        let mut end = match admitted {
+            Ok(Admitted::Runs(request, plan)) => self.call(&imports, request, plan, has_listener).await,
+            Ok(Admitted::Refers(task)) => {
+                let end = TurnEnd::Done(Outcome::Value(started(task)));
+                imports.calls().conclude(end, None, &running.contract)
+            }
+            Err(failure) => TurnEnd::Refused(failure),
+        };
+        imports.return_effects(self.effects);
+        let commits = may_commit && matches!(end, TurnEnd::Done(_));
+        if commits
+            && running.contract.row.is_some()
+            && !self.effects.deletes()
+            && let Err(undone) = Box::pin(evaluation::after_method(&imports.scope, self.guest, self.effects)).await
+        {
+            end = imports.calls().conclude(undone, None, &running.contract);
+        }
+        {
+            let calls = imports.calls();
+            (self.seen, self.has_written) = (self.seen.max(calls.seen), self.has_written || calls.has_written);
+        }
+        self.imports = Some(imports);
+        end
+    }
+
+    /// Undoes a turn whose methods have ended well.
+    pub(crate) fn fail(&self, failure: CallFailure) -> TurnEnd {
+        match &self.imports {
+            Some(imports) => (imports.calls()).conclude(TurnEnd::Failed(failure), None, &self.running.contract),
+            None => TurnEnd::Failed(failure),
+        }
+    }
+
+    /// `plan` is set if the method involves tasks, and `has_listener` if a task learns how this delivery ends.
+    async fn call(
+        &mut self,
+        imports: &Arc<Imports>,
+        mut request: Request,
+        plan: Option<Plan>,
+        has_listener: bool,
+    ) -> TurnEnd {
+        let Work::Call { method, args, .. } = &request.work else {
+            unreachable!("the activation deletes without a turn");
+        };
+        let (env, contract) = (&**self.env, &*self.running.contract);
+        let method = contract.current_name(method);
+        let exact = contract.exact_args(method, args);
+        let (id, args) = (request.id.to_string(), exact.as_ref().unwrap_or(args));
+        let key = env.name().key.as_str();
+        let activates_apart = self.is_new
+            && (matches!(plan, Some(Plan::Step(..))) || imports.calls().activates_apart(contract, &request));
+        let failed = match activates_apart {
+            true => Box::pin(activate(imports, self.guest, key, &id)).await,
+            false => None,
+        };
+        let has_activated = activates_apart && failed.is_none();
+        let answer = match (failed, plan) {
+            (Some(answer), _) => answer,
+            (None, None) => self.guest.call(imports.clone(), key, &id, method, args).await,
+            (None, Some(plan)) => Box::pin(TaskGuest::new(imports, self.guest, &id).run(plan, method, args)).await,
+        };
+        let (calls, cause) = (imports.calls(), cause(&answer));
+        let end = match (&calls.overtaking.interruption, turn_end(answer)) {
+            // A guest may trap on the failure that has interrupted it, so the instance is not used again.
+            (Some(interruption), _) => {
+                let failure = &interruption.failure();
+                env.report(request.id, Report::Interrupted { method, failure });
+                TurnEnd::Failed(failure.clone())
+            }
+            (None, Ok(end)) => calls.restore(end),
+            // A refusal would keep the state that `activate` has made, and lose its effects and its record.
+            (None, Err(failure)) if failure.did_not_run() => match has_activated {
+                true => TurnEnd::Failed(CallFailure::before(Code::Overloaded, failure.to_string())),
+                false => TurnEnd::Refused(CallFailure::before(Code::Overloaded, failure.to_string())),
+            },
+            (None, Err(ref failure)) => {
+                env.report(request.id, Report::Trapped { method, failure });
+                TurnEnd::Failed(turn_failure(failure))
+            }
+        };
+        let end = calls.conclude(end, cause, contract);
+        if request.caller == Caller::Effect {
+            let delivered = Report::Delivered {
+                method,
+                caller: &request.identity,
+                has_listener,
+                end: &end,
+            };
+            env.report(request.id, delivered);
+        }
+        if let Some(Interruption::Rerun(rerun)) = &calls.overtaking.interruption {
+            request.rerun = Some(rerun.clone());
+            self.rerun = Some(Box::new(request));
+        }
+        end
+    }
+}
+
+/// Has the guest create its state, by calling a method that cannot exist. Returns the answer if that has failed.
+async fn activate(
+    imports: &Arc<Imports>,
+    guest: &mut impl Guest,
+    key: &str,
+    id: &str,
+) -> Option<Result<Answer, TurnFailure>> {
+    imports.calls().set_activating(true);
+    let answer = guest.call(imports.clone(), key, id, "", b"[]").await;
+    imports.calls().set_activating(false);
+    match &answer {
+        Ok(Err(fault)) if fault.kind == FaultKind::UnknownMethod => None,
+        Ok(Ok(_)) => None,
+        _ => Some(answer),
+    }
+}

@@ -1,0 +1,75 @@
+//! A type's configuration, as one turn of its guest sees it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use granary_core::api::{CallFailure, Code};
+use granary_core::guest::Refusal;
+use granary_core::id::GrainType;
+use granary_grain::environment::{Config, Pending, RequestOptions};
+use granary_outgoing::{Failure, Request};
+use granary_protocol::format_level::FormatLevel;
+
+use super::Parts;
+use crate::type_config::{TypeConfig, TypeConfigs};
+
+struct GuestConfig {
+    configs: Arc<TypeConfigs>,
+    kind: GrainType,
+    config: Arc<TypeConfig>,
+    level: FormatLevel,
+}
+
+pub(super) fn of(parts: &Parts, kind: &GrainType) -> Arc<dyn Config> {
+    Arc::new(GuestConfig {
+        configs: parts.configs.clone(),
+        kind: kind.clone(),
+        config: parts.configs.of(kind),
+        level: parts.format_level(),
+    })
+}
+
+impl Config for GuestConfig {
+    fn value(&self, name: &str) -> Option<String> {
+        self.config.values.get(name).cloned()
+    }
+
+    fn secret_key(&self, name: &str) -> Result<Vec<u8>, String> {
+        self.configs.secret_key(&self.kind, &self.config, name)
+    }
+
+    fn issue_token(&self, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
+        self.configs.issue_user_token(&self.kind, &self.config, args)
+    }
+
+    fn revoke_tokens<'a>(&'a self, args: &'a [u8]) -> Pending<'a, Result<Vec<u8>, CallFailure>> {
+        Box::pin(self.configs.revoke_for_guest(&self.kind, &self.config, args))
+    }
+
+    fn grant_request(
+        &self,
+        head: &[u8],
+        body: &[u8],
+        check: &dyn Fn(RequestOptions<'_>) -> Result<(), Refusal>,
+    ) -> Result<Arc<str>, Refusal> {
+        let request = Request::parse(head, Bytes::copy_from_slice(body)).map_err(refusal)?;
+        check(RequestOptions {
+            is_in_parts: request.is_in_parts(),
+            stream_to: request.stream_to(),
+        })?;
+        if request.has_placeholders() && !request.is_in_parts() {
+            (self.level).require(FormatLevel::SESSIONS, Code::EffectNotAllowed, "a secret in a query")?;
+        }
+        self.configs
+            .grant(&self.kind, &self.config, &request)
+            .map_err(refusal)?;
+        Ok(request.origin().as_str().into())
+    }
+}
+
+fn refusal(failure: Failure) -> Refusal {
+    Refusal {
+        code: failure.code.as_str(),
+        message: failure.message,
+    }
+}
