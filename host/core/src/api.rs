@@ -339,6 +339,17 @@ impl CallFailure {
         }
     }
 
+    /// Whether a method has passed on the failure of one of its calls.
+    pub fn is_propagated(&self) -> bool {
+        !self.split_propagated().0.is_empty()
+    }
+
+    /// Splits the detail into its [`PROPAGATED`] prefixes and the message of the call that failed first.
+    fn split_propagated(&self) -> (&str, &str) {
+        let message = self.detail.trim_start_matches(PROPAGATED);
+        self.detail.split_at(self.detail.len() - message.len())
+    }
+
     /// The failure as a calling guest gets it. Guests derive [`Committed`] from the code and the prefixes [`PROPAGATED`]
     /// and [`ROLLED_BACK`]. `is_write` is whether the callee's method may change its grain.
     pub fn for_guest(mut self, is_write: bool) -> CallFailure {
@@ -348,7 +359,7 @@ impl CallFailure {
         }
         let failure = self.with_evident_doubt();
         // A read method propagates failures too, but commits nothing.
-        let message = failure.detail.trim_start_matches(PROPAGATED);
+        let (_, message) = failure.split_propagated();
         let detail = match failure.committed {
             Committed::Yes => return failure,
             Committed::No if failure.code == Code::GuestError && is_write => format!("{ROLLED_BACK}{message}"),

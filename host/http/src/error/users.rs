@@ -2,7 +2,7 @@
 //!
 //! Any other detail may have an internal address, another user's key or advice for the operator, and goes to the log.
 
-use granary_core::api::{CallFailure, Code, Committed, PROPAGATED};
+use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::RequestId;
 
 use super::{HttpError, is_retryable, title};
@@ -48,7 +48,7 @@ impl HttpError {
 /// Whether the detail of this failure is not for end users.
 pub(crate) fn is_withheld(failure: &CallFailure) -> bool {
     // Then it is about something that the grain has done.
-    let is_passed_on = failure.committed == Committed::Yes || failure.detail.starts_with(PROPAGATED);
+    let is_passed_on = failure.committed == Committed::Yes || failure.is_propagated();
     match failure.code {
         Code::GuestError | Code::Cancelled | Code::Killed | Code::ReplyNotKept => false,
         Code::BadArguments
@@ -76,6 +76,8 @@ pub(crate) fn is_withheld(failure: &CallFailure) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use granary_core::api::PROPAGATED;
+
     use super::*;
 
     const ID: RequestId = RequestId([0xab; 16]);
