@@ -24,7 +24,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::{
-    Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Holdups, Hub, Records, ResidentLimit, Stalls, WriteStall,
+    Backlog, Budget, CallRouter, CommitWaiters, Damage, HandedOver, Holdups, Hub, Records, ResidentLimit, Stalls,
+    WriteStall,
 };
 use crate::modules::Modules;
 use crate::type_config::TypeConfigs;
@@ -160,28 +161,15 @@ impl Parts {
 
     /// The failure of a request that needs a grain's damaged state. The log has named the damage.
     pub fn damaged(&self, grain: &GrainName) -> CallFailure {
-        let detail = match self.has_only_copy(grain) {
-            false => format!(
-                "this host's replica of {grain} is damaged, and no host with a good one has responded: start the hosts \
-                 that `granary status` shows as down. If all replicas are damaged, send `granary restore --grain {grain} \
-                 --at 0s` or `granary rm` to this host"
-            ),
-            true => format!(
-                "the stored state of {grain} is damaged. Bring it back from the archive with `granary restore --grain \
-                 {grain} --at 0s`. From a backup, run `granary restore` into a new directory, start a host there, and move the \
-                 grain with `granary export` and `granary import --overwrite`. `granary rm` discards it. Either \
-                 way, its schedules, tasks and pending messages are lost"
-            ),
-        };
-        CallFailure::before(Code::Internal, detail)
+        self.damage_of(grain).failure(grain)
     }
 
-    /// The failure of a request that needs a grain whose state is a placeholder.
-    pub fn half_discarded(grain: &GrainName) -> CallFailure {
-        let detail = format!(
-            "the stored state of {grain} was damaged, and the command to restore or delete it was interrupted: run it again"
-        );
-        CallFailure::before(Code::Internal, detail)
+    /// What it means if the grain's state is damaged on this host.
+    pub(crate) fn damage_of(&self, grain: &GrainName) -> Damage {
+        match self.has_only_copy(grain) {
+            true => Damage::OnlyCopy,
+            false => Damage::Replica,
+        }
     }
 
     /// The stored state of a grain that comes into memory. Few states are read at a time, since the budget isn't

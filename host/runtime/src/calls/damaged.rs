@@ -12,7 +12,7 @@ use granary_core::message::{Envelope, MemoryWork, Reply, Work};
 
 use super::Calls;
 use super::replica_health::Loss;
-use crate::activation::Parts;
+use crate::activation::Damage;
 
 /// How long a rewrite may wait for the grain's turns, and the pause after the host had no room for it.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -74,7 +74,7 @@ impl Calls {
         let mut reply = self.serve_damaged(envelope.clone()).await;
         for _ in 0..REPEATS {
             match &reply.result {
-                Err(failure) if failure.detail.contains(&Parts::half_discarded(&envelope.grain).detail) => {}
+                Err(failure) if Damage::of(failure, &envelope.grain) == Some(Damage::HalfDiscarded) => {}
                 _ => break,
             }
             reply = match Box::pin(self.resume_discard(&envelope)).await {
@@ -131,7 +131,7 @@ impl Calls {
             let is_unreadable = reply
                 .result
                 .as_ref()
-                .is_err_and(|failure| failure.detail.contains(&parts.damaged(grain).detail));
+                .is_err_and(|failure| Damage::of(failure, grain) == Some(parts.damage_of(grain)));
             if !is_unreadable || !parts.storage.damage().condemn(grain, envelope.work.clone()) {
                 return reply;
             }

@@ -9,9 +9,9 @@ use granary_core::id::{Ballot, GrainName};
 use granary_core::image::Image;
 use granary_core::message::{MemoryWork, Work};
 
-use crate::activation::Parts;
 use crate::activation::jobs::admission::not_admitted;
 use crate::activation::parts::unreadable;
+use crate::activation::{Damage, Parts};
 
 pub(super) struct Discard {
     grain: GrainName,
@@ -34,7 +34,8 @@ impl Discard {
     /// For an activation that has found a placeholder as the state after `head`.
     pub(super) fn resume(parts: &Parts, grain: &GrainName, head: Head) -> Result<Discard, CallFailure> {
         let work = parts.storage.damage().take_resumed(grain);
-        Discard::after(parts, grain, head, &work.ok_or_else(|| Parts::half_discarded(grain))?)
+        let work = work.ok_or_else(|| Damage::HalfDiscarded.failure(grain))?;
+        Discard::after(parts, grain, head, &work)
     }
 
     fn after(parts: &Parts, grain: &GrainName, head: Head, work: &Work) -> Result<Discard, CallFailure> {
