@@ -28,8 +28,7 @@ use std::net::SocketAddr;
 use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use granary_base::audit::{self, Audit};
@@ -41,14 +40,12 @@ use granary_base::threads::Background;
 use granary_cluster::{ClusterMember, Handle, channel_to_task};
 pub use granary_cluster::{ask_to_replace, certified_host};
 use granary_core::id::ModuleHash;
-use granary_core::reply_table::absent::{self, AbsentTables};
-use granary_core::waits::WaitGraph;
 use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, Server, Sockets};
 use granary_protocol::format_level::FormatLevel;
 pub use granary_runtime::activation::machine_memory;
 use granary_runtime::activation::{
-    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, Holdups, MemoryMonitor, Meter,
-    Parts, Records, ResidentLimit, Stalls, WriteStall, effective_budget,
+    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, MemoryMonitor, Meter, Parts,
+    PartsConfig, ResidentLimit, effective_budget,
 };
 use granary_runtime::calls::Calls;
 use granary_runtime::modules::Modules;
@@ -57,8 +54,8 @@ use granary_runtime::type_config::TypeConfigs;
 use granary_services::Services;
 use granary_storage::{DATA_LOSS_MARKER, SledStorage, Storage, StorageError};
 use granary_wasm::snapshot::{Method, Tracking};
-use granary_wasm::{CheckedModule, Engine, Pool};
-use tokio::sync::{Notify, Semaphore};
+use granary_wasm::{CheckedModule, Engine};
+use tokio::sync::Notify;
 
 use self::addresses::Addresses;
 pub use self::error::StartError;
@@ -193,7 +190,7 @@ impl Host {
 
     /// Returns the spans of traced requests, for whoever sends them to a collector.
     pub fn spans(&self) -> Arc<Spans> {
-        self.running.services.parts().spans.clone()
+        self.running.services.spans.clone()
     }
 
     /// Returns a handle that makes the host read its files again.
@@ -436,50 +433,37 @@ async fn open_parts(
     metrics.watch(&STORAGE_FIGURES, move || watched.stats());
     let watched = storage.clone();
     metrics.watch(&DUE_FIGURES, move || watched.clone());
-    let (stalls, holdups) = (Stalls::default(), Holdups::default());
-    let watched = (stalls.clone(), holdups.clone(), storage.clone(), clock);
-    metrics.watch(&BACKLOG_FIGURES, move || watched.clone());
     metrics.watch(&LOG_FIGURES, outlet::dropped);
     let watched = modules.clone();
     metrics.watch(&UPGRADE_FIGURES, move || watched.failed_upgrades());
     let budget = open_budget(config, memory_bytes, &engine, &metrics)?;
     let (restores, query_restores) = parallel_restores(config, memory_bytes);
-    Ok(Arc::new(Parts {
-        storage,
-        pool: Arc::new(Pool::new(&engine, &tracking)),
-        resident_limit: ResidentLimit::new(config.memory.max_resident),
+    let parts = Parts::new(PartsConfig {
+        storage: storage.clone(),
         engine,
         tracking,
         modules,
-        configs: Arc::new(configs),
+        configs,
         outgoing: granary_outgoing::Client::new(&config.outgoing).map_err(StartError::Refused)?,
         release,
         budget,
         backlog,
-        stall: WriteStall::default(),
-        restores: Semaphore::new(restores),
-        query_restores: Semaphore::new(query_restores),
-        // An upgrade is work for a processor; more at a time would only use up each other's limit.
-        upgrades: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)),
-        runtime: tokio::runtime::Handle::current(),
-        waits: Arc::new(Mutex::new(WaitGraph::new())),
-        clock,
-        limits: config.limits,
-        upgrade_timeout: config.upgrade_timeout,
         cluster,
-        call_router: OnceLock::new(),
-        row_finder: OnceLock::new(),
-        draining: AtomicBool::new(false),
-        handed_over: Arc::new(handed_over),
-        records: Arc::new(Records::new()),
-        hub: Default::default(),
-        stalls,
-        holdups,
+        handed_over,
         spans: Spans::new(config.sampling, &metrics),
         metrics,
-        tokens: AtomicU64::new(1),
-        absent: Mutex::new(AbsentTables::new(absent::LIMIT)),
-    }))
+        clock,
+        resident_limit: ResidentLimit::new(config.memory.max_resident),
+        restores,
+        query_restores,
+        // An upgrade is work for a processor; more at a time would only use up each other's limit.
+        upgrades: std::thread::available_parallelism().map_or(1, usize::from),
+        limits: config.limits,
+        upgrade_timeout: config.upgrade_timeout,
+    });
+    let watched = (parts.stalls.clone(), parts.holdups.clone(), storage, clock);
+    parts.metrics.watch(&BACKLOG_FIGURES, move || watched.clone());
+    Ok(parts)
 }
 
 fn open_configs(config: &HostConfig) -> Result<TypeConfigs, StartError> {
@@ -563,7 +547,7 @@ fn in_folder(data: &Path, error: StorageError) -> StartError {
 /// Returns what the host tells about itself.
 fn facts(parts: &Parts, address: SocketAddr) -> HostFacts {
     HostFacts {
-        host: parts.storage.host(),
+        host: parts.store.local().host(),
         address,
         dirty_tracking: match parts.tracking.method() {
             Method::Userfaultfd => "userfaultfd",

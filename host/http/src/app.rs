@@ -49,7 +49,7 @@ pub(crate) async fn answer<B: Body<Data = Bytes> + Unpin>(
     if matches!(parts.uri.path(), "/healthz" | "/readyz") {
         return Ok(None);
     }
-    let (url, mounts) = (url(api, arrival.ends, parts)?, api.services.parts().configs.mounts());
+    let (url, mounts) = (url(api, arrival.ends, parts)?, api.services.configs.mounts());
     let name = url.host_str().unwrap_or_default().trim_end_matches('.');
     if !mounts.has_host(name) {
         api.security.check_name(name, arrival.ends.local.ip())?;

@@ -68,7 +68,7 @@ impl Server {
         parts.services.cluster.set_http_address(parts.config.url(address));
         let admission_control = parts.services.calls.admission_control.clone();
         let call_times = parts.services.calls.call_times.clone();
-        let spans = parts.services.parts().spans.clone();
+        let spans = parts.services.spans.clone();
         let mut config = parts.config;
         bound_connections(&mut config);
         let metrics = Metrics::new(parts.metrics).map_err(ServeError::Metrics)?;

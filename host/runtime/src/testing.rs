@@ -1,24 +1,20 @@
 //! A standalone runtime with its storage in memory, for the tests of the crates above this one.
 #![allow(clippy::unwrap_used, reason = "only tests call this")]
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use granary_base::clock::Clock;
 use granary_base::spans::Spans;
 use granary_base::telemetry::Metrics;
 use granary_core::admission::Settings;
-use granary_core::reply_table::absent::{self, AbsentTables};
-use granary_core::waits::WaitGraph;
 use granary_grain::activation::Limits;
 use granary_storage::{MemoryStorage, Storage};
 use granary_wasm::snapshot::{SnapshotConfig, Tracking};
-use granary_wasm::{Engine, Pool, WasmConfig};
-use tokio::sync::Semaphore;
+use granary_wasm::{Engine, WasmConfig};
 
 use crate::activation::{
-    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, Meter, Parts, Records, WriteStall,
+    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, Meter, Parts, PartsConfig,
 };
 use crate::calls::Calls;
 use crate::modules::Modules;
@@ -50,40 +46,27 @@ pub async fn in_memory(clock: Clock) -> (Arc<Calls>, Arc<MemoryStorage>) {
         large: 1 << 30,
     };
     let meter = Meter::new(engine.slab().file()).unwrap();
-    let catalog = Catalog::new(Arc::new(Parts {
+    let catalog = Catalog::new(Parts::new(PartsConfig {
         storage: storage.clone(),
-        budget: Budget::new(limits, meter, metrics.clone()),
-        backlog,
-        stall: WriteStall::default(),
-        restores: Semaphore::new(4),
-        query_restores: Semaphore::new(4),
-        upgrades: Semaphore::new(2),
-        runtime: tokio::runtime::Handle::current(),
-        pool: Arc::new(Pool::new(&engine, &tracking)),
-        resident_limit: Default::default(),
         engine,
         tracking,
         modules,
-        configs: Arc::default(),
+        configs: Default::default(),
         outgoing: granary_outgoing::Client::new(&Default::default()).unwrap(),
         release: release.clone(),
+        budget: Budget::new(limits, meter, metrics.clone()),
+        backlog,
         cluster: Arc::default(),
-        call_router: OnceLock::new(),
-        row_finder: OnceLock::new(),
-        draining: AtomicBool::new(false),
-        handed_over: Arc::default(),
-        records: Arc::new(Records::new()),
-        hub: Default::default(),
-        stalls: Default::default(),
-        holdups: Default::default(),
+        handed_over: Default::default(),
         spans: Spans::new(None, &metrics),
-        waits: Arc::new(Mutex::new(WaitGraph::new())),
+        metrics,
         clock,
+        resident_limit: Default::default(),
+        restores: 4,
+        query_restores: 4,
+        upgrades: 2,
         limits: Limits::default(),
         upgrade_timeout: wasm.turn_cpu,
-        metrics,
-        tokens: AtomicU64::new(1),
-        absent: Mutex::new(AbsentTables::new(absent::LIMIT)),
     }));
     tokio::spawn(release.run());
     catalog.parts.engine.set_gate(Arc::new(GrowthGate::new(&catalog)));

@@ -27,6 +27,9 @@ use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{HostId, ModuleHash};
 use granary_protocol::archive::{Floors, Progress};
+use granary_runtime::activation::{Budget, GrainStore};
+use granary_runtime::modules::Modules;
+use granary_runtime::type_config::TypeConfigs;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -90,6 +93,11 @@ pub struct BackupCursor {
 #[derive(Debug)]
 pub struct BackupService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    modules: Modules,
+    configs: Arc<TypeConfigs>,
+    budget: Arc<Budget>,
+    runtime: tokio::runtime::Handle,
     config: Option<ArchiveConfig>,
     status: Mutex<Option<(ArchiveStatus, Instant)>>,
     requests: AtomicU64,
@@ -105,9 +113,22 @@ pub struct BackupService {
 
 impl BackupService {
     /// `config` is the archive that [`BackupService::start_archiver`] writes.
-    pub(crate) fn new(host: &Arc<LocalHost>, config: Option<ArchiveConfig>) -> Arc<BackupService> {
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        store: &GrainStore,
+        modules: &Modules,
+        configs: &Arc<TypeConfigs>,
+        budget: &Arc<Budget>,
+        runtime: &tokio::runtime::Handle,
+        config: Option<ArchiveConfig>,
+    ) -> Arc<BackupService> {
         Arc::new(BackupService {
             host: host.clone(),
+            store: store.clone(),
+            modules: modules.clone(),
+            configs: configs.clone(),
+            budget: budget.clone(),
+            runtime: runtime.clone(),
             status: Mutex::new(config.as_ref().map(|_| (ArchiveStatus::default(), Instant::now()))),
             config,
             requests: AtomicU64::new(0),
@@ -191,20 +212,20 @@ impl BackupService {
     /// with the batch that ends a base. A request that failed may be repeated.
     #[boxed]
     pub async fn backup(self: &Arc<Self>, cursor: BackupCursor) -> Result<(Vec<u8>, BackupCursor), CallFailure> {
-        if let Some(store) = self.host.parts.shared_store() {
+        if let Some(store) = self.store.shared_store() {
             let collected = Box::pin(self.back_up_snapshot(&**store, cursor)).await;
             return collected.map_err(|why| CallFailure::before(Code::NoQuorum, why));
         }
-        let parts = &self.host.parts;
         // Without replicas, no retry could read the grain.
-        if let Some(grain) = parts
-            .storage
+        if let Some(grain) = self
+            .store
+            .local()
             .damage()
             .grains(1)
             .first()
-            .filter(|_| !parts.has_replicas())
+            .filter(|_| !self.store.has_replicas())
         {
-            return Err(parts.damaged(grain));
+            return Err(self.store.damaged(grain));
         }
         let (this, mut last) = (self.clone(), self.backup.clone().lock_owned().await);
         let collect = move || async move {
@@ -246,7 +267,7 @@ impl BackupService {
 
     fn tape_limit(&self) -> u64 {
         let configured = self.config.as_ref().and_then(|config| config.buffer_bytes);
-        configured.unwrap_or_else(|| BUFFER_BYTES.min(self.host.parts.budget.view().limit / 8))
+        configured.unwrap_or_else(|| BUFFER_BYTES.min(self.budget.view().limit / 8))
     }
 }
 

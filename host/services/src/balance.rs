@@ -7,6 +7,7 @@ mod drain;
 mod migrate;
 mod migrations;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use granary_base::boxed;
 use granary_cluster::{Handle, Handler, Router, RpcResult, rpc};
 use granary_core::id::{GrainId, HostId};
 use granary_protocol::balance::{Amount, Balancer, GrainWork, Input, Offer, Output, Reason, Resource, Settings};
+use granary_runtime::modules::Modules;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -44,6 +46,8 @@ const GRAINS_PER_YIELD: usize = 16 << 10;
 pub struct BalanceService {
     drain: drain::Drain,
     host: Arc<LocalHost>,
+    modules: Modules,
+    draining: Arc<AtomicBool>,
     balancer: Mutex<Balancer>,
     /// What was agreed on with hosts that have offered grains: to be done at the next tick.
     agreed: Mutex<Vec<Output>>,
@@ -68,11 +72,13 @@ pub(crate) struct OfferGrains {
 rpc!(OfferGrains => Vec<GrainId>, Services(12, 13), since V4);
 
 impl BalanceService {
-    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<BalanceService> {
+    pub(crate) fn new(host: &Arc<LocalHost>, modules: &Modules, draining: &Arc<AtomicBool>) -> Arc<BalanceService> {
         let seed = u128::from_le_bytes(host.id.0) as u64;
         Arc::new(BalanceService {
             drain: drain::Drain::default(),
             host: host.clone(),
+            modules: modules.clone(),
+            draining: draining.clone(),
             balancer: Mutex::new(Balancer::new(host.id, Settings::default(), seed)),
             agreed: Mutex::default(),
             recent: RecentMigrations::default(),
@@ -201,7 +207,7 @@ impl BalanceService {
                 continue;
             };
             tracing::debug!(grain = %driver.name(), %to, why = why.as_str(), "migrating a grain to balance load");
-            let balanced = &self.host.parts.metrics.balanced;
+            let balanced = &self.host.metrics.balanced;
             match why {
                 Reason::Load(Resource::Cpu) => balanced.cpu.inc(),
                 Reason::Load(Resource::Memory) => balanced.memory.inc(),

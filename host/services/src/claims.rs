@@ -8,9 +8,10 @@ use std::time::Duration;
 use granary_cluster::{Handle, Handler, Router, RpcResult, rpc};
 use granary_core::id::HostId;
 use granary_core::system::Claim;
-use granary_runtime::activation::Parts;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+
+use crate::local_host::LocalHost;
 
 const POLL: Duration = Duration::from_secs(1);
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);
@@ -63,9 +64,9 @@ impl Claims {
     }
 
     /// Waits until the holder of `claim` has finished, restarted or gone down.
-    pub(crate) async fn until_released(&self, parts: &Parts, claim: Claim) {
+    pub(crate) async fn until_released(&self, host: &LocalHost, claim: Claim) {
         // No caller waits for a claim that this host still holds, so one in its own name has ended.
-        let Some(cluster) = parts.cluster().filter(|_| claim.host != parts.storage.host()) else {
+        let Some(cluster) = host.cluster().filter(|_| claim.host != host.id) else {
             return;
         };
         let mut down_polls = 0;

@@ -13,12 +13,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use granary_base::boxed;
-use granary_cluster::Router;
 pub use granary_cluster::{ClusterView, HostView};
+use granary_cluster::{Handle, Router};
 use granary_core::api::{CallFailure, Code};
+use granary_protocol::format_level::FormatLevel;
+use granary_runtime::activation::{Budget, GrainStore};
+use granary_runtime::modules::Modules;
+use granary_runtime::type_config::TypeConfigs;
 
+pub use self::health::HealthReporter;
 pub(crate) use self::health::ReportHealth;
-pub use self::health::report_health;
 pub(crate) use self::http_addresses::GetHttpAddress;
 pub use self::http_addresses::HttpAddress;
 pub(crate) use self::removal::EvictHosts;
@@ -31,6 +35,10 @@ use crate::local_host::LocalHost;
 #[derive(Debug)]
 pub struct ClusterService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    modules: Modules,
+    configs: Arc<TypeConfigs>,
+    budget: Arc<Budget>,
     backup: Arc<BackupService>,
     http_address: OnceLock<HttpAddress>,
     /// Whether the identity whose directory this host has set aside still holds slots.
@@ -39,14 +47,35 @@ pub struct ClusterService {
 }
 
 impl ClusterService {
-    pub(crate) fn new(host: &Arc<LocalHost>, backup: &Arc<BackupService>) -> Arc<ClusterService> {
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        store: &GrainStore,
+        modules: &Modules,
+        configs: &Arc<TypeConfigs>,
+        budget: &Arc<Budget>,
+        backup: &Arc<BackupService>,
+    ) -> Arc<ClusterService> {
         Arc::new(ClusterService {
             host: host.clone(),
+            store: store.clone(),
+            modules: modules.clone(),
+            configs: configs.clone(),
+            budget: budget.clone(),
             backup: backup.clone(),
             http_address: OnceLock::new(),
             is_succeeding: AtomicBool::new(false),
             stalls: Stalls::default(),
         })
+    }
+
+    /// The cluster, once this host is in one.
+    pub fn joined(&self) -> Option<&Handle> {
+        self.host.cluster()
+    }
+
+    /// The format level that new commits may use.
+    pub fn format_level(&self) -> FormatLevel {
+        self.host.format_level()
     }
 
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
@@ -82,6 +111,6 @@ impl ClusterService {
     /// Fails with `why` if the cluster's state is in a shared store.
     fn require_embedded(&self, why: &str) -> Result<(), CallFailure> {
         let refusal = |_| Err(CallFailure::before(Code::BadArguments, why));
-        self.host.parts.shared_store().map_or(Ok(()), refusal)
+        self.store.shared_store().map_or(Ok(()), refusal)
     }
 }

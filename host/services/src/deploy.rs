@@ -18,7 +18,9 @@ use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainName, GrainType, ModuleHash, RequestId, Revision};
 use granary_core::message::Work;
-use granary_runtime::modules::{Deploy, Deployment, RevisionSummary};
+use granary_runtime::activation::{Copies, GrainStore};
+use granary_runtime::modules::{Deploy, Deployment, Modules, RevisionSummary};
+use granary_runtime::type_config::TypeConfigs;
 use granary_schema::description::Contract;
 use tokio::task::JoinSet;
 
@@ -57,6 +59,10 @@ enum Scope {
 #[derive(Debug)]
 pub struct DeployService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    modules: Modules,
+    configs: Arc<TypeConfigs>,
+    copies: Copies,
     inspect: Arc<InspectService>,
     upgrade: Arc<UpgradeService>,
 }
@@ -64,11 +70,19 @@ pub struct DeployService {
 impl DeployService {
     pub(crate) fn new(
         host: &Arc<LocalHost>,
+        store: &GrainStore,
+        modules: &Modules,
+        configs: &Arc<TypeConfigs>,
+        copies: &Copies,
         inspect: &Arc<InspectService>,
         upgrade: &Arc<UpgradeService>,
     ) -> Arc<DeployService> {
         Arc::new(DeployService {
             host: host.clone(),
+            store: store.clone(),
+            modules: modules.clone(),
+            configs: configs.clone(),
+            copies: copies.clone(),
             inspect: inspect.clone(),
             upgrade: upgrade.clone(),
         })
@@ -87,44 +101,44 @@ impl DeployService {
         allow_breaking: bool,
     ) -> Result<(Deployed, bool), CallFailure> {
         self.finish_deletion(&kind).await?;
-        let (deployment, is_new) = self.host.parts.modules.deploy(kind, module, allow_breaking).await?;
+        let (deployment, is_new) = self.modules.deploy(kind, module, allow_breaking).await?;
         Ok((deployment.into(), is_new))
     }
 
     /// The history of deploys, newest first.
     #[boxed]
     pub async fn deploys(&self) -> Result<Vec<Deploy>, CallFailure> {
-        self.host.parts.modules.deploys().await
+        self.modules.deploys().await
     }
 
     /// A type's current revision.
     #[boxed]
     pub async fn find(&self, kind: &GrainType) -> Result<Deployed, CallFailure> {
-        Ok(self.host.parts.modules.find(kind).await?.deployed()?.into())
+        Ok(self.modules.find(kind).await?.deployed()?.into())
     }
 
     /// Whether this host knows the type as deleted.
     pub fn is_deleted(&self, kind: &GrainType) -> bool {
-        let current = self.host.parts.modules.current(kind);
+        let current = self.modules.current(kind);
         current.is_some_and(|current| current.is_tombstone())
     }
 
     /// The current revisions of all types.
     pub fn all(&self) -> Vec<Deployed> {
-        let all = self.host.parts.modules.all().into_iter();
+        let all = self.modules.all().into_iter();
         all.filter(|current| !current.is_tombstone()).map(Into::into).collect()
     }
 
     /// All revisions of a type, oldest first.
     pub fn history(&self, kind: &GrainType) -> Vec<RevisionSummary> {
-        self.host.parts.modules.history(kind)
+        self.modules.history(kind)
     }
 
     /// Marks a type as deleted and deletes its grains for a few seconds. Returns whether all are gone; the rest are
     /// deleted in the background. Repeatable.
     #[boxed]
     pub async fn delete_type(self: &Arc<Self>, kind: &GrainType) -> Result<bool, CallFailure> {
-        let tombstone = self.host.parts.modules.mark_deleted(kind).await?;
+        let tombstone = self.modules.mark_deleted(kind).await?;
         let swept = self.sweep(kind, tombstone, Scope::Cluster).await;
         if swept == Ok(true) {
             self.forget_revisions(kind, tombstone).await;
@@ -137,7 +151,7 @@ impl DeployService {
 
     /// Finishes a type's deletion before its name is deployed again, so that listings and queries start empty too.
     async fn finish_deletion(self: &Arc<Self>, kind: &GrainType) -> Result<(), CallFailure> {
-        let current = self.host.parts.modules.current(kind);
+        let current = self.modules.current(kind);
         let Some(tombstone) = current.filter(|current| current.is_tombstone()) else {
             return Ok(());
         };
@@ -154,7 +168,7 @@ impl DeployService {
         let mut swept = BTreeSet::new();
         loop {
             tokio::time::sleep(INTERVAL).await;
-            for current in self.host.parts.modules.all() {
+            for current in self.modules.all() {
                 let deletion = (current.kind.clone(), current.revision);
                 while current.is_tombstone() && !swept.contains(&deletion) {
                     match self.sweep(&current.kind, current.revision, Scope::ThisHost).await {
@@ -182,8 +196,7 @@ impl DeployService {
     async fn forget_revisions(&self, kind: &GrainType, tombstone: Revision) {
         let name = kind.clone();
         let forgotten = self
-            .host
-            .parts
+            .store
             .read(move |storage| storage.forget_revisions(&name, tombstone));
         if let Err(error) = forgotten.await {
             tracing::warn!(%kind, %error, "cannot remove the modules of a deleted type");
@@ -196,8 +209,6 @@ impl DeployService {
         while began.elapsed() < REQUEST_BUDGET {
             // After a later deploy the listing has new grains, and that deploy has swept the old ones.
             if self
-                .host
-                .parts
                 .modules
                 .current(kind)
                 .is_some_and(|current| current.revision > tombstone)

@@ -15,11 +15,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_base::clock::wall_millis;
+use granary_base::spans::Spans;
 use granary_core::api::CallFailure;
 use granary_core::backoff::Backoff;
 use granary_core::id::GrainName;
 use granary_core::system::{Agenda, Claim, ClaimFetch, Claimed, CompleteFetch, FetchId, PendingFetch, SystemWork};
-use granary_outgoing::{NotAdmitted, Origin, Owner, PendingRequest};
+use granary_outgoing::{Client, NotAdmitted, Origin, Owner, PendingRequest};
+use granary_runtime::activation::{GrainStore, Hub};
+use granary_runtime::type_config::TypeConfigs;
 use tokio::sync::Notify;
 
 use self::sender::{Callback, Sender};
@@ -38,6 +41,11 @@ const STREAM_CHECK: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct FetchService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    configs: Arc<TypeConfigs>,
+    outgoing: Arc<Client>,
+    hub: Arc<Hub>,
+    spans: Arc<Spans>,
     claims: Arc<Claims>,
     waiting: WaitingResponses,
 }
@@ -54,9 +62,22 @@ struct Task {
 }
 
 impl FetchService {
-    pub(crate) fn new(host: &Arc<LocalHost>, claims: &Arc<Claims>) -> Arc<FetchService> {
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        store: &GrainStore,
+        configs: &Arc<TypeConfigs>,
+        outgoing: &Arc<Client>,
+        hub: &Arc<Hub>,
+        spans: &Arc<Spans>,
+        claims: &Arc<Claims>,
+    ) -> Arc<FetchService> {
         Arc::new(FetchService {
             host: host.clone(),
+            store: store.clone(),
+            configs: configs.clone(),
+            outgoing: outgoing.clone(),
+            hub: hub.clone(),
+            spans: spans.clone(),
             claims: claims.clone(),
             waiting: WaitingResponses::default(),
         })
@@ -64,7 +85,7 @@ impl FetchService {
 
     /// Takes charge of the requests that a wake-up has listed. Those that find no room stay in their grain until later.
     pub(crate) fn start(self: &Arc<Self>, grain: &GrainName, fetches: Vec<PendingFetch>) {
-        let (parts, grain_id, mut is_full) = (&self.host.parts, grain.id(), false);
+        let (grain_id, mut is_full) = (grain.id(), false);
         for PendingFetch { id, origin, claim } in fetches {
             let origin = Origin::parse(&origin);
             let origin = origin.inspect_err(|why| tracing::error!(%grain, why, "a stored request is invalid"));
@@ -73,7 +94,7 @@ impl FetchService {
                 origin,
                 grain: grain_id,
             };
-            match parts.outgoing.pending().admit(&owner, id) {
+            match self.outgoing.pending().admit(&owner, id) {
                 Ok(entry) => {
                     let task = Task {
                         service: self.clone(),
@@ -91,7 +112,7 @@ impl FetchService {
         }
         if is_full {
             let later = Agenda::at(wall_millis() + LONGEST_RETRY.as_millis() as u64);
-            parts.storage.due().hint(grain, later);
+            self.store.local().due().hint(grain, later);
         }
     }
 }
@@ -99,7 +120,7 @@ impl FetchService {
 impl Task {
     /// Ends when the request is gone or the host stops. `holder` is the request's latest claim.
     async fn run(self, holder: Option<Claim>) {
-        let pending = &self.service.host.parts.metrics.outgoing_pending;
+        let pending = &self.service.host.metrics.outgoing_pending;
         pending.inc();
         let mut sender = Sender::new(&self);
         let callback = tokio::select! {

@@ -16,7 +16,8 @@ use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{GrainName, ModuleHash, Seq};
-use granary_runtime::activation::{GrainImage, StateFormat};
+use granary_runtime::activation::{Copies, GrainImage, GrainStore, StateFormat};
+use granary_runtime::modules::Modules;
 
 pub use self::changes::Changes;
 #[doc(hidden)]
@@ -50,6 +51,9 @@ type Shown = Result<Option<Vec<u8>>, String>;
 #[derive(Debug)]
 pub struct HistoryService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    modules: Modules,
+    copies: Copies,
     backup: Arc<BackupService>,
     deploy: Arc<DeployService>,
     inspect: Arc<InspectService>,
@@ -58,12 +62,18 @@ pub struct HistoryService {
 impl HistoryService {
     pub(crate) fn new(
         host: &Arc<LocalHost>,
+        store: &GrainStore,
+        modules: &Modules,
+        copies: &Copies,
         backup: &Arc<BackupService>,
         deploy: &Arc<DeployService>,
         inspect: &Arc<InspectService>,
     ) -> Arc<HistoryService> {
         Arc::new(HistoryService {
             host: host.clone(),
+            store: store.clone(),
+            modules: modules.clone(),
+            copies: copies.clone(),
             backup: backup.clone(),
             deploy: deploy.clone(),
             inspect: inspect.clone(),
@@ -196,12 +206,12 @@ impl HistoryService {
             .backup
             .archive_status()
             .is_some_and(|status| status.error.is_some());
-        is_stopped && self.host.parts.storage.damage().has(grain)
+        is_stopped && self.store.local().damage().has(grain)
     }
 
     /// The memory of a grain that exists, with its module.
     async fn image_of(&self, rebuilt: Rebuilt) -> Result<GrainImage, CallFailure> {
-        let (modules, head) = (&self.host.parts.modules, &rebuilt.stored.head);
+        let (modules, head) = (&self.modules, &rebuilt.stored.head);
         let (revisions, bytes) = (modules.revisions(&rebuilt.grain.kind)?, self.module_bytes(head.module));
         let deployment = modules
             .of_image(&revisions, (head.revision, head.module), bytes)
@@ -214,7 +224,7 @@ impl HistoryService {
     }
 
     async fn archive_reader(&self) -> Result<Archive, CallFailure> {
-        let detail = match self.host.parts.shared_store() {
+        let detail = match self.store.shared_store() {
             Some(_) => "a cluster with --storage keeps no history: use the database's point-in-time recovery",
             None => {
                 "this host keeps no history: start every host with `--archive DIR` or `--archive s3://BUCKET/PREFIX`, \
@@ -231,7 +241,7 @@ impl HistoryService {
 
     /// A module's bytes. Hosts forget old revisions sooner than the archive may.
     async fn module_bytes(&self, module: ModuleHash) -> Result<Vec<u8>, CallFailure> {
-        match self.host.parts.modules.bytes(&module).await {
+        match self.modules.bytes(&module).await {
             Some(bytes) => Ok(bytes),
             None => self.archive_reader().await?.module(&module).await.map_err(failure),
         }

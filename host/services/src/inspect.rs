@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code};
+use granary_runtime::activation::{Budget, Copies, GrainStore, Records};
+use granary_runtime::modules::Modules;
 
 pub use self::activity::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
 pub use self::list::KeyPage;
@@ -24,11 +26,30 @@ use crate::local_host::LocalHost;
 #[derive(Debug)]
 pub struct InspectService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    modules: Modules,
+    copies: Copies,
+    budget: Arc<Budget>,
+    records: Arc<Records>,
 }
 
 impl InspectService {
-    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<InspectService> {
-        Arc::new(InspectService { host: host.clone() })
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        store: &GrainStore,
+        modules: &Modules,
+        copies: &Copies,
+        budget: &Arc<Budget>,
+        records: &Arc<Records>,
+    ) -> Arc<InspectService> {
+        Arc::new(InspectService {
+            host: host.clone(),
+            store: store.clone(),
+            modules: modules.clone(),
+            copies: copies.clone(),
+            budget: budget.clone(),
+            records: records.clone(),
+        })
     }
 
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {

@@ -1,7 +1,8 @@
 //! The host's features besides calls. Each is a service: a struct with its own state, RPCs and background tasks.
 //!
 //! A feature's directory declares its RPCs with `granary_cluster::rpc!`, next to their handlers, and its service lists
-//! them in `register`. All services reach the runtime and the cluster through one `LocalHost`.
+//! them in `register`. All services make calls and reach the cluster through one `LocalHost`. [`Services::new`]
+//! gives each the other parts of the runtime that it uses.
 //!
 //! **Not here:** calls and deployed revisions (`granary_runtime`), HTTP (`granary_http`), starting the tasks
 //! (`granary_host`), protocol rules (`granary_core`, `granary_protocol`).
@@ -31,11 +32,14 @@ mod wire_tests;
 
 use std::sync::Arc;
 
+use granary_base::spans::Spans;
 use granary_base::threads::Background;
 use granary_cluster::{ClusterMember, Router};
-use granary_runtime::activation::Parts;
+use granary_runtime::activation::{Copies, GrainStore};
 use granary_runtime::calls::{Calls, GetReplicaHealth};
+use granary_runtime::modules::Modules;
 use granary_runtime::restart::Restarter;
+use granary_runtime::type_config::TypeConfigs;
 
 use self::backup::{ArchiveConfig, BackupService};
 use self::balance::BalanceService;
@@ -60,7 +64,13 @@ use self::vacancies::VacancyService;
 
 /// All services of a host. It only wires them together, and has no behaviour of its own.
 pub struct Services {
+    // The parts of the runtime that routes use directly.
     pub calls: Arc<Calls>,
+    pub configs: Arc<TypeConfigs>,
+    pub modules: Modules,
+    pub spans: Arc<Spans>,
+    pub store: GrainStore,
+
     pub backup: Arc<BackupService>,
     pub balance: Arc<BalanceService>,
     pub clocks: Arc<ClockService>,
@@ -92,27 +102,49 @@ impl Services {
         archive: Option<ArchiveConfig>,
         background: Background,
     ) -> Arc<Services> {
-        let host = &LocalHost::new(calls.clone(), member, background);
-        let claims = Arc::<Claims>::default();
-        let streams = Streams::new(calls.clone(), claims.clone());
+        let (catalog, parts) = (&calls.catalog, &calls.catalog.parts);
+        let host = &Arc::new(LocalHost {
+            id: parts.store.local().host(),
+            calls: calls.clone(),
+            catalog: catalog.clone(),
+            clock: parts.clock,
+            metrics: parts.metrics.clone(),
+            cluster: parts.cluster.clone(),
+            parts: parts.clone(),
+            member,
+            background,
+        });
+        let (store, modules, configs) = (&parts.store, &parts.modules, &parts.configs);
+        let (budget, hub, runtime) = (&parts.budget, &parts.hub, &parts.runtime);
+        let (copies, claims) = (&Copies::new(catalog.clone()), Arc::<Claims>::default());
+        let compile_timeout = parts.engine.config().compiler.deadline;
 
-        let (backup, upgrade) = (BackupService::new(host, archive), UpgradeService::new(host));
-        let (inspect, cluster) = (InspectService::new(host), ClusterService::new(host, &backup));
-        let deploy = DeployService::new(host, &inspect, &upgrade);
-        let scheduler = Scheduler::new(host, FetchService::new(host, &claims), &streams);
-        let rows = RowService::new(host);
+        let streams = Streams::new(host, modules, hub, budget, runtime, claims.clone());
+        let backup = BackupService::new(host, store, modules, configs, budget, runtime, archive);
+        let upgrade = UpgradeService::new(host, store, modules, copies, compile_timeout);
+        let inspect = InspectService::new(host, store, modules, copies, budget, &parts.records);
+        let cluster = ClusterService::new(host, store, modules, configs, budget, &backup);
+        let deploy = DeployService::new(host, store, modules, configs, copies, &inspect, &upgrade);
+        let fetch = FetchService::new(host, store, configs, &parts.outgoing, hub, &parts.spans, &claims);
+        let scheduler = Scheduler::new(host, store, configs, &parts.stalls, &parts.holdups, fetch, &streams);
+        let rows = RowService::new(host, store, modules);
+        parts.set_row_finder(Arc::<RowService>::downgrade(&rows));
         Arc::new(Services {
             lists: Lists::new(&streams, &rows),
-            balance: BalanceService::new(host),
-            history: HistoryService::new(host, &backup, &deploy, &inspect),
-            query: QueryService::new(host, &inspect, &rows),
-            restart: RestartService::new(host, &cluster, restarter, is_fallback),
-            tasks: TaskService::new(host, &inspect, &scheduler, &streams),
+            balance: BalanceService::new(host, modules, &parts.draining),
+            history: HistoryService::new(host, store, modules, copies, &backup, &deploy, &inspect),
+            query: QueryService::new(host, store, modules, copies, &inspect, &rows),
+            restart: RestartService::new(host, hub, &cluster, restarter, is_fallback),
+            tasks: TaskService::new(host, modules, &inspect, &scheduler, &streams),
             scheduler,
             clocks: ClockService::new(host),
-            scrub: ScrubService::new(host),
+            scrub: ScrubService::new(host, store, configs),
             tickets: Tickets::new(host),
-            vacancies: VacancyService::new(host),
+            vacancies: VacancyService::new(host, store, modules, &parts.absent),
+            configs: configs.clone(),
+            modules: modules.clone(),
+            spans: parts.spans.clone(),
+            store: store.clone(),
             calls,
             backup,
             cluster,
@@ -142,9 +174,5 @@ impl Services {
         self.streams.register(router);
         self.tickets.register(router);
         self.upgrade.register(router);
-    }
-
-    pub fn parts(&self) -> &Arc<Parts> {
-        &self.calls.catalog.parts
     }
 }

@@ -1,15 +1,20 @@
-//! What every service needs: this host's runtime, and the usual ways to send a request to other hosts.
+//! What services share: this host's identity, clock, metrics and calls, and the usual ways to reach other hosts.
+//!
+//! **Not here:** storage, modules and other parts, which a service gets in its constructor if it uses them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use granary_base::clock::Clock;
+use granary_base::telemetry::Metrics;
 use granary_base::threads::Background;
 use granary_cluster::{ClusterMember, Handle, Handler, Route, Rpc, RpcError, RpcResult};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId};
 use granary_core::time::Time;
+use granary_protocol::format_level::FormatLevel;
 use granary_protocol::routing::{ForwardState, HOPS_MOST};
 use granary_runtime::activation::{Catalog, Parts, unavailable};
 use granary_runtime::calls::Calls;
@@ -25,6 +30,11 @@ pub(crate) struct LocalHost {
     pub(crate) id: HostId,
     pub(crate) calls: Arc<Calls>,
     pub(crate) catalog: Arc<Catalog>,
+    pub(crate) clock: Clock,
+    pub(crate) metrics: Arc<Metrics>,
+    /// Set once this host is in a cluster.
+    pub(crate) cluster: Arc<OnceLock<Handle>>,
+    /// Only for `rows/lookup.rs`. A service gets the parts that it uses in its constructor.
     pub(crate) parts: Arc<Parts>,
     /// `None` if no other host may join.
     pub(crate) member: Option<Arc<ClusterMember>>,
@@ -33,24 +43,23 @@ pub(crate) struct LocalHost {
 }
 
 impl LocalHost {
-    pub(crate) fn new(calls: Arc<Calls>, member: Option<Arc<ClusterMember>>, background: Background) -> Arc<LocalHost> {
-        Arc::new(LocalHost {
-            id: calls.catalog.parts.storage.host(),
-            catalog: calls.catalog.clone(),
-            parts: calls.catalog.parts.clone(),
-            calls,
-            member,
-            background,
-        })
-    }
-
     pub(crate) fn now(&self) -> Time {
-        self.parts.clock.time()
+        self.clock.time()
     }
 
     /// The cluster, once this host is in one.
     pub(crate) fn cluster(&self) -> Option<&Handle> {
-        self.parts.cluster()
+        self.cluster.get()
+    }
+
+    /// The format level that new commits may use.
+    pub(crate) fn format_level(&self) -> FormatLevel {
+        self.cluster().map_or(FormatLevel::NEWEST, Handle::format_level)
+    }
+
+    /// Fails while no grain can be served here; see [`Handle::check_available`].
+    pub(crate) fn check_available(&self) -> Result<(), CallFailure> {
+        self.cluster().map_or(Ok(()), Handle::check_available)
     }
 
     pub(crate) fn member(&self) -> Result<&Arc<ClusterMember>, CallFailure> {

@@ -35,7 +35,8 @@ use granary_core::time::Time;
 use granary_grain::deployed::Target;
 use granary_protocol::query::plan::Way;
 use granary_protocol::query::{self, BATCH_TIME, BatchId, Called, Completeness, Cut, Input, Output, Pace, Question};
-use granary_runtime::modules::Deployment;
+use granary_runtime::activation::{Copies, GrainStore};
+use granary_runtime::modules::{Deployment, Modules};
 use tokio::task::JoinSet;
 
 pub(crate) use self::batch::{Batch, ReadPlanned};
@@ -137,6 +138,9 @@ enum Response {
 #[derive(Debug)]
 pub struct QueryService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    modules: Modules,
+    copies: Copies,
     inspect: Arc<InspectService>,
     rows: Arc<RowService>,
     /// For all queries' reads on this host.
@@ -146,11 +150,17 @@ pub struct QueryService {
 impl QueryService {
     pub(crate) fn new(
         host: &Arc<LocalHost>,
+        store: &GrainStore,
+        modules: &Modules,
+        copies: &Copies,
         inspect: &Arc<InspectService>,
         rows: &Arc<RowService>,
     ) -> Arc<QueryService> {
         Arc::new(QueryService {
             host: host.clone(),
+            store: store.clone(),
+            modules: modules.clone(),
+            copies: copies.clone(),
             inspect: inspect.clone(),
             rows: rows.clone(),
             pace: Mutex::default(),
@@ -167,7 +177,7 @@ impl QueryService {
     /// Begins a query. The first part is asked for by [`Query::next`].
     #[boxed]
     pub async fn query(self: &Arc<Self>, order: QueryOrder) -> Result<Query, CallFailure> {
-        let revisions = self.host.parts.modules.find(&order.kind).await?;
+        let revisions = self.modules.find(&order.kind).await?;
         let target = revisions.method(&order.method)?;
         if !target.read {
             let detail = format!(
@@ -178,7 +188,7 @@ impl QueryService {
         }
         order.reduction.check()?;
         // Otherwise the result would report hosts as missing that are not.
-        self.host.parts.check_available()?;
+        self.host.check_available()?;
         combine::check(&revisions, &order.reduction.fold)?;
         let question = Question {
             kind: order.kind.clone(),

@@ -13,7 +13,7 @@ use granary_cluster::{CallError, Handler, Router, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::HostId;
 use granary_protocol::release::ReleaseNumber;
-use granary_runtime::activation::Driver;
+use granary_runtime::activation::{Driver, Hub};
 use granary_runtime::restart::{Checked, Restarter};
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,7 @@ const POLL: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub struct RestartService {
     host: Arc<LocalHost>,
+    hub: Arc<Hub>,
     cluster: Arc<ClusterService>,
     restarter: Restarter,
     started: Instant,
@@ -63,12 +64,14 @@ rpc!(GetBinaryStatus => BinaryStatus, Services(11, 12), since V4);
 impl RestartService {
     pub(crate) fn new(
         host: &Arc<LocalHost>,
+        hub: &Arc<Hub>,
         cluster: &Arc<ClusterService>,
         restarter: Restarter,
         is_back: bool,
     ) -> Arc<RestartService> {
         Arc::new(RestartService {
             host: host.clone(),
+            hub: hub.clone(),
             cluster: cluster.clone(),
             restarter,
             started: Instant::now(),
@@ -131,7 +134,7 @@ impl RestartService {
 
     async fn begin_restart(&self, binary: Option<PathBuf>) -> Result<Checked, String> {
         // The host could neither hand its grains over nor start again.
-        if self.host.parts.check_available().is_err() {
+        if self.host.check_available().is_err() {
             return Err("the database is unavailable: wait for it, or stop the host and start it again".to_owned());
         }
         if (self.host.cluster()).is_some_and(|cluster| cluster.stalled().contains_key(&self.host.id)) {
@@ -151,11 +154,11 @@ impl RestartService {
     /// peers' RPCs, except the polls of their streams. The future completes when that work has ended.
     pub fn running_work(&self) -> impl Future<Output = ()> + Send + use<> {
         let (mut grains, mut member) = (self.running_grains(), self.host.member.clone());
-        let parts = self.host.parts.clone();
+        let hub = self.hub.clone();
         async move {
             loop {
                 grains.retain(|driver| driver.is_running());
-                member = member.filter(|member| member.requests_in_flight() > parts.hub.peer_requests());
+                member = member.filter(|member| member.requests_in_flight() > hub.peer_requests());
                 if grains.is_empty() && member.is_none() {
                     return;
                 }

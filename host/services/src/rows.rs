@@ -33,7 +33,8 @@ use granary_core::system::UniqueValue;
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
 use granary_protocol::rows::layout::{Index, Layout};
 use granary_protocol::rows::quorums::Topology;
-use granary_runtime::modules::Deployment;
+use granary_runtime::activation::GrainStore;
+use granary_runtime::modules::{Deployment, Modules};
 use granary_storage::{RowSource, StorageError};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
@@ -58,6 +59,8 @@ const READS: usize = 16;
 #[derive(Debug)]
 pub struct RowService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    modules: Modules,
     /// The module and revision for which each type was last defined.
     defined: Mutex<HashMap<GrainType, (ModuleHash, Revision)>>,
     topology: Mutex<Option<Arc<Topology>>>,
@@ -71,9 +74,11 @@ pub struct RowService {
 }
 
 impl RowService {
-    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<RowService> {
+    pub(crate) fn new(host: &Arc<LocalHost>, store: &GrainStore, modules: &Modules) -> Arc<RowService> {
         let service = Arc::new(RowService {
             host: host.clone(),
+            store: store.clone(),
+            modules: modules.clone(),
             defined: Mutex::default(),
             topology: Mutex::default(),
             installing: tokio::sync::Mutex::default(),
@@ -83,9 +88,8 @@ impl RowService {
             queued: Arc::default(),
         });
         let (queued, finder): (_, Weak<RowService>) = (service.queued.clone(), Arc::downgrade(&service));
-        host.parts.storage.rows().listen(move || queued.notify_waiters());
-        host.parts.modules.set_index_checks(finder.clone());
-        host.parts.row_finder.get_or_init(|| finder);
+        store.local().rows().listen(move || queued.notify_waiters());
+        modules.set_index_checks(finder);
         service
     }
 
@@ -97,11 +101,11 @@ impl RowService {
     /// The current revision of a type that has a row.
     #[boxed]
     pub async fn deployment(&self, kind: &GrainType) -> Result<Arc<Deployment>, CallFailure> {
-        let current = self.host.parts.modules.find(kind).await?.deployed()?;
+        let current = self.modules.find(kind).await?.deployed()?;
         if current.contract.row.is_some() {
             return Ok(current);
         }
-        self.host.parts.modules.confirm_current(&current).await?;
+        self.modules.confirm_current(&current).await?;
         let detail = format!("`{kind}` has no row: declare a row method");
         Err(CallFailure::before(Code::UnknownIndex, detail))
     }
@@ -113,8 +117,8 @@ impl RowService {
         read: impl FnOnce(&dyn RowSource, &GrainType) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, CallFailure> {
         let (_one_of_few, this, kind) = (self.reads.acquire().await, self.clone(), kind.clone());
-        let reading = self.host.parts.read(move |storage| {
-            let source = match this.host.parts.shared_store() {
+        let reading = self.store.read(move |storage| {
+            let source = match this.store.shared_store() {
                 Some(shared) => shared.rows(),
                 None => storage.rows(),
             };
@@ -127,7 +131,7 @@ impl RowService {
     fn define(&self, source: &dyn RowSource, kind: &GrainType) -> Result<(), StorageError> {
         // The revision is read under the lock, so that a slow thread cannot bring back an earlier layout.
         let mut defined = self.defined.lock().expect("no panic under this lock");
-        let Ok(revisions) = self.host.parts.modules.revisions(kind) else {
+        let Ok(revisions) = self.modules.revisions(kind) else {
             return Ok(());
         };
         let current = revisions.current();

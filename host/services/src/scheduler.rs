@@ -19,6 +19,8 @@ use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
 use granary_core::system::{Agenda, Awake, Listing, Sender, SystemWork};
 use granary_protocol::slot::Slot;
+use granary_runtime::activation::{GrainStore, Holdups, Stalls};
+use granary_runtime::type_config::TypeConfigs;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -43,6 +45,10 @@ const PAUSE_POLL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct Scheduler {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    configs: Arc<TypeConfigs>,
+    stalls: Stalls,
+    holdups: Holdups,
     fetch: Arc<FetchService>,
     streams: Arc<Streams>,
     /// Notified when a grain leaves the due index during the pause after a restore.
@@ -50,9 +56,21 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    pub(crate) fn new(host: &Arc<LocalHost>, fetch: Arc<FetchService>, streams: &Arc<Streams>) -> Arc<Scheduler> {
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        store: &GrainStore,
+        configs: &Arc<TypeConfigs>,
+        stalls: &Stalls,
+        holdups: &Holdups,
+        fetch: Arc<FetchService>,
+        streams: &Arc<Streams>,
+    ) -> Arc<Scheduler> {
         Arc::new(Scheduler {
             host: host.clone(),
+            store: store.clone(),
+            configs: configs.clone(),
+            stalls: stalls.clone(),
+            holdups: holdups.clone(),
             fetch,
             streams: streams.clone(),
             woken_paused: Notify::new(),
@@ -75,11 +93,11 @@ impl Scheduler {
         loop {
             let resumed = async {
                 self.woken_paused.notified().await;
-                while self.host.parts.configs.paused_since_ms().is_some() {
+                while self.configs.paused_since_ms().is_some() {
                     tokio::time::sleep(PAUSE_POLL).await;
                 }
             };
-            if let Some(store) = self.host.parts.shared_store() {
+            if let Some(store) = self.store.shared_store() {
                 tokio::select! {
                     () = self.poll_due_grains(&**store) => {}
                     () = resumed => {}
@@ -93,7 +111,7 @@ impl Scheduler {
 
     async fn rebuild_due_index(&self) {
         loop {
-            let scan = self.host.parts.read(|storage| {
+            let scan = self.store.read(|storage| {
                 storage.each(&mut |grain, head| {
                     head.agenda
                         .iter()
@@ -107,7 +125,7 @@ impl Scheduler {
     }
 
     async fn keep_waking(self: &Arc<Self>) {
-        let (due, bell) = (self.host.parts.storage.due(), Arc::new(Notify::new()));
+        let (due, bell) = (self.store.local().due(), Arc::new(Notify::new()));
         let rings = bell.clone();
         due.listen(move || rings.notify_one());
         let (mut tasks, mut wake_ups) = (JoinSet::new(), WakeUps::new());
@@ -157,8 +175,8 @@ impl Scheduler {
     }
 
     async fn wake(self: Arc<Self>, grain: GrainName) -> GrainName {
-        self.host.parts.metrics.wakeups.inc();
-        let awake: Result<Awake, CallFailure> = match self.host.parts.configs.paused_since_ms() {
+        self.host.metrics.wakeups.inc();
+        let awake: Result<Awake, CallFailure> = match self.configs.paused_since_ms() {
             None => self.host.calls.system(&grain, SystemWork::Wake).await,
             Some(_) => self.wake_paused(&grain).await,
         };
@@ -175,7 +193,7 @@ impl Scheduler {
         self.streams.watch_leases(&grain, leases);
         if let Some(wait_ms) = wait_ms {
             let agenda = Agenda::at(wall_millis().saturating_add(wait_ms));
-            self.host.parts.storage.due().hint(&grain, agenda);
+            self.store.local().due().hint(&grain, agenda);
         }
         if !marks.is_empty() {
             // Probing may take long, and must not keep the grain's schedules from being woken.

@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use granary_base::boxed;
+use granary_runtime::activation::GrainStore;
+use granary_runtime::type_config::TypeConfigs;
 
 use crate::local_host::LocalHost;
 
@@ -36,13 +38,17 @@ pub struct ScrubStatus {
 #[derive(Debug)]
 pub struct ScrubService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    configs: Arc<TypeConfigs>,
     status: Mutex<ScrubStatus>,
 }
 
 impl ScrubService {
-    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<ScrubService> {
+    pub(crate) fn new(host: &Arc<LocalHost>, store: &GrainStore, configs: &Arc<TypeConfigs>) -> Arc<ScrubService> {
         Arc::new(ScrubService {
             host: host.clone(),
+            store: store.clone(),
+            configs: configs.clone(),
             status: Mutex::default(),
         })
     }
@@ -60,7 +66,7 @@ impl ScrubService {
             // Dropping this task drops the sender, which ends the pass.
             let (_running, stopped) = channel();
             let pass = tokio::task::spawn_blocking(move || this.pass(&stopped)).await;
-            let files = self.host.parts.configs.scrub(self.host.parts.storage.damage()).await;
+            let files = self.configs.scrub(self.store.local().damage()).await;
             let error = pass.unwrap_or_else(|panic| Err(panic.to_string())).and(files).err();
             if let Some(error) = &error {
                 tracing::error!(error, "the scrub could not verify all stored data");
@@ -76,7 +82,7 @@ impl ScrubService {
     }
 
     fn pass(&self, stopped: &Receiver<()>) -> Result<(), String> {
-        let (storage, mut resumed, mut is_running) = (&self.host.parts.storage, Instant::now(), true);
+        let (storage, mut resumed, mut is_running) = (self.store.local(), Instant::now(), true);
         let mut pace = || {
             let worked = resumed.elapsed();
             if is_running && worked >= SLICE {

@@ -29,9 +29,9 @@ use granary_core::identity::Identity;
 use granary_core::message::Reply;
 use granary_core::system::{Claim, Cursor, Publication};
 use granary_grain::events::stream::{Input, Notice};
-use granary_runtime::activation::Parts;
-use granary_runtime::calls::{Calls, Invocation};
-use granary_runtime::modules::TypeRevisions;
+use granary_runtime::activation::{Budget, Hub};
+use granary_runtime::calls::Invocation;
+use granary_runtime::modules::{Modules, TypeRevisions};
 use tokio::sync::{Notify, watch};
 
 pub(crate) use self::changes::Changes;
@@ -44,6 +44,7 @@ use self::sockets::Room;
 use self::topics::Group;
 use self::watches::{Watch, WatchKey};
 use crate::claims::Claims;
+use crate::local_host::LocalHost;
 
 /// Requests in flight for all feeds. After a fail-over thousands are due at once, and calls must still be served.
 /// They are shared among types and then grains, because a request may wait for a long turn.
@@ -58,7 +59,11 @@ const STREAM_BYTES: u64 = 32 << 10;
 
 /// This host's live reads and subscriptions.
 pub struct Streams {
-    calls: Arc<Calls>,
+    host: Arc<LocalHost>,
+    modules: Modules,
+    hub: Arc<Hub>,
+    budget: Arc<Budget>,
+    runtime: tokio::runtime::Handle,
     claims: Arc<Claims>,
     requests: FairPermits<GrainType, GrainId>,
     state: Mutex<State>,
@@ -110,9 +115,20 @@ enum Source {
 }
 
 impl Streams {
-    pub(crate) fn new(calls: Arc<Calls>, claims: Arc<Claims>) -> Arc<Streams> {
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        modules: &Modules,
+        hub: &Arc<Hub>,
+        budget: &Arc<Budget>,
+        runtime: &tokio::runtime::Handle,
+        claims: Arc<Claims>,
+    ) -> Arc<Streams> {
         Arc::new(Streams {
-            calls,
+            host: host.clone(),
+            modules: modules.clone(),
+            hub: hub.clone(),
+            budget: budget.clone(),
+            runtime: runtime.clone(),
             claims,
             requests: FairPermits::new(PARALLEL),
             state: Mutex::default(),
@@ -154,8 +170,8 @@ impl Streams {
         let mut known = None;
         loop {
             tokio::time::sleep(MAINTENANCE).await;
-            self.parts().hub.expire(self.parts().clock.time());
-            let config = self.parts().cluster().and_then(Handle::config);
+            self.hub.expire(self.host.now());
+            let config = self.host.cluster().and_then(Handle::config);
             let is_new = config.as_ref().map(Arc::as_ptr) != known.as_ref().map(Arc::as_ptr);
             known = config;
             let State { feeds, links, .. } = &mut *self.lock();
@@ -174,20 +190,19 @@ impl Streams {
         identity: &Identity,
         join: impl FnOnce(&mut Feed, u64) -> Source,
     ) -> Result<Stream, CallFailure> {
-        let parts = self.parts();
-        let level = parts.format_level();
+        let level = self.host.format_level();
         level.require_effects(Code::EffectNotAllowed, "a live read or subscription")?;
-        if parts.budget.take(STREAM_BYTES).is_none() {
+        if self.budget.take(STREAM_BYTES).is_none() {
             let detail = "the host's memory budget has no room for another stream: retry later, or on another host";
             return Err(CallFailure::before(Code::Overloaded, detail));
         }
-        let (revisions, grain_id) = (parts.modules.revisions(&grain.kind)?, grain.id());
+        let (revisions, grain_id) = (self.modules.revisions(&grain.kind)?, grain.id());
         let State {
             feeds, links, last_id, ..
         } = &mut *self.lock();
         let feed = feeds.entry(grain_id).or_insert_with(|| {
             let mut feed = Feed::new(grain, revisions);
-            let config = parts.cluster().and_then(Handle::config);
+            let config = self.host.cluster().and_then(Handle::config);
             self.register_feed(&mut feed, links, config.as_deref(), true);
             feed
         });
@@ -257,7 +272,7 @@ impl Streams {
     ) -> Option<Reply> {
         self.until_registered(grain).await?;
         let mut backoff = BACKOFF;
-        while !self.calls.has_stopped_effects() {
+        while !self.host.calls.has_stopped_effects() {
             let permit = self.requests.acquire(kind, &grain, 1).await;
             let reply = Box::pin(ask()).await;
             drop(permit);
@@ -271,10 +286,6 @@ impl Streams {
             self.lock().feeds.get(&grain)?;
         }
         None
-    }
-
-    fn parts(&self) -> &Arc<Parts> {
-        &self.calls.catalog.parts
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -20,6 +20,7 @@ use granary_core::system::{
 };
 use granary_protocol::format_level::FormatLevel;
 use granary_runtime::activation::Driver;
+use granary_runtime::modules::Modules;
 
 pub use self::responses::{Piece, Pieces};
 use crate::inspect::InspectService;
@@ -39,6 +40,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub struct TaskService {
     host: Arc<LocalHost>,
+    modules: Modules,
     inspect: Arc<InspectService>,
     scheduler: Arc<Scheduler>,
     streams: Arc<Streams>,
@@ -60,12 +62,14 @@ pub struct TaskPage {
 impl TaskService {
     pub(crate) fn new(
         host: &Arc<LocalHost>,
+        modules: &Modules,
         inspect: &Arc<InspectService>,
         scheduler: &Arc<Scheduler>,
         streams: &Arc<Streams>,
     ) -> Arc<TaskService> {
         Arc::new(TaskService {
             host: host.clone(),
+            modules: modules.clone(),
             inspect: inspect.clone(),
             scheduler: scheduler.clone(),
             streams: streams.clone(),
@@ -75,8 +79,8 @@ impl TaskService {
     /// Lists or changes tasks of one grain.
     #[boxed]
     pub async fn request(&self, grain: &GrainName, request: TaskRequest) -> Result<Vec<TaskView>, CallFailure> {
-        let current = self.host.parts.modules.revisions(&grain.kind)?.current();
-        if current.contract.description.stateless || self.host.parts.format_level() < FormatLevel::EDITIONS {
+        let current = self.modules.revisions(&grain.kind)?.current();
+        if current.contract.description.stateless || self.host.format_level() < FormatLevel::EDITIONS {
             return Ok(Vec::new());
         }
         let kills = request.control == Some(Control::Kill);
@@ -118,8 +122,8 @@ impl TaskService {
     /// Ends the wait of a single-use URL, and returns whether there was one.
     #[boxed]
     pub async fn resume(&self, grain: &GrainName, resume: Resume) -> Result<bool, CallFailure> {
-        let current = self.host.parts.modules.find(&grain.kind).await?.current();
-        if current.contract.description.stateless || self.host.parts.format_level() < FormatLevel::EDITIONS {
+        let current = self.modules.find(&grain.kind).await?.current();
+        if current.contract.description.stateless || self.host.format_level() < FormatLevel::EDITIONS {
             return Ok(false);
         }
         self.host.calls.peek(grain, SystemWork::Resume(resume)).await

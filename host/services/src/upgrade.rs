@@ -14,7 +14,8 @@ use granary_base::boxed;
 use granary_cluster::{Handler, Router, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, HostId, Revision};
-use granary_runtime::modules::{TypeRevisions, UpgradeFailure, UpgradeProgress, UpgradeStatus};
+use granary_runtime::activation::{Copies, GrainStore};
+use granary_runtime::modules::{Modules, TypeRevisions, UpgradeFailure, UpgradeProgress, UpgradeStatus};
 use serde::{Deserialize, Serialize};
 
 use self::bulk_upgrade::Started;
@@ -31,6 +32,10 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct UpgradeService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    modules: Modules,
+    copies: Copies,
+    compile_timeout: Duration,
     /// The last bulk upgrade of each type.
     bulk_upgrades: Mutex<BTreeMap<GrainType, Started>>,
 }
@@ -58,9 +63,19 @@ pub(crate) enum Wish {
 }
 
 impl UpgradeService {
-    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<UpgradeService> {
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        store: &GrainStore,
+        modules: &Modules,
+        copies: &Copies,
+        compile_timeout: Duration,
+    ) -> Arc<UpgradeService> {
         Arc::new(UpgradeService {
             host: host.clone(),
+            store: store.clone(),
+            modules: modules.clone(),
+            copies: copies.clone(),
+            compile_timeout,
             bulk_upgrades: Mutex::default(),
         })
     }
@@ -89,13 +104,13 @@ impl UpgradeService {
     /// [`upgrade_status`](Self::upgrade_status) of several types, in their order, for a list.
     #[boxed]
     pub async fn upgrade_statuses(self: &Arc<Self>, kinds: &[GrainType]) -> Result<Vec<UpgradeStatus>, CallFailure> {
-        let by_type = kinds.iter().map(|kind| self.host.parts.modules.revisions(kind));
+        let by_type = kinds.iter().map(|kind| self.modules.revisions(kind));
         self.upgrades_there(by_type.collect::<Result<_, _>>()?, Wish::Look)
             .await
     }
 
     async fn upgrade_of(self: &Arc<Self>, kind: &GrainType, wish: Wish) -> Result<UpgradeStatus, CallFailure> {
-        let revisions = self.host.parts.modules.revisions(kind)?;
+        let revisions = self.modules.revisions(kind)?;
         Ok(self.upgrades_there(vec![revisions], wish).await?.remove(0))
     }
 
@@ -108,7 +123,7 @@ impl UpgradeService {
         let current = |revisions: &Arc<TypeRevisions>| (revisions.kind().clone(), revisions.revision());
         let request = GetUpgrades {
             types: by_type.iter().map(current).collect(),
-            version: self.host.parts.modules.adopted(),
+            version: self.modules.adopted(),
             division: self.division(),
             wish,
         };
@@ -158,7 +173,7 @@ impl Handler<GetUpgrades> for UpgradeService {
         }
         let mut all = Vec::with_capacity(request.types.len());
         for (kind, revision) in &request.types {
-            match self.host.parts.modules.find_as_of(kind, request.version).await {
+            match self.modules.find_as_of(kind, request.version).await {
                 Ok(revisions) if revisions.revision() == *revision => {
                     all.push(self.local_progress(&revisions, request.wish))
                 }

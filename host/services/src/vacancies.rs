@@ -3,12 +3,14 @@
 //! **Not here:** when a vacancy is due ([`AbsentTables`]), and whether it's still due when the request arrives (the
 //! machine).
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use granary_base::boxed;
 use granary_core::message::Work;
 use granary_core::reply_table::absent::{AbsentTables, LIMIT};
+use granary_runtime::activation::GrainStore;
+use granary_runtime::modules::Modules;
 
 use crate::local_host::LocalHost;
 
@@ -22,11 +24,24 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct VacancyService {
     host: Arc<LocalHost>,
+    store: GrainStore,
+    modules: Modules,
+    absent: Arc<Mutex<AbsentTables>>,
 }
 
 impl VacancyService {
-    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<VacancyService> {
-        Arc::new(VacancyService { host: host.clone() })
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        store: &GrainStore,
+        modules: &Modules,
+        absent: &Arc<Mutex<AbsentTables>>,
+    ) -> Arc<VacancyService> {
+        Arc::new(VacancyService {
+            host: host.clone(),
+            store: store.clone(),
+            modules: modules.clone(),
+            absent: absent.clone(),
+        })
     }
 
     /// Ends due vacancies until the task is dropped.
@@ -51,7 +66,7 @@ impl VacancyService {
             let due = self.absent().due(self.host.now());
             let Some((grain, number)) = due else { return };
             // A type that isn't deployed has no calls that could be repeated. Its vacancies are due again when it has.
-            if self.host.parts.modules.revisions(&grain.kind).is_err() {
+            if self.modules.revisions(&grain.kind).is_err() {
                 continue;
             }
             match self.host.calls.ask(&grain, Work::Expire, TIMEOUT).await {
@@ -65,7 +80,7 @@ impl VacancyService {
 
     /// Takes note of the vacancies that storage has.
     async fn search_vacancies(self: &Arc<Self>) {
-        match self.host.parts.read_grains(|grains| grains.vacancies(LIMIT + 1)).await {
+        match self.store.read_grains(|grains| grains.vacancies(LIMIT + 1)).await {
             Ok(mut found) => {
                 let more = found.len() > LIMIT;
                 found.truncate(LIMIT);
@@ -87,6 +102,6 @@ impl VacancyService {
     }
 
     fn absent(&self) -> MutexGuard<'_, AbsentTables> {
-        self.host.parts.absent.lock().expect("no panic under this lock")
+        self.absent.lock().expect("no panic under this lock")
     }
 }

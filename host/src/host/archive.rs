@@ -92,16 +92,16 @@ pub(super) fn check(config: &HostConfig) -> Result<(), String> {
 /// Registers the metrics of the archive.
 pub(super) fn watch(services: &Arc<Services>) {
     let watched = Arc::downgrade(services);
-    services.parts().metrics.watch(&FIGURES, move || {
+    services.calls.catalog.parts.metrics.watch(&FIGURES, move || {
         let figures = watched.upgrade().map(|services| {
-            let ((requests, failures), parts) = (services.backup.archive_counts(), services.parts());
+            let (requests, failures) = services.backup.archive_counts();
             Figures {
                 status: services.backup.archive_status(),
                 requests,
                 failures,
                 damage: services.backup.archive_damage(),
-                buffer_bytes: parts.storage.tape().bytes(),
-                is_paused: parts.configs.paused_since_ms().is_some(),
+                buffer_bytes: services.store.local().tape().bytes(),
+                is_paused: services.configs.paused_since_ms().is_some(),
             }
         });
         figures.unwrap_or_default()

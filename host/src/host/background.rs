@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::{HostConfig, archive, health};
 
 pub(super) fn start(config: &HostConfig, services: &Arc<Services>) -> Result<JoinSet<()>, StorageError> {
-    let (catalog, parts) = (services.calls.catalog.clone(), services.parts());
+    let (catalog, parts) = (services.calls.catalog.clone(), &services.calls.catalog.parts);
     archive::watch(services);
     health::watch(services);
     let mut tasks = JoinSet::new();

@@ -85,7 +85,7 @@ const METRICS: [Figure<Health>; 12] = [
 pub(super) fn watch(services: &Arc<Services>) {
     let watched = Arc::downgrade(services);
     let read = |services: Arc<Services>| {
-        let (damage, configs) = (services.parts().storage.damage(), &services.parts().configs);
+        let (damage, configs) = (services.store.local().damage(), &services.configs);
         Health {
             grains: damage.count() as u64,
             modules: damage.modules().len() as u64,
@@ -98,7 +98,9 @@ pub(super) fn watch(services: &Arc<Services>) {
         }
     };
     services
-        .parts()
+        .calls
+        .catalog
+        .parts
         .metrics
         .watch(&METRICS, move || watched.upgrade().map(read).unwrap_or_default());
 }

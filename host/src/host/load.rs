@@ -7,7 +7,7 @@ use std::time::Instant;
 use granary_protocol::placement::LoadReport;
 use granary_protocol::release::ReleaseNumber;
 use granary_runtime::activation::Parts;
-use granary_services::cluster::report_health;
+use granary_services::cluster::HealthReporter;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::lag::Lag;
@@ -16,6 +16,7 @@ use super::processors::processors;
 /// Measures this host's load between one report and the next.
 pub(super) struct Load {
     parts: Arc<Parts>,
+    health: HealthReporter,
     lag: Lag,
     last: Mutex<(Instant, f64)>,
 }
@@ -24,6 +25,14 @@ impl Load {
     /// Measures the runtime on which this is called.
     pub(super) fn new(parts: Arc<Parts>) -> Load {
         Load {
+            health: HealthReporter {
+                cluster: parts.cluster.clone(),
+                clock: parts.clock,
+                store: parts.store.clone(),
+                modules: parts.modules.clone(),
+                metrics: parts.metrics.clone(),
+                runtime: parts.runtime.clone(),
+            },
             parts,
             lag: Lag::measure(),
             last: Mutex::new((Instant::now(), cpu_seconds())),
@@ -33,7 +42,7 @@ impl Load {
     /// Returns this host's load since the last call. Its health is sent separately, because hosts of earlier releases
     /// could not decode a longer load report.
     pub(super) fn report_load(&self) -> LoadReport {
-        report_health(&self.parts);
+        self.health.report();
         // Read each time, because an orchestrator can change a running container's quota.
         let cores = processors();
         let (now, used) = (Instant::now(), cpu_seconds());

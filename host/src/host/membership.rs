@@ -69,7 +69,7 @@ pub(super) async fn open(
     let settings = MemberSettings {
         data: config.data.clone(),
         config: cluster.clone(),
-        storage: parts.storage.clone(),
+        storage: parts.store.local().clone(),
         clock: parts.clock,
         memory: (parts.budget.view().limit / 16).max(MESSAGES_LEAST),
         load_report: Box::new(move || load.report_load()),
@@ -118,7 +118,7 @@ impl Membership {
         audit: &Arc<Audit>,
     ) -> Arc<Membership> {
         let watched = member.clone();
-        let metrics = &services.parts().metrics;
+        let metrics = &services.calls.catalog.parts.metrics;
         metrics.watch(&CLUSTER_FIGURES, move || watched.counts());
         Arc::new_cyclic(|this| Membership {
             services: services.clone(),
@@ -141,7 +141,7 @@ impl Membership {
         });
         follower.register(&mut router);
         self.member.register(&mut router);
-        self.services.parts().configs.register(&mut router);
+        self.services.configs.register(&mut router);
         self.services.register(&mut router);
         router
     }
@@ -184,7 +184,7 @@ impl RpcHandler for Membership {
         Box::pin(async move {
             let membership = membership.ok_or("the host is shutting down")?;
             membership.found().await?;
-            let configs = &membership.services.parts().configs;
+            let configs = &membership.services.configs;
             configs.seed().await.map_err(|failure| failure.detail)?;
             membership.write_down(host, from).await
         })

@@ -194,7 +194,7 @@ fn handover(catalog: &Catalog, sockets: Sockets, records: Vec<GrainRecord>) -> i
     }
     let limits = catalog.parts.engine.config();
     let manifest = Manifest {
-        host: catalog.parts.storage.host(),
+        host: catalog.parts.store.local().host(),
         memory_limit: limits.slot_bytes() as u64,
         instances: limits.max_instances as u64,
         unread,

@@ -39,7 +39,7 @@ impl Running {
         membership: Option<Arc<Membership>>,
     ) -> Running {
         Running {
-            storage: services.parts().storage.clone(),
+            storage: services.store.local().clone(),
             services,
             tasks,
             archiver: None,
@@ -94,7 +94,7 @@ impl Running {
         let leaver = Leaver::new(&self.services, self.member.as_ref(), purpose);
         let report = leaver.leave(requests).await;
         // In a cluster, another host archives this one's last commits.
-        let is_last = matches!(purpose, Purpose::Exit) && self.services.parts().cluster().is_none();
+        let is_last = matches!(purpose, Purpose::Exit) && self.services.calls.catalog.parts.cluster().is_none();
         if let Some(archiver) = self.archiver.take().filter(|_| is_last) {
             archiver.finish().await;
         }
@@ -145,7 +145,7 @@ impl Running {
 
     /// Ends everything but storage, which is returned.
     async fn end(mut self, is_answered: bool) -> Arc<dyn Storage> {
-        self.services.parts().engine.stop_compiling();
+        self.services.calls.catalog.parts.engine.stop_compiling();
         drop(self.archiver);
         self.tasks.shutdown().await;
         if let Some(membership) = self.membership {

@@ -70,7 +70,7 @@ impl Api {
         }
         if self.security.users.is_candidate(token) && self.security.service(token).is_none() {
             let user = match is_own_token(token) {
-                true => self.services.parts().configs.verify_token(token).map_err(invalid)?,
+                true => self.services.configs.verify_token(token).map_err(invalid)?,
                 false => self.security.users.verify(token).await?,
             };
             self.check_session(&user)?;
@@ -84,7 +84,7 @@ impl Api {
 
     /// Refuses a user whose token has been revoked.
     pub(crate) fn check_session(&self, user: &User) -> Result<(), HttpError> {
-        match self.services.parts().configs.is_revoked(user) {
+        match self.services.configs.is_revoked(user) {
             true => Err(session_ended()),
             false => Ok(()),
         }

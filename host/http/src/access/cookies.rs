@@ -30,7 +30,7 @@ impl Api {
     /// The first valid token in a request's cookies of this name. One that has expired or was revoked is no error: its
     /// browser would go on sending it.
     pub(crate) fn valid_in_cookie<'a>(&self, headers: &'a HeaderMap, name: &'static str) -> Option<(&'a str, User)> {
-        let configs = &self.services.parts().configs;
+        let configs = &self.services.configs;
         let mut verified = values(headers, name).filter_map(|token| Some((token, configs.verify_token(token).ok()?)));
         verified.find(|(_, user)| user.is_visitor() == (name == VISITOR) && !configs.is_revoked(user))
     }
@@ -56,10 +56,7 @@ impl Api {
         let Some((_, expected)) = credential.split_once(':') else {
             return Ok(token);
         };
-        match (
-            self.services.parts().configs.verify_token(token),
-            percent::decode(expected),
-        ) {
+        match (self.services.configs.verify_token(token), percent::decode(expected)) {
             (Ok(user), Ok(expected)) if *user.subject == *expected => Ok(token),
             _ => Err(refusal("another user has signed in")),
         }

@@ -102,11 +102,7 @@ impl Callers {
 
     /// Returns the token, and the seconds for which it is valid.
     fn renew_visitor(&mut self, api: &Api, url: &Url, headers: &mut HeaderMap) -> Result<(String, u64), HttpError> {
-        let (token, visitor) = api
-            .services
-            .parts()
-            .configs
-            .issue_visitor_token(self.visitor.as_deref())?;
+        let (token, visitor) = api.services.configs.issue_visitor_token(self.visitor.as_deref())?;
         let seconds = visitor.expires_ms.saturating_sub(wall_millis()) / 1000;
         let secure = if url.scheme() == "https" { "; Secure" } else { "" };
         let cookie = format!(

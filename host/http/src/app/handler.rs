@@ -99,13 +99,16 @@ impl Exchange<'_> {
         else {
             return Ok(());
         };
-        let parts = api.services.parts();
         // Signing out must go on working during an upgrade, as far as it did before.
-        if parts.format_level() < FormatLevel::SESSIONS {
+        if api.services.cluster.format_level() < FormatLevel::SESSIONS {
             tracing::warn!(%request, "a user has signed out, but their token stays valid: that needs format level 4");
             return Ok(());
         }
-        let revoked = parts.configs.revoke(Revocation::sign_out(&user, wall_millis())).await;
+        let revoked = api
+            .services
+            .configs
+            .revoke(Revocation::sign_out(&user, wall_millis()))
+            .await;
         let committed = Committed::Yes;
         revoked.map_err(|failure| CallFailure { committed, ..failure }.into())
     }

@@ -34,13 +34,13 @@ pub(super) async fn batch(State(api): Shared, body: Bytes) -> Result<Response, H
 
 /// `POST /v1/cluster/resume`: lets a restored cluster run its schedules and send its HTTP requests.
 pub(super) async fn resume(State(api): Shared) -> Result<Response, HttpError> {
-    let was_paused = api.services.parts().configs.resume().await?;
+    let was_paused = api.services.configs.resume().await?;
     Ok(Json(Resumed { was_paused }).into_response())
 }
 
 /// Adds `archive` and `paused` to the document of `GET /v1/cluster`.
 pub(super) fn add_status(api: &Api, shown: &mut HostStatus) {
-    let restored_ms = api.services.parts().configs.paused_since_ms();
+    let restored_ms = api.services.configs.paused_since_ms();
     shown.paused = restored_ms.map(format_time).map(|restored_to| Paused { restored_to });
     shown.archive = api.services.backup.archive_status().map(|status| Archive {
         url: api.services.backup.archive_url().map(str::to_owned),

@@ -49,14 +49,14 @@ pub(crate) async fn view(State(api): Shared, RawQuery(query): RawQuery) -> Respo
         memory: api.services.inspect.memory(),
         disk: Some(disk(&api.services)),
         stalled: api.services.cluster.stall().map(|cause| cause.as_str().into()),
-        withdrawn: api.services.parts().cluster().is_some_and(|it| it.is_withdrawn()),
+        withdrawn: api.services.cluster.joined().is_some_and(|it| it.is_withdrawn()),
         clock: Some(clock(&api.services)),
-        secrets_without_key: Some(api.services.parts().configs.secrets_without_key()),
+        secrets_without_key: Some(api.services.configs.secrets_without_key()),
         ambiguous_mounts: super::mounts::ambiguous(&api),
         ..HostStatus::default()
     };
     super::backup::add_status(&api, &mut shown);
-    if let Some(link) = api.services.parts().cluster().and_then(|cluster| cluster.link()) {
+    if let Some(link) = api.services.cluster.joined().and_then(|cluster| cluster.link()) {
         shown.database = Some(body::Database {
             url: link.store().location(),
             available: link.is_available(),
@@ -95,7 +95,7 @@ pub(crate) async fn view(State(api): Shared, RawQuery(query): RawQuery) -> Respo
 
 fn disk(services: &Services) -> body::Disk {
     const LISTED: usize = 20;
-    let (storage, scrub) = (&services.parts().storage, services.scrub.status());
+    let (storage, scrub) = (services.store.local(), services.scrub.status());
     let (stats, damage) = (storage.stats(), storage.damage());
     body::Disk {
         free_bytes: stats.free_bytes,

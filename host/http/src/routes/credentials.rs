@@ -66,7 +66,7 @@ pub(super) async fn dev_token(
     }
     let lifetime = order.valid.as_deref().map_or(Some(TOKEN_LIFETIME), headers::duration);
     let lifetime = lifetime.ok_or_else(|| bad("`valid` must be a duration such as `10m`"))?;
-    let configs = &api.services.parts().configs;
+    let configs = &api.services.configs;
     configs.add_session_claims(&order.subject, wall_millis(), &mut order.claims);
     order.claims.insert("sub".to_owned(), order.subject.into());
     let token = api.security.users.mint(order.claims, lifetime).ok_or_else(absent)?;

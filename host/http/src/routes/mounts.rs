@@ -23,8 +23,8 @@ const ANY_KEY: &str = "any";
 
 /// `GET /v1/mounts`.
 pub(super) async fn list(State(api): Shared) -> Response {
-    api.services.parts().configs.refresh().await;
-    let mounts = api.services.parts().configs.mounts();
+    api.services.configs.refresh().await;
+    let mounts = api.services.configs.mounts();
     Json(document(&api, mounts.iter())).into_response()
 }
 
@@ -44,7 +44,7 @@ pub(super) async fn put(State(api): Shared, Path(path): Path<String>, mut body: 
         ))
     })?;
     let mount = Mount::new(pattern, kind, key, handler).map_err(|why| bad(format!("invalid key: {why}")))?;
-    let configs = &api.services.parts().configs;
+    let configs = &api.services.configs;
     configs.set_mount(&mount.pattern, Some(&mount)).await?;
     let about = About(json!({"type": request.r#type, "key": key, "handler": mount.handler}));
     Ok((Extension(about), Json(document(&api, [&mount]))).into_response())
@@ -52,13 +52,13 @@ pub(super) async fn put(State(api): Shared, Path(path): Path<String>, mut body: 
 
 /// `DELETE /v1/mounts/{path}`.
 pub(super) async fn delete(State(api): Shared, Path(path): Path<String>) -> Result<Response, HttpError> {
-    api.services.parts().configs.set_mount(&pattern(&path)?, None).await?;
+    api.services.configs.set_mount(&pattern(&path)?, None).await?;
     Ok(Json(document(&api, [])).into_response())
 }
 
 /// The paths of the mounts whose keys can collide.
 pub(super) fn ambiguous(api: &Api) -> Vec<String> {
-    let mounts = api.services.parts().configs.mounts();
+    let mounts = api.services.configs.mounts();
     let found = mounts.iter().filter(|mount| mount.ambiguity().is_some());
     found.map(|mount| mount.pattern.to_string()).collect()
 }
@@ -90,7 +90,7 @@ fn handler(deployment: &Deployed, named: Option<&str>) -> Result<String, HttpErr
 
 fn document<'a>(api: &Api, mounts: impl IntoIterator<Item = &'a Mount>) -> MountList {
     let entry = |mount: &Mount| {
-        let current = api.services.parts().modules.current(&mount.kind);
+        let current = api.services.modules.current(&mount.kind);
         let problem = match current.filter(|current| !current.is_tombstone()) {
             None => Some("the type is not deployed"),
             Some(current) if current.contract.handler(&mount.handler).is_none() => Some("the type has no such handler"),

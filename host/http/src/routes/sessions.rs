@@ -29,7 +29,7 @@ pub(super) async fn sign_out(
     let user = user.ok_or_else(|| HttpError::new(Code::BadArguments, "only a user who has signed in can sign out"))?;
     let has_cookie = || api.sign_in_token(&request, caller.ends.entrance).is_some();
     let had_cookie = has_cookie();
-    let configs = &api.services.parts().configs;
+    let configs = &api.services.configs;
     let ended = configs.revoke(Revocation::sign_out(user, wall_millis())).await;
     // The cookie may be of another session than the caller's token. After a failure no script could remove it.
     let removes_cookie = had_cookie && (ended.is_err() || !has_cookie());
@@ -60,7 +60,7 @@ pub(super) async fn revoke(State(api): Shared, mut body: Body) -> Result<Respons
         .map(|text| headers::duration(&text).ok_or_else(invalid))
         .transpose()?;
     let lifetime_ms = lifetime.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-    let configs = &api.services.parts().configs;
+    let configs = &api.services.configs;
     configs.revoke_user(&subject, session.as_deref(), lifetime_ms).await?;
     let about = About(json!({ "subject": subject, "session": session }));
     Ok((Extension(about), Json(document(&api))).into_response())
@@ -68,7 +68,7 @@ pub(super) async fn revoke(State(api): Shared, mut body: Body) -> Result<Respons
 
 fn document(api: &Api) -> Revocations {
     Revocations {
-        count: api.services.parts().configs.revocations() as u64,
+        count: api.services.configs.revocations() as u64,
         limit: REVOCATION_LIMIT as u64,
     }
 }

@@ -93,7 +93,7 @@ async fn one(
         deployed(api, &grain.kind).await?;
     }
     if last == Some("result") {
-        if api.services.parts().format_level() < granary_protocol::format_level::FormatLevel::EDITIONS {
+        if api.services.cluster.format_level() < granary_protocol::format_level::FormatLevel::EDITIONS {
             return Err(unknown_task(grain, id).into());
         }
         let contract = deployed(api, &grain.kind).await?.contract;

@@ -30,8 +30,8 @@ pub(crate) async fn show(
 ) -> Result<Response, HttpError> {
     let kind = grain_type(&kind)?;
     caller.may(Act::Inspect(&kind))?;
-    api.services.parts().configs.refresh().await;
-    Ok(Json(document(&api.services.parts().configs, &kind)).into_response())
+    api.services.configs.refresh().await;
+    Ok(Json(document(&api.services.configs, &kind)).into_response())
 }
 
 /// `PUT /v1/config/{type}/{section}/{name}`.
@@ -55,7 +55,7 @@ pub(crate) async fn delete(State(api): Shared, Path((kind, section, name)): Entr
 }
 
 async fn apply(api: &Api, kind: &str, change: Change, about: Value) -> Result<Response, HttpError> {
-    let (kind, configs) = (grain_type(kind)?, &api.services.parts().configs);
+    let (kind, configs) = (grain_type(kind)?, &api.services.configs);
     configs.change(kind.clone(), change).await?;
     Ok((Extension(About(about)), Json(document(configs, &kind))).into_response())
 }

@@ -33,9 +33,7 @@ impl Api {
     /// Completes when the session of `by` has ended, and never unless that is a user.
     pub(crate) fn revocation(&self, by: &Principal) -> impl Future<Output = ()> + use<> {
         let watched = match by {
-            Principal::User(user) if !user.is_anonymous() => {
-                Some((self.services.parts().configs.clone(), user.clone()))
-            }
+            Principal::User(user) if !user.is_anonymous() => Some((self.services.configs.clone(), user.clone())),
             _ => None,
         };
         async move {

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use granary_base::boxed;
 use granary_base::clock::Clock;
 use granary_base::spans::Spans;
 use granary_base::telemetry::Metrics;
@@ -12,72 +11,75 @@ use granary_cluster as cluster;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{Ballot, GrainName};
 use granary_core::message::Token;
-use granary_core::reply_table::absent::AbsentTables;
+use granary_core::reply_table::absent::{self, AbsentTables};
 use granary_core::waits::WaitGraph;
 use granary_grain::activation::Limits;
 use granary_grain::rows::finder::RowFinder;
 use granary_protocol::format_level::FormatLevel;
-use granary_storage::{LocalGrains, SharedStore, Storage, StorageError, Stored, StoredGrains};
+use granary_storage::{Storage, Stored, StoredGrains};
 use granary_wasm::snapshot::Tracking;
 use granary_wasm::{Engine, Pool};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::{
-    Backlog, Budget, CallRouter, CommitWaiters, Damage, HandedOver, Holdups, Hub, Records, ResidentLimit, Stalls,
+    Backlog, Budget, CallRouter, CommitWaiters, GrainStore, HandedOver, Holdups, Hub, Records, ResidentLimit, Stalls,
     WriteStall,
 };
 use crate::modules::Modules;
 use crate::type_config::TypeConfigs;
 
 /// The parts of a host that activations work with.
+///
+/// A field is public only for the code that assembles a host. Services get the single parts that they use.
 pub struct Parts {
-    pub storage: Arc<dyn Storage>,
+    pub(crate) storage: Arc<dyn Storage>,
+    pub store: GrainStore,
     pub engine: Arc<Engine>,
     pub tracking: Arc<Tracking>,
     /// The instances that small grains share.
-    pub pool: Arc<Pool>,
-    pub resident_limit: ResidentLimit,
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) resident_limit: ResidentLimit,
     pub modules: Modules,
     /// The types' configuration values, secrets and allowed origins.
     pub configs: Arc<TypeConfigs>,
     /// Sends guests' HTTP requests.
-    pub outgoing: granary_outgoing::Client,
+    pub outgoing: Arc<granary_outgoing::Client>,
     pub release: Arc<CommitWaiters>,
     /// How much memory the host may take.
     pub budget: Arc<Budget>,
     /// All requests that wait for replies.
-    pub backlog: Arc<Backlog>,
+    pub(crate) backlog: Arc<Backlog>,
     /// Turns that wait for room in the commit log.
-    pub stall: WriteStall,
+    pub(crate) stall: WriteStall,
     /// How many grains may come into memory at a time.
-    pub restores: Semaphore,
+    pub(crate) restores: Semaphore,
     /// The same for queries. Their threads may have to wait for long, and calls mustn't wait for them.
-    pub query_restores: Semaphore,
+    pub(crate) query_restores: Semaphore,
     /// How many states may go from one revision's code to another's at a time.
-    pub upgrades: Semaphore,
+    pub(crate) upgrades: Semaphore,
     /// The threads on which calls run.
     pub runtime: Handle,
-    pub waits: Arc<Mutex<WaitGraph>>,
+    pub(crate) waits: Arc<Mutex<WaitGraph>>,
     pub clock: Clock,
-    pub limits: Limits,
-    pub upgrade_timeout: Duration,
+    pub(crate) limits: Limits,
+    pub(crate) upgrade_timeout: Duration,
     /// The cluster, once this host is in one.
     pub cluster: Arc<OnceLock<cluster::Handle>>,
     /// Takes turns' calls to other grains, once the host has begun.
-    pub call_router: OnceLock<Weak<dyn CallRouter>>,
+    pub(crate) call_router: OnceLock<Weak<dyn CallRouter>>,
     /// Takes turns' lookups, once the host has begun.
-    pub row_finder: OnceLock<Weak<dyn RowFinder>>,
+    pub(crate) row_finder: OnceLock<Weak<dyn RowFinder>>,
     /// Set when this host takes no new grains, because it's to go.
-    pub draining: AtomicBool,
+    pub draining: Arc<AtomicBool>,
     /// Stored replies of grains that have left memory.
-    pub absent: Mutex<AbsentTables>,
+    pub absent: Arc<Mutex<AbsentTables>>,
     /// Grains whose memories the program before has left.
     pub handed_over: Arc<HandedOver>,
     /// The last log records of guests.
     pub records: Arc<Records>,
     /// The hosts that follow grains for their clients' streams.
-    pub hub: Hub,
+    pub hub: Arc<Hub>,
     /// Messages that have been waiting for long.
     pub stalls: Stalls,
     /// Grains that are paused, or are retrying a schedule or callback.
@@ -85,97 +87,96 @@ pub struct Parts {
     /// What traced requests have led to here.
     pub spans: Arc<Spans>,
     pub metrics: Arc<Metrics>,
-    pub tokens: AtomicU64,
+    tokens: AtomicU64,
+}
+
+/// What a host opens and configures for its [`Parts`], whose fields of the same names have the details.
+pub struct PartsConfig {
+    pub storage: Arc<dyn Storage>,
+    pub engine: Arc<Engine>,
+    pub tracking: Arc<Tracking>,
+    pub modules: Modules,
+    pub configs: TypeConfigs,
+    pub outgoing: granary_outgoing::Client,
+    pub release: Arc<CommitWaiters>,
+    pub budget: Arc<Budget>,
+    pub backlog: Arc<Backlog>,
+    pub cluster: Arc<OnceLock<cluster::Handle>>,
+    pub handed_over: HandedOver,
+    pub spans: Arc<Spans>,
+    pub metrics: Arc<Metrics>,
+    pub clock: Clock,
+    pub resident_limit: ResidentLimit,
+    pub restores: usize,
+    pub query_restores: usize,
+    pub upgrades: usize,
+    pub limits: Limits,
+    pub upgrade_timeout: Duration,
 }
 
 impl Parts {
-    /// Reads storage, where waiting for the disk stops nobody else.
-    pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&dyn Storage) -> T + Send + 'static) -> T {
-        let storage = self.storage.clone();
-        let reading = tokio::task::spawn_blocking(move || read(&*storage));
-        reading.await.expect("storage catches its panics")
+    /// Calls will run on the current tokio runtime.
+    pub fn new(config: PartsConfig) -> Arc<Parts> {
+        Arc::new(Parts {
+            store: GrainStore::new(config.storage.clone(), config.cluster.clone()),
+            storage: config.storage,
+            pool: Arc::new(Pool::new(&config.engine, &config.tracking)),
+            engine: config.engine,
+            tracking: config.tracking,
+            resident_limit: config.resident_limit,
+            modules: config.modules,
+            configs: Arc::new(config.configs),
+            outgoing: Arc::new(config.outgoing),
+            release: config.release,
+            budget: config.budget,
+            backlog: config.backlog,
+            stall: WriteStall::default(),
+            restores: Semaphore::new(config.restores),
+            query_restores: Semaphore::new(config.query_restores),
+            upgrades: Semaphore::new(config.upgrades),
+            runtime: Handle::current(),
+            waits: Arc::new(Mutex::new(WaitGraph::new())),
+            clock: config.clock,
+            limits: config.limits,
+            upgrade_timeout: config.upgrade_timeout,
+            cluster: config.cluster,
+            call_router: OnceLock::new(),
+            row_finder: OnceLock::new(),
+            draining: Arc::default(),
+            absent: Arc::new(Mutex::new(AbsentTables::new(absent::LIMIT))),
+            handed_over: Arc::new(config.handed_over),
+            records: Arc::new(Records::new()),
+            hub: Arc::default(),
+            stalls: Stalls::default(),
+            holdups: Holdups::default(),
+            spans: config.spans,
+            metrics: config.metrics,
+            tokens: AtomicU64::new(1),
+        })
     }
 
-    /// Reads grains from wherever this host keeps them, without stopping anybody else.
-    pub async fn read_grains<T: Send + 'static>(
+    /// Sends turns' lookups to `finder` from now on.
+    pub fn set_row_finder(&self, finder: Weak<dyn RowFinder>) {
+        self.row_finder.get_or_init(|| finder);
+    }
+
+    /// See [`GrainStore::read_grains`].
+    pub(crate) async fn read_grains<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn StoredGrains) -> T + Send + 'static,
     ) -> T {
-        let shared = self.shared_store().cloned();
-        self.read(move |storage| match shared {
-            Some(shared) => read(&*shared),
-            None => read(&LocalGrains(storage)),
-        })
-        .await
+        self.store.read_grains(read).await
     }
 
-    /// The store that holds the grains instead of `storage`.
-    pub fn shared_store(&self) -> Option<&Arc<dyn SharedStore>> {
-        self.cluster()?.shared_store()
-    }
-
-    /// Fails while no grain can be served here; see [`cluster::Handle::check_available`].
-    pub fn check_available(&self) -> Result<(), CallFailure> {
-        self.cluster().map_or(Ok(()), cluster::Handle::check_available)
-    }
-
-    /// A grain's stored state. When it can't be read the log says why.
-    pub async fn load(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
-        let name = grain.clone();
-        self.read_grains(move |grains| grains.load(&name))
-            .await
-            .map_err(|error| {
-                if self.storage.damage().has(grain) {
-                    return self.damaged(grain);
-                }
-                tracing::error!(%grain, %error, "cannot load a grain");
-                unavailable(&error).unwrap_or_else(unreadable)
-            })
-    }
-
-    /// Whether other hosts, or a shared store, may have what this host has.
-    pub fn has_replicas(&self) -> bool {
-        let has_others = |cluster: &cluster::Handle| cluster.config().is_none_or(|config| config.holders().len() > 1);
-        self.shared_store().is_some() || self.cluster().is_some_and(has_others)
-    }
-
-    /// Whether no other host can have the grain: there is none, or its slot is being handed over from this one alone.
-    pub fn has_only_copy(&self, grain: &GrainName) -> bool {
-        !self.has_replicas()
-            || self
-                .cluster()
-                .is_some_and(|cluster| cluster.is_only_source(self.storage.host(), grain.id()))
-    }
-
-    /// Waits a few seconds for storage to take a state in the place of a damaged one, and returns whether it has.
-    #[boxed]
-    pub async fn wait_for_repair(&self, grain: &GrainName) -> bool {
-        for _ in 0..400 {
-            if !self.storage.damage().has(grain) {
-                return true;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        false
-    }
-
-    /// The failure of a request that needs a grain's damaged state. The log has named the damage.
-    pub fn damaged(&self, grain: &GrainName) -> CallFailure {
-        self.damage_of(grain).failure(grain)
-    }
-
-    /// What it means if the grain's state is damaged on this host.
-    pub(crate) fn damage_of(&self, grain: &GrainName) -> Damage {
-        match self.has_only_copy(grain) {
-            true => Damage::OnlyCopy,
-            false => Damage::Replica,
-        }
+    /// See [`GrainStore::load`].
+    pub(crate) async fn load(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
+        self.store.load(grain).await
     }
 
     /// The stored state of a grain that comes into memory. Few states are read at a time, since the budget isn't
     /// charged for them before.
     pub(super) async fn stored_state(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
-        if self.shared_store().is_none() && !self.storage.may_have(grain) {
+        if self.store.shared_store().is_none() && !self.storage.may_have(grain) {
             return Ok(None);
         }
         let _one_of_few = self.restores.acquire().await;
@@ -198,7 +199,7 @@ impl Parts {
     }
 
     /// The format level that new commits may use; see [`Modules::format_level`].
-    pub fn format_level(&self) -> FormatLevel {
+    pub(crate) fn format_level(&self) -> FormatLevel {
         self.cluster()
             .map_or(FormatLevel::NEWEST, cluster::Handle::format_level)
     }
@@ -215,17 +216,6 @@ impl Parts {
             incarnation: self.storage.incarnation(),
         }
     }
-}
-
-/// The failure of a call when the grain's state can't be read. The log has said why.
-pub(super) fn unreadable() -> CallFailure {
-    let detail = "cannot read the grain's stored state; see the host's log";
-    CallFailure::before(Code::Internal, detail)
-}
-
-/// The failure of a read that a shared store has not answered, which is worth a retry.
-pub fn unavailable(error: &StorageError) -> Option<CallFailure> {
-    matches!(error, StorageError::Unavailable(_)).then(cluster::Link::unavailable)
 }
 
 impl std::fmt::Debug for Parts {

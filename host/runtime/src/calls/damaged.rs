@@ -60,7 +60,7 @@ impl Calls {
                 self.catalog.find(grain.id()).inspect(|driver| driver.evict());
                 true
             }
-            Ok(_) => parts.cluster().is_some() && !parts.wait_for_repair(grain).await,
+            Ok(_) => parts.cluster().is_some() && !parts.store.wait_for_repair(grain).await,
             Err(failure) => {
                 tracing::warn!(%grain, %failure, "cannot rewrite a damaged grain from memory");
                 failure.code.is_retryable()
@@ -131,7 +131,7 @@ impl Calls {
             let is_unreadable = reply
                 .result
                 .as_ref()
-                .is_err_and(|failure| Damage::of(failure, grain) == Some(parts.damage_of(grain)));
+                .is_err_and(|failure| Damage::of(failure, grain) == Some(parts.store.damage_of(grain)));
             if !is_unreadable || !parts.storage.damage().condemn(grain, envelope.work.clone()) {
                 return reply;
             }

@@ -115,7 +115,7 @@ impl Calls {
         let was_here = self.catalog.find(grain.id()).is_some();
         // Another host would wait for this one's replica until the timeout.
         if !was_here && matches!(self.loss_of(grain).await, Loss::Total | Loss::NewestOn(_)) {
-            return Err(self.parts().damaged(grain));
+            return Err(self.parts().store.damaged(grain));
         }
         let reply = self.system(grain, work).await;
         self.evict_unless(was_here, grain);

@@ -43,7 +43,7 @@ impl Calls {
         if !parts.storage.damage().has(grain) {
             return Loss::None;
         }
-        if parts.has_only_copy(grain) {
+        if parts.store.has_only_copy(grain) {
             return Loss::Total;
         }
         let own = self.replica_health(grain).await.ok().and_then(|own| own.last);
@@ -74,7 +74,7 @@ impl Calls {
 
     async fn replica_health(&self, grain: &GrainName) -> RpcResult<GetReplicaHealth> {
         let name = grain.clone();
-        let stored = self.parts().read(move |storage| storage.head(&name)).await;
+        let stored = self.parts().store.read(move |storage| storage.head(&name)).await;
         Ok(ReplicaHealth {
             last: stored
                 .map_err(RpcError::refused)?

@@ -123,7 +123,7 @@ impl BackupService {
         let config = self.host.cluster().map(|cluster| cluster.config());
         let is_member = config.is_none_or(|config| config.is_some_and(|config| config.holders().contains(&me)));
         lower.retain(|host| {
-            (*host < me || !is_member) && *host != me && self.host.parts.format_level() >= FormatLevel::EFFECTS
+            (*host < me || !is_member) && *host != me && self.host.format_level() >= FormatLevel::EFFECTS
         });
         let mut responses = self.request_each(lower.into_iter().map(|host| (host, GetArchiveStatus)), STATUS_TIMEOUT);
         let mut statuses = Vec::new();
@@ -264,7 +264,7 @@ impl BackupService {
             series.progress = Progress::default();
         }
         // A damaged grain without replicas has no image. The last base still has it, and stays until it is restored.
-        let can_image = self.host.parts.has_replicas() || self.host.parts.storage.damage().count() == 0;
+        let can_image = self.store.has_replicas() || self.store.local().damage().count() == 0;
         let base_age = writer.newest_base().map(|(_, age)| age);
         if !can_image && writer.continues_base() {
             series.progress.base = None;

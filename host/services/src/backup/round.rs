@@ -124,20 +124,20 @@ impl BackupService {
         used: &BTreeSet<ModuleHash>,
     ) -> Result<Vec<Body>, String> {
         let modules: BTreeSet<_> = catalog.revisions.iter().map(|record| record.module).collect();
-        let (mut all, parts) = (Vec::new(), &self.host.parts);
+        let mut all = Vec::new();
         for module in modules.difference(known) {
             let is_current = |record: &RevisionRecord| catalog.currents.get(&record.kind) == Some(&record.revision);
             let is_deleted = |record: &RevisionRecord| {
                 let revisions = GrainType::new(&record.kind)
                     .ok()
-                    .and_then(|kind| parts.modules.revisions(&kind).ok());
+                    .and_then(|kind| self.modules.revisions(&kind).ok());
                 revisions.is_some_and(|revisions| revisions.was_deleted(record.revision))
             };
-            let may_have_grains = used.contains(module) || parts.storage.damage().modules().contains(module);
+            let may_have_grains = used.contains(module) || self.store.local().damage().modules().contains(module);
             let mut records = catalog.revisions.iter().filter(|record| record.module == *module);
-            let is_needed = parts.shared_store().is_some()
+            let is_needed = self.store.shared_store().is_some()
                 || records.any(|it| is_current(it) || (may_have_grains && !is_deleted(it)));
-            match parts.modules.any_bytes(*module).await {
+            match self.modules.any_bytes(*module).await {
                 Ok(bytes) => all.push(bytes.into()),
                 Err(failure) if is_needed => return Err(format!("cannot read module {module}: {}", failure.detail)),
                 Err(_) => catalog.revisions.retain(|record| record.module != *module),
@@ -184,14 +184,13 @@ impl BackupService {
 
     /// The revisions and configuration. Asks a quorum if `is_fresh`, or if one of `modules` is unknown here.
     pub(super) async fn catalog_with(&self, modules: &BTreeSet<ModuleHash>, is_fresh: bool) -> Result<Catalog, String> {
-        let parts = &self.host.parts;
         let failed = |failure: granary_core::api::CallFailure| format!("cannot read the revisions: {}", failure.detail);
-        let mut agreed = parts.modules.agreed_revisions(is_fresh).await.map_err(failed)?;
+        let mut agreed = self.modules.agreed_revisions(is_fresh).await.map_err(failed)?;
         if !modules.is_subset(&agreed.0.iter().map(|record| record.module).collect()) {
-            agreed = parts.modules.agreed_revisions(true).await.map_err(failed)?;
+            agreed = self.modules.agreed_revisions(true).await.map_err(failed)?;
         }
         if is_fresh {
-            parts.configs.refresh().await;
+            self.configs.refresh().await;
         }
         let (records, currents) = agreed;
         Ok(Catalog {
@@ -200,14 +199,14 @@ impl BackupService {
                 .into_iter()
                 .map(|(kind, current)| (kind.to_string(), current))
                 .collect(),
-            type_config: parts.configs.encoded().into(),
+            type_config: self.configs.encoded().into(),
         })
     }
 }
 
 impl<'a> Round<'a> {
     async fn open(service: &'a Arc<BackupService>, series: &Series) -> Result<Round<'a>, String> {
-        if service.host.parts.format_level() < FormatLevel::EFFECTS {
+        if service.host.format_level() < FormatLevel::EFFECTS {
             return Err("backups and the archive need cluster format level 2: upgrade every host".to_owned());
         }
         let config = service.host.cluster().map(|cluster| cluster.config());
@@ -429,7 +428,7 @@ impl<'a> Round<'a> {
                         .peek::<Listing>(&grain, SystemWork::List { after: u64::MAX })
                         .await
                 };
-                tasks.spawn_on(look, &self.service.host.parts.runtime);
+                tasks.spawn_on(look, &self.service.runtime);
             }
             if timeout_at(deadline, tasks.join_all()).await.is_err() {
                 return;

@@ -110,18 +110,13 @@ impl Handler<GetArchiveStatus> for BackupService {
 impl Handler<OpenTape> for BackupService {
     async fn handle(self: &Arc<Self>, _: HostId, OpenTape { reader, mark }: OpenTape) -> RpcResult<OpenTape> {
         let lease = (reader != ARCHIVE_READER).then_some(BACKUP_LEASE);
-        Ok(self
-            .host
-            .parts
-            .storage
-            .tape()
-            .open(reader, mark, self.tape_limit(), lease))
+        Ok(self.store.local().tape().open(reader, mark, self.tape_limit(), lease))
     }
 }
 
 impl Handler<CloseTape> for BackupService {
     async fn handle(self: &Arc<Self>, _: HostId, CloseTape { reader }: CloseTape) -> RpcResult<CloseTape> {
-        self.host.parts.storage.tape().close(reader);
+        self.store.local().tape().close(reader);
         Ok(())
     }
 }
@@ -132,7 +127,7 @@ impl Handler<ListStoredKeys> for BackupService {
         let after = request.after.as_deref().map(GrainKey::new);
         let after = after.transpose().map_err(RpcError::refused)?;
         let list = move |storage: &dyn Storage| storage.list_stored(&kind, after.as_ref(), PAGE);
-        let listing = self.host.parts.read(list).await.map_err(RpcError::refused)?;
+        let listing = self.store.read(list).await.map_err(RpcError::refused)?;
         Ok((listing.keys.iter().map(ToString::to_string).collect(), listing.more))
     }
 }
@@ -146,7 +141,7 @@ impl Handler<Restate> for BackupService {
             None => Some(vec![None; grains.len()]),
         };
         let accepted = accepted.ok_or_else(shutting_down)?;
-        let from = self.host.parts.storage.tape().end();
+        let from = self.store.local().tape().end();
         let restate = move |storage: &dyn Storage| {
             let (mut offsets, mut bytes) = (Vec::new(), 0);
             for (grain, accepted) in grains.into_iter().zip(accepted) {
@@ -174,7 +169,7 @@ impl Handler<Restate> for BackupService {
             }
             Ok::<_, StorageError>((offsets, bytes))
         };
-        let (offsets, bytes) = self.host.parts.read(restate).await.map_err(RpcError::refused)?;
+        let (offsets, bytes) = self.store.read(restate).await.map_err(RpcError::refused)?;
         Ok(Restated {
             count: offsets.len(),
             bytes,
@@ -191,7 +186,7 @@ impl Handler<FreezeTape> for BackupService {
             Some(cluster) => Some(cluster.freeze(FREEZE_LIMIT).await.ok_or_else(shutting_down)?),
             None => None,
         };
-        let mark = self.host.parts.storage.tape().end();
+        let mark = self.store.local().tape().end();
         if self.freezer.replace(token, frozen).0 == token {
             self.freezer.replace(token, None);
             return Err(RpcError::refused("it was released before it stopped"));
@@ -218,7 +213,7 @@ impl Handler<ReadTape> for BackupService {
             storage.settle().then(|| (bytes.into(), end))
         };
         let overflowed = || RpcError::refused("its buffer has overflowed");
-        self.host.parts.read(read).await.ok_or_else(overflowed)
+        self.store.read(read).await.ok_or_else(overflowed)
     }
 }
 

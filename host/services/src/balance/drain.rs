@@ -62,7 +62,7 @@ impl BalanceService {
             let detail = "this host is stalled and has no grains to drain: stop it, and run `granary remove` for it";
             return Err(CallFailure::before(Code::NoQuorum, detail));
         }
-        if !member.has_live_peer() && !self.host.parts.draining.load(Ordering::Acquire) {
+        if !member.has_live_peer() && !self.draining.load(Ordering::Acquire) {
             let detail = "cannot drain the cluster's only host: add another host for its grains to migrate to";
             return Err(CallFailure::before(Code::NoQuorum, detail));
         }
@@ -71,7 +71,7 @@ impl BalanceService {
         let (up, down): (Vec<_>, Vec<_>) = members.partition(|host| *host == member.me() || is_working(*host));
         // The cluster would shrink by both hosts, and might keep a single replica of each grain.
         if let Some(host) = down.first().filter(|_| up.len() <= 2 && cluster.link().is_none())
-            && !self.host.parts.draining.load(Ordering::Acquire)
+            && !self.draining.load(Ordering::Acquire)
         {
             let (state, remedy) = match cluster.stalled().contains_key(host) {
                 true => ("stalled", "repair"),
@@ -87,7 +87,7 @@ impl BalanceService {
         if !drain.is_wanted {
             tracing::info!("draining");
             (drain.is_wanted, drain.number) = (true, drain.number + 1);
-            self.host.parts.draining.store(true, Ordering::Release);
+            self.draining.store(true, Ordering::Release);
             member.spawn("drain", leave(self.clone(), cluster, member.clone(), drain.number));
         }
         Ok(())
@@ -98,7 +98,7 @@ impl BalanceService {
         let (member, mut drain) = (self.host.member()?, self.drain.lock());
         if !member.has_left() && std::mem::take(&mut drain.is_wanted) {
             tracing::info!("the drain was cancelled");
-            self.host.parts.draining.store(false, Ordering::Release);
+            self.draining.store(false, Ordering::Release);
             member.report_load();
         }
         Ok(member.has_left())
@@ -115,7 +115,7 @@ impl BalanceService {
         if cluster.link().is_some() || cluster.members().len() <= REPLICAS {
             return;
         }
-        self.host.parts.draining.store(true, Ordering::Release);
+        self.draining.store(true, Ordering::Release);
         member.report_load();
         tokio::time::sleep(ANNOUNCEMENT).await;
         let (limit, mut unneeded_since) = (Instant::now() + STOP_LIMIT, None);

@@ -53,7 +53,7 @@ impl BalanceService {
             return Err(CallFailure::before(Code::BadArguments, detail));
         }
         let cluster = self.host.cluster().ok_or_else(alone)?;
-        self.host.parts.modules.find(&grain.kind).await?.deployed()?;
+        self.modules.find(&grain.kind).await?.deployed()?;
         // Otherwise the grain would leave its host before the other one is missed.
         if self.host.peers().1.contains(&to) {
             let detail = format!("host {to} is down, so `{grain}` stays where it is; `granary status` lists the hosts");
@@ -130,7 +130,7 @@ impl BalanceService {
 
     /// Takes over a grain that another host has let go. Returns its ballot here, if it's here now.
     async fn take(&self, cluster: &Handle, grain: GrainName) -> Option<Ballot> {
-        if self.host.parts.draining.load(Ordering::Relaxed) {
+        if self.draining.load(Ordering::Relaxed) {
             return None;
         }
         let (id, limit) = (grain.id(), Instant::now() + TAKE_TIMEOUT);

@@ -2,13 +2,16 @@
 //!
 //! **Not here:** what follows from it (`granary_protocol::placement`).
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use granary_cluster::{Handler, RpcError, RpcResult, rpc};
+use granary_base::clock::Clock;
+use granary_base::telemetry::Metrics;
+use granary_cluster::{Handle, Handler, RpcError, RpcResult, rpc};
 use granary_core::id::HostId;
 use granary_protocol::placement::Health;
-use granary_runtime::activation::Parts;
+use granary_runtime::activation::GrainStore;
+use granary_runtime::modules::Modules;
 use granary_storage::StorageError;
 use serde::{Deserialize, Serialize};
 
@@ -26,33 +29,47 @@ pub(crate) struct ReportHealth {
 }
 rpc!(ReportHealth => (), Services(18, 19), since V6);
 
-/// Reports this host's health while it is impaired, and once more when it recovers. Does not block.
-pub fn report_health(parts: &Parts) {
-    let Some(cluster) = parts.cluster() else { return };
-    let (now, host) = (parts.clock.time(), parts.storage.host());
-    let before = cluster.health(now, host);
-    let health = Health {
-        low_disk: match parts.storage.admit() {
-            Ok(()) => false,
-            Err(StorageError::DiskReserve { .. }) => true,
-            // A full log hides the state of the disk.
-            Err(_) => before.low_disk,
-        },
-        compiling: parts.modules.compiling_for() >= Some(COMPILING_AFTER),
-    };
-    if health.is_impaired() || before.is_impaired() {
-        cluster.note_health(now, host, health);
-        for &peer in cluster.others().iter() {
-            let (cluster, report) = (cluster.clone(), ReportHealth { host, health });
-            parts
-                .runtime
-                .spawn(async move { cluster.request(peer, &report, REPORT_TIMEOUT).await });
+/// Reports this host's health. It exists before the services, because the cluster's load reports drive it.
+#[derive(Debug)]
+pub struct HealthReporter {
+    /// The cluster, once this host is in one.
+    pub cluster: Arc<OnceLock<Handle>>,
+    pub clock: Clock,
+    pub store: GrainStore,
+    pub modules: Modules,
+    pub metrics: Arc<Metrics>,
+    /// Sends the reports.
+    pub runtime: tokio::runtime::Handle,
+}
+
+impl HealthReporter {
+    /// Reports this host's health while it is impaired, and once more when it recovers. Does not block.
+    pub fn report(&self) {
+        let Some(cluster) = self.cluster.get() else { return };
+        let (now, host) = (self.clock.time(), self.store.local().host());
+        let before = cluster.health(now, host);
+        let health = Health {
+            low_disk: match self.store.local().admit() {
+                Ok(()) => false,
+                Err(StorageError::DiskReserve { .. }) => true,
+                // A full log hides the state of the disk.
+                Err(_) => before.low_disk,
+            },
+            compiling: self.modules.compiling_for() >= Some(COMPILING_AFTER),
+        };
+        if health.is_impaired() || before.is_impaired() {
+            cluster.note_health(now, host, health);
+            for &peer in cluster.others().iter() {
+                let (cluster, report) = (cluster.clone(), ReportHealth { host, health });
+                self.runtime
+                    .spawn(async move { cluster.request(peer, &report, REPORT_TIMEOUT).await });
+            }
         }
+        let impaired = cluster.impaired(now);
+        let count = |is: fn(&Health) -> bool| impaired.values().filter(|health| is(health)).count() as i64;
+        self.metrics.low_disk_hosts.set(count(|health| health.low_disk));
+        self.metrics.compiling_hosts.set(count(|health| health.compiling));
     }
-    let impaired = cluster.impaired(now);
-    let count = |is: fn(&Health) -> bool| impaired.values().filter(|health| is(health)).count() as i64;
-    parts.metrics.low_disk_hosts.set(count(|health| health.low_disk));
-    parts.metrics.compiling_hosts.set(count(|health| health.compiling));
 }
 
 impl ClusterService {

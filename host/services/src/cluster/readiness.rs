@@ -24,7 +24,7 @@ impl ClusterService {
 
     /// Hosts that have lost their disks would otherwise take traffic as a new, empty cluster.
     fn is_not_wiped(&self) -> Result<(), &'static str> {
-        match self.backup.is_archive_foreign() && self.host.parts.modules.all().is_empty() {
+        match self.backup.is_archive_foreign() && self.modules.all().is_empty() {
             true => Err(
                 "nothing is deployed, but --archive holds another cluster's history: restore it, or choose a new prefix",
             ),
@@ -33,7 +33,7 @@ impl ClusterService {
     }
 
     async fn log_goes_on(&self) -> Result<(), &'static str> {
-        let storage = &self.host.parts.storage;
+        let storage = self.store.local();
         let before = storage.durable();
         let goes_on = async {
             while storage.is_writing() && storage.durable() == before {
@@ -45,7 +45,7 @@ impl ClusterService {
     }
 
     async fn memory_has_room(&self) -> Result<(), &'static str> {
-        match self.host.parts.budget.is_relieved_within(TIMEOUT).await {
+        match self.budget.is_relieved_within(TIMEOUT).await {
             true => Ok(()),
             false => Err("the memory budget is exhausted: no grain can be activated"),
         }
@@ -69,7 +69,7 @@ impl ClusterService {
         if cluster.check_available().is_err() {
             return Err("the database is unavailable or too slow; see `granary status`");
         }
-        if self.host.parts.modules.is_warming_up() {
+        if self.modules.is_warming_up() {
             return Err("this host is still compiling the deployed modules");
         }
         if self.is_succeeding.load(Ordering::Relaxed) {

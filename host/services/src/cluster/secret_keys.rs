@@ -20,7 +20,7 @@ impl ClusterService {
     /// Encrypts the previous key's secrets again when that is safe, until the task is dropped.
     #[boxed]
     pub async fn rotate_secret_key(self: Arc<Self>) {
-        let (configs, mut last_error) = (&self.host.parts.configs, None);
+        let (configs, mut last_error) = (&self.configs, None);
         loop {
             tokio::time::sleep(POLL).await;
             // A host that is entering its cluster does not know the members yet.
@@ -50,6 +50,6 @@ impl ClusterService {
 
 impl Handler<GetSecretKeyId> for ClusterService {
     async fn handle(self: &Arc<Self>, _: HostId, _: GetSecretKeyId) -> RpcResult<GetSecretKeyId> {
-        Ok(self.host.parts.configs.key_id())
+        Ok(self.configs.key_id())
     }
 }

@@ -88,14 +88,14 @@ impl ClusterService {
     }
 
     fn observe(&self) {
-        let mut pending = self.host.parts.storage.pending();
+        let mut pending = self.store.local().pending();
         pending.extend(self.host.cluster().and_then(Handle::pending));
         self.watch().observe(self.host.now(), &pending);
     }
 
     /// Carries out the watch's decisions. Returns whether they have changed.
     fn publish(&self, before: &StallWatch) -> bool {
-        let (now, metrics) = (self.watch().clone(), &self.host.parts.metrics);
+        let (now, metrics) = (self.watch().clone(), &self.host.metrics);
         match (before.stall(), now.stall()) {
             (None, Some(cause)) => tracing::error!("this host's {} is stalled", cause.as_str()),
             (Some(cause), None) => tracing::info!("this host's {} has recovered", cause.as_str()),
@@ -146,7 +146,7 @@ impl ClusterService {
                 return true;
             }
             let probing = self.stalls.probing.clone().lock_owned().await;
-            let storage = self.host.parts.storage.clone();
+            let storage = self.store.local().clone();
             let probed = tokio::task::spawn_blocking(move || {
                 let _probing = probing;
                 let probed = storage

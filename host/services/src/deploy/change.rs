@@ -74,7 +74,7 @@ impl DeployService {
                 if !options.is_dry_run {
                     self.finish_deletion(kind).await?;
                 }
-                let planned = self.host.parts.modules.plan_deploy(kind, module.clone()).await;
+                let planned = self.modules.plan_deploy(kind, module.clone()).await;
                 switches.push(planned.map_err(|failure| naming(kind, modules.len(), failure))?);
             }
             if let Some(change) = self.change(switches, options).await? {
@@ -94,7 +94,7 @@ impl DeployService {
     ) -> Result<Change, CallFailure> {
         let mut switches = Vec::new();
         for (kind, expected) in types {
-            let switch = self.host.parts.modules.plan_rollback(kind).await?;
+            let switch = self.modules.plan_rollback(kind).await?;
             let current = switch.from.as_ref().map(|from| from.revision);
             if let Some(expected) = expected.filter(|expected| Some(*expected) != current) {
                 let detail = format!(
@@ -111,7 +111,7 @@ impl DeployService {
     /// Rolls one type back. Like [`DeployService::deploy`] it tries no grains.
     #[boxed]
     pub async fn rollback(self: &Arc<Self>, kind: GrainType, allow_breaking: bool) -> Result<Deployed, CallFailure> {
-        let modules = &self.host.parts.modules;
+        let modules = &self.modules;
         let switches = vec![modules.plan_rollback(&kind).await?];
         if !allow_breaking {
             let checks = self.check_interfaces(&switches, &ChangeOptions::default()).await?;
@@ -145,10 +145,10 @@ impl DeployService {
         for (switch, check) in switches.iter().zip(&mut checks) {
             check.breaking.extend(reverted_migration(switch, check, options));
         }
-        let objection = options.objection(&switches, &checks, self.host.parts.format_level());
+        let objection = options.objection(&switches, &checks, self.host.format_level());
         let is_applied = objection.is_none() && !options.is_dry_run;
         let made = match is_applied {
-            true => self.host.parts.modules.apply(switches.clone()).await?,
+            true => self.modules.apply(switches.clone()).await?,
             false => Some(switches.iter().map(|switch| switch.to.clone()).collect()),
         };
         let Some(made) = made else { return Ok(None) };
@@ -236,7 +236,7 @@ impl DeployService {
                 detail,
             })
             .collect();
-        let mounts = self.host.parts.configs.mounts();
+        let mounts = self.configs.mounts();
         let is_lost = |handler: &str| switch.to.contract.handler(handler).is_none();
         for mount in mounts.iter().filter(|it| it.kind == from.kind && is_lost(&it.handler)) {
             if let Some(change) = changes.iter_mut().find(|change| change.name == mount.handler) {
@@ -248,7 +248,7 @@ impl DeployService {
         if !is_rollback || !changes.iter().any(is_open) {
             return Ok(changes);
         }
-        let modules = &self.host.parts.modules;
+        let modules = &self.modules;
         let stays = |other: &Arc<Deployment>| all.iter().all(|switch| switch.to.kind != other.kind);
         for other in modules
             .all()

@@ -11,11 +11,8 @@ impl DeployService {
     /// The cost of a new grain of the type's current revision. Nothing is stored.
     #[boxed]
     pub async fn footprint(&self, kind: &GrainType) -> Result<Footprint, CallFailure> {
-        let parts = &self.host.parts;
-        let deployment = parts.modules.revisions(kind)?.current();
-        // As for an upgrade: this runs a guest outside of any mailbox, so nothing else bounds how many do.
-        let _one_of_few = parts.upgrades.acquire().await;
-        let measured = parts.pool.footprint(deployment.code()).await;
+        let deployment = self.modules.revisions(kind)?.current();
+        let measured = self.copies.footprint(&deployment).await;
         let failed = |why| CallFailure::before(Code::Trap, format!("cannot create a grain of `{kind}`: {why}"));
         let measured = measured.map_err(failed)?;
         Ok(Footprint {

@@ -49,7 +49,7 @@ rpc!(CountMisfits => Misfits, Services(28, 29), since V7);
 
 impl DeployService {
     pub(super) async fn count_misfits(self: &Arc<Self>, narrowings: Narrowings, timeout: Duration) -> Misfits {
-        if narrowings.is_empty() || self.host.parts.format_level() < FormatLevel::EFFECTS {
+        if narrowings.is_empty() || self.host.format_level() < FormatLevel::EFFECTS {
             return Misfits::default();
         }
         let share = Share::of(self.host.id, self.host.cluster());
@@ -82,7 +82,7 @@ impl DeployService {
             let mut grains = self.grains_with_work(share).await?;
             // Most misfits are a type's own schedules, which a count that is cut short should still find.
             grains.sort_by_key(|grain| !request.narrowings.contains_key(&grain.kind));
-            let load = |grain: GrainName| async move { self.host.parts.load(&grain).await };
+            let load = |grain: GrainName| async move { self.store.load(&grain).await };
             let mut states = stream::iter(grains).map(load).buffer_unordered(READS);
             while let Some(stored) = states.next().await {
                 if let Some(effects) = stored?.and_then(|stored| stored.system.effects) {
@@ -102,9 +102,9 @@ impl DeployService {
     /// The grains whose last commit has left work to do. Paused ones count, because they are due for a sweep.
     async fn grains_with_work(&self, share: &Share) -> Result<Vec<GrainName>, CallFailure> {
         let mut grains = Vec::new();
-        let Some(store) = self.host.parts.shared_store() else {
+        let Some(store) = self.store.shared_store() else {
             let share = share.clone();
-            let listed = self.host.parts.read(move |storage| {
+            let listed = self.store.read(move |storage| {
                 let visited = storage.each(&mut |grain, head| {
                     let has_work = head.agenda.is_some_and(|it| it.is_sending || it.next_due_ms.is_some());
                     if has_work && share.has(&grain) {

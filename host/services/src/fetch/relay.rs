@@ -42,9 +42,9 @@ impl<'a> Relay<'a> {
 
     /// A part's commit makes its task due, and the same request then runs the step. A wake-up would find nothing to do.
     async fn deliver(&self, part: system::Part) -> Result<PartReceipt, CallFailure> {
-        let (host, grain) = (&self.task.service.host, &self.task.grain);
-        let mut delivery = std::pin::pin!(host.calls.system(grain, SystemWork::Part(part)));
-        let muted = host.parts.storage.due().mute(grain);
+        let (service, grain) = (&self.task.service, &self.task.grain);
+        let mut delivery = std::pin::pin!(service.host.calls.system(grain, SystemWork::Part(part)));
+        let muted = service.store.local().due().mute(grain);
         let quick = timeout(MUTE_LIMIT, &mut delivery).await;
         drop(muted);
         match quick {
@@ -63,7 +63,7 @@ impl Receiver for Relay<'_> {
         };
         self.chunks += 1;
         // The hosts that follow a grain do so at all its replicas, of which this host is one.
-        let hub = &self.task.service.host.parts.hub;
+        let hub = &self.task.service.hub;
         hub.notify(self.task.owner.grain, &Notice::Published(Arc::new(publication)));
         self.task.published.notify_one();
     }

@@ -53,9 +53,9 @@ impl<'a> Sender<'a> {
         let (host, mut holder, mut paused) = (&service.host, replaces, BACKOFF);
         while !host.calls.has_stopped_effects() {
             if let Some(claim) = holder.take() {
-                service.claims.until_released(&host.parts, claim).await;
+                service.claims.until_released(host, claim).await;
             }
-            let slot = host.parts.outgoing.slot(&task.owner, self.bytes).await;
+            let slot = service.outgoing.slot(&task.owner, self.bytes).await;
             let claim = self.own.get_or_insert_with(|| service.claims.hold(host.id)).claim;
             let id = task.id;
             let claim = ClaimFetch { id, claim, replaces };
@@ -125,7 +125,7 @@ impl<'a> Sender<'a> {
             let message = "the host that was sending the request stopped, so it may or may not have been sent";
             return Err(FailureCode::Unknown.because(message));
         }
-        let (configs, kind) = (&self.task.service.host.parts.configs, &self.task.grain.kind);
+        let (configs, kind) = (&self.task.service.configs, &self.task.grain.kind);
         let grant = || configs.grant(kind, &configs.of(kind), &request);
         let grant = match grant() {
             Ok(grant) => grant,
@@ -145,19 +145,19 @@ impl<'a> Sender<'a> {
         (request, grant): (Request, &Grant),
         callback: &Message,
     ) -> Step {
-        let (task, parts) = (self.task, &self.task.service.host.parts);
+        let (task, service) = (self.task, &self.task.service);
         let labels = self.labels.get_or_insert_with(|| {
             let (trace, mut parent, name) = (callback.request, callback.span, || request.method().to_owned());
-            self.span = parts.spans.begin(trace, &mut parent, SpanKind::Client, name);
+            self.span = service.spans.begin(trace, &mut parent, SpanKind::Client, name);
             Labels {
                 idempotency_key: idempotency_key(task.owner.grain, claim.id, callback.nonce),
                 traceparent: parent.map(|span| format!("00-{trace}-{:016x}-01", u64::from_be_bytes(span.0))),
             }
         });
         let mut relay = Relay::new(task, claim, &request, self.attempts.count() + 1);
-        let _active = ActiveAttempt::begin(&parts.metrics);
+        let _active = ActiveAttempt::begin(&service.host.metrics);
         let attempts = &mut self.attempts;
-        parts
+        service
             .outgoing
             .send(slot, request, (grant, labels), attempts, &mut relay)
             .await
@@ -175,7 +175,7 @@ impl<'a> Sender<'a> {
                 Err(code) => span.fail(code.as_str()),
             }
         }
-        let counters = &self.task.service.host.parts.metrics.outgoing_requests;
+        let counters = &self.task.service.host.metrics.outgoing_requests;
         let counter = match result {
             Ok(..400) => &counters.success,
             Ok(_) => &counters.http_error,

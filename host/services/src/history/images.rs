@@ -14,9 +14,7 @@ use granary_core::id::{GrainName, GrainType, RequestId, Seq};
 use granary_core::image::Image;
 use granary_core::system::{RowReply, SystemWork, TaskRequest, TaskView};
 use granary_protocol::format_level::FormatLevel;
-use granary_runtime::activation::{
-    GrainImage, SavedState, StateFormat, WantedValue, load_image, read_image, save_image, upgrade_image, wanted_values,
-};
+use granary_runtime::activation::{GrainImage, SavedState, StateFormat, WantedValue};
 use granary_runtime::modules::Deployment;
 
 use super::HistoryService;
@@ -32,7 +30,7 @@ impl HistoryService {
         let Some((image, seq)) = self.host.calls.snapshot(grain).await? else {
             return Ok(None);
         };
-        let (modules, memory) = (&self.host.parts.modules, image.memory);
+        let (modules, memory) = (&self.modules, image.memory);
         let revisions = modules.revisions(&grain.kind)?;
         let deployment = modules.revision(&revisions, image.revision, image.module).await?;
         Ok(Some((GrainImage { deployment, memory }, seq)))
@@ -46,7 +44,7 @@ impl HistoryService {
         image: GrainImage,
         format: StateFormat,
     ) -> Result<Option<SavedState>, CallFailure> {
-        save_image(&self.host.parts, grain, image, format).await
+        self.copies.save_image(grain, image, format).await
     }
 
     /// Calls a read method of the image's revision, with its arguments by position.
@@ -58,19 +56,23 @@ impl HistoryService {
         call: (&str, &[u8]),
         timeout: Duration,
     ) -> Result<Vec<u8>, CallFailure> {
-        read_image(&self.host.parts, request, image, call, timeout).await
+        self.copies.read_image(request, image, call, timeout).await
     }
 
     /// Makes an image of the current revision from a serialized state.
     #[boxed]
     pub async fn load_image(&self, grain: &GrainName, state: SavedState) -> Result<GrainImage, CallFailure> {
-        load_image(&self.host.parts, grain, &self.stateful(&grain.kind).await?, state).await
+        self.copies
+            .load_image(grain, &self.stateful(&grain.kind).await?, state)
+            .await
     }
 
     /// Upgrades an image to the current revision, if it is of another module.
     #[boxed]
     pub async fn upgrade_image(&self, grain: &GrainName, image: GrainImage) -> Result<GrainImage, CallFailure> {
-        upgrade_image(&self.host.parts, grain, &self.stateful(&grain.kind).await?, image).await
+        self.copies
+            .upgrade_image(grain, &self.stateful(&grain.kind).await?, image)
+            .await
     }
 
     /// Commits an image as a grain's memory, after upgrading it, and returns the commit's number. The grain keeps its
@@ -91,7 +93,7 @@ impl HistoryService {
         image: GrainImage,
         overwrites: bool,
     ) -> Result<Option<Vec<WantedValue>>, CallFailure> {
-        let (parts, contract) = (&self.host.parts, &image.deployment.contract);
+        let contract = &image.deployment.contract;
         if contract.row.is_none() {
             return Ok(None);
         }
@@ -106,7 +108,7 @@ impl HistoryService {
             }
             Err(failure) => return Err(failure),
         };
-        let values = wanted_values(parts, grain, image, old.as_deref()).await?;
+        let values = self.copies.wanted_values(grain, image, old.as_deref()).await?;
         Ok(has_unique.then_some(values))
     }
 
@@ -127,7 +129,7 @@ impl HistoryService {
     }
 
     async fn ask_for_tasks(&self, grain: &GrainName) -> Result<Vec<TaskView>, CallFailure> {
-        if self.host.parts.format_level() < FormatLevel::EDITIONS {
+        if self.host.format_level() < FormatLevel::EDITIONS {
             return Ok(Vec::new());
         }
         let (mut all, mut request) = (Vec::<TaskView>::new(), TaskRequest::default());
@@ -168,7 +170,7 @@ impl HistoryService {
         let invalid =
             |error| CallFailure::before(Code::BadArguments, format!("the body is not a grain image: {error}"));
         let (module, image) = decode_bundle(bundle).map_err(invalid)?;
-        let modules = &self.host.parts.modules;
+        let modules = &self.modules;
         if self
             .stateful(kind)
             .await
@@ -187,7 +189,7 @@ impl HistoryService {
     /// The current revision of a type whose grains have state.
     #[boxed]
     pub async fn stateful(&self, kind: &GrainType) -> Result<Arc<Deployment>, CallFailure> {
-        let current = self.host.parts.modules.find(kind).await?.deployed()?;
+        let current = self.modules.find(kind).await?.deployed()?;
         if current.contract.description.stateless {
             let detail = format!("`{kind}` is stateless: its grains have no state");
             return Err(CallFailure::before(Code::BadArguments, detail));

@@ -174,7 +174,7 @@ impl HistoryService {
                     self.try_restore(&step.grain, then, rehearsal).await
                 }
                 Some(image) => self.replace(&step.grain, image, true).await.map(drop),
-                None if !options.deletes_new && self.host.parts.storage.damage().has(&step.grain) => {
+                None if !options.deletes_new && self.store.local().damage().has(&step.grain) => {
                     let detail = "the grain is damaged, and did not exist at that time: restore it to a later one";
                     Err(CallFailure::before(Code::NotFound, detail))
                 }

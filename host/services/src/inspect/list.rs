@@ -76,8 +76,7 @@ impl InspectService {
         after: Option<&GrainKey>,
         limit: usize,
     ) -> Result<KeyPage, CallFailure> {
-        let parts = &self.host.parts;
-        let revisions = parts.modules.revisions(kind)?;
+        let revisions = self.modules.revisions(kind)?;
         // Memory first: a grain that leaves it meanwhile is then found in storage.
         let in_memory = match revisions.departures().weakest() {
             Durability::Committed => Vec::new(),
@@ -87,7 +86,7 @@ impl InspectService {
         };
         let (of, within, from) = (kind.clone(), prefix.to_owned(), after.cloned());
         let list = move |grains: &dyn StoredGrains| grains.list(&of, &within, from.as_ref(), limit);
-        let listing = parts.read_grains(list).await.map_err(|error| unreadable(&error))?;
+        let listing = self.store.read_grains(list).await.map_err(|error| unreadable(&error))?;
         // Storage's page has nothing of the keys behind its last one.
         let last = listing.keys.last().filter(|_| listing.more).cloned();
         let mut keys: BTreeSet<GrainKey> = listing.keys.into_iter().collect();

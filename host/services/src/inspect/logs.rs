@@ -88,11 +88,7 @@ impl InspectService {
 
 impl Handler<GetLogs> for InspectService {
     async fn handle(self: &Arc<Self>, _: HostId, request: GetLogs) -> RpcResult<GetLogs> {
-        Ok(self
-            .host
-            .parts
-            .records
-            .page(&request.filter, request.after, request.most))
+        Ok(self.records.page(&request.filter, request.after, request.most))
     }
 }
 
@@ -103,7 +99,7 @@ impl Handler<GetUnfilteredLogs> for InspectService {
             key: request.key,
             ..LogFilter::default()
         };
-        Ok(self.host.parts.records.page(&filter, request.after, request.most))
+        Ok(self.records.page(&filter, request.after, request.most))
     }
 }
 

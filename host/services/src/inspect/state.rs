@@ -8,7 +8,7 @@ use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId};
-use granary_runtime::activation::{TurnRecord, saved_copy};
+use granary_runtime::activation::TurnRecord;
 use granary_storage::Stored;
 use granary_wasm::snapshot::digest;
 use serde::{Deserialize, Serialize};
@@ -42,8 +42,8 @@ impl InspectService {
     }
 
     async fn local_state(&self, grain: &GrainName) -> Result<Option<Vec<u8>>, CallFailure> {
-        let revisions = self.host.parts.modules.revisions(&grain.kind)?;
-        let state = saved_copy(&self.host.parts, &revisions, grain).await?;
+        let revisions = self.modules.revisions(&grain.kind)?;
+        let state = self.copies.save(&revisions, grain).await?;
         if let Some(state) = &state
             && state.len() > STATE_LIMIT
         {
@@ -69,16 +69,15 @@ impl InspectService {
 
     /// Returns the digest of a grain's committed state in hexadecimal; `None` when there is none.
     async fn local_digest(&self, grain: &GrainName) -> Result<Option<String>, CallFailure> {
-        let parts = &self.host.parts;
-        let revisions = parts.modules.revisions(&grain.kind)?;
+        let revisions = self.modules.revisions(&grain.kind)?;
         // A digest reads a whole state, as a restore does, and shares its bound.
-        let _one_of_few = parts.restores.acquire().await;
-        let stored = parts.load(grain).await?;
+        let _one_of_few = self.copies.restores().acquire().await;
+        let stored = self.store.load(grain).await?;
         let Some(stored) = stored.filter(Stored::exists) else {
             return Ok(None);
         };
         let head = &stored.head;
-        let deployment = parts.modules.revision(&revisions, head.revision, head.module).await?;
+        let deployment = self.modules.revision(&revisions, head.revision, head.module).await?;
         let hash = tokio::task::spawn_blocking(move || digest(deployment.code().base(), &stored.parts)).await;
         Ok(Some(hash.expect("hashing doesn't panic").to_hex().to_string()))
     }

@@ -49,7 +49,7 @@ impl InspectService {
     #[boxed]
     pub async fn status(&self, grain: &GrainName) -> Result<GrainStatus, CallFailure> {
         let status = self.owner_status(grain).await?;
-        let current = self.host.parts.modules.current(&grain.kind);
+        let current = self.modules.current(&grain.kind);
         let replicas = self.host.cluster().map(|cluster| cluster.replica_hosts(grain.id()));
         Ok(GrainStatus {
             r#type: grain.kind.to_string(),
@@ -86,8 +86,7 @@ impl InspectService {
     }
 
     async fn local_status(&self, grain: &GrainName) -> Result<Status, CallFailure> {
-        let parts = &self.host.parts;
-        let revisions = parts.modules.revisions(&grain.kind)?;
+        let revisions = self.modules.revisions(&grain.kind)?;
         let current = revisions.current();
         let upgrade_failure = revisions.failed_upgrades().find(grain.id());
         let upgrade_failure = upgrade_failure.or_else(|| revisions.held_back().find(grain.id()));
@@ -112,7 +111,7 @@ impl InspectService {
             }
         }
         let name = grain.clone();
-        let stored = parts.read_grains(move |grains| grains.head(&name)).await;
+        let stored = self.store.read_grains(move |grains| grains.head(&name)).await;
         let stored = stored.map_err(|error| unreadable(&error))?;
         let head = stored.as_ref().map(|stored| &stored.head);
         let durability = current.contract.durability;

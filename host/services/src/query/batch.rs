@@ -13,7 +13,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId, Revisi
 use granary_grain::deployed::Target;
 use granary_protocol::query::plan::Way;
 use granary_protocol::query::{BATCH_TIME, Pace, Tally};
-use granary_runtime::activation::{CopyRead, read_commit};
+use granary_runtime::activation::CopyRead;
 use granary_runtime::modules::Deployment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -135,7 +135,7 @@ impl QueryService {
     /// the type.
     async fn read_batch(self: Arc<Self>, ReadPlanned(batch, ways): ReadPlanned) -> Option<PlannedResult> {
         let (kind, grains) = (batch.kind.clone(), batch.names());
-        let revisions = self.host.parts.modules.find(&kind).await.ok()?;
+        let revisions = self.modules.find(&kind).await.ok()?;
         let (current, mut planned) = (revisions.current(), PlannedResult::new(&batch.reduction));
         if current.revision.0 != batch.revision {
             // During a deploy only a call can tell which code answers.
@@ -158,7 +158,7 @@ impl QueryService {
                 args: batch.args.clone(),
                 // The method must not notice the batch's short time. If it needs longer, the batch goes on without it.
                 timeout: time * (100 / BATCH_TIME) as u32,
-                restores: &self.host.parts.query_restores,
+                restores: self.copies.query_restores(),
             };
             let reading = async {
                 match way {
@@ -169,7 +169,7 @@ impl QueryService {
                             .await?
                             .result,
                     ),
-                    Way::Stored(hash) => read_commit(&self.host.parts, &revisions, read, *hash).await,
+                    Way::Stored(hash) => self.copies.read_commit(&revisions, read, *hash).await,
                 }
             };
             match tokio::time::timeout(time, reading).await {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
 use granary_grain::deployed::Target;
-use granary_runtime::activation::{CopyRead, read_copy};
+use granary_runtime::activation::CopyRead;
 use granary_runtime::modules::TypeRevisions;
 
 use super::QueryService;
@@ -61,10 +61,10 @@ impl QueryService {
             target: Target::read(method, by.revision),
             args: format!("[[{}]]", values.join(",")).into_bytes(),
             timeout: by.time,
-            restores: &self.host.parts.query_restores,
+            restores: self.copies.query_restores(),
         };
-        let revisions = self.host.parts.modules.find(by.kind).await?;
-        let combined = tokio::time::timeout(by.time, read_copy(&self.host.parts, &revisions, read)).await;
+        let revisions = self.modules.find(by.kind).await?;
+        let combined = tokio::time::timeout(by.time, self.copies.read(&revisions, read)).await;
         let combined = combined.map_err(|_| CallFailure::before(Code::Deadline, "timed out"));
         let combined = combined.flatten().and_then(|reply| reply.result);
         let combined = combined.map_err(|failure| CallFailure {

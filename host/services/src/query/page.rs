@@ -82,7 +82,7 @@ impl QueryService {
     ///
     /// A grain that leaves memory is noted as a departure first, so looking at memory before departures cannot miss it.
     async fn local_page(self: Arc<Self>, KeyRange { kind, prefix, after }: KeyRange) -> Option<Page> {
-        let revisions = self.host.parts.modules.find(&kind).await.ok()?;
+        let revisions = self.modules.find(&kind).await.ok()?;
         let departures = revisions.departures();
         let page = self
             .inspect
@@ -136,7 +136,7 @@ impl QueryService {
                 };
             Some(grains.into_iter().zip(heads).map(grain).collect::<Vec<_>>())
         };
-        let grains = self.host.parts.read_grains(with_heads).await?;
+        let grains = self.store.read_grains(with_heads).await?;
         let config = self.host.cluster().and_then(|cluster| cluster.config());
         let knows_departures = departures.is_whole(self.host.now());
         let lister = Lister::new(departures.weakest(), knows_departures, config.as_deref());

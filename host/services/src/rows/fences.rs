@@ -38,7 +38,7 @@ pub(super) fn register(service: &Arc<RowService>, router: &mut Router) {
 
 impl Handler<DrainRows> for RowService {
     async fn handle(self: &Arc<Self>, _: HostId, DrainRows(kind, index): DrainRows) -> RpcResult<DrainRows> {
-        let revisions = self.host.parts.modules.revisions(&kind).map_err(RpcError::Refused)?;
+        let revisions = self.modules.revisions(&kind).map_err(RpcError::Refused)?;
         let (version, current) = revisions.current_with_version();
         let is_starting = version == 0 && self.host.cluster().is_some();
         if is_starting || current.contract.index_by_id(index).is_none() {
@@ -57,7 +57,6 @@ impl Handler<UpdateCheck> for RowService {
         UpdateCheck(kind, index, update): UpdateCheck,
     ) -> RpcResult<UpdateCheck> {
         let refused = |detail| RpcError::Refused(CallFailure::before(Code::Overloaded, detail));
-        let parts = &self.host.parts;
         if matches!(update, CheckUpdate::Begin { fence, .. } if !self.is_current(&kind, fence)) {
             return Err(refused("a deploy has overtaken the check"));
         }
@@ -71,7 +70,7 @@ impl Handler<UpdateCheck> for RowService {
             })?;
             // The check reads only durable rows, and has to see all that were accepted before the fence.
             if !(cluster.unserved(RPC_TIMEOUT).await.is_some()
-                && parts.read(|it| it.wait_for(it.rows().last_queued())).await)
+                && self.store.read(|it| it.wait_for(it.rows().last_queued())).await)
             {
                 return Err(refused("the cluster task or the log is not responding"));
             }
@@ -92,7 +91,7 @@ impl RowService {
 
     /// Whether a type has had no other revision since it was created, as far as this host knows.
     pub(super) fn has_one_revision(&self, kind: &GrainType) -> bool {
-        let modules = &self.host.parts.modules;
+        let modules = &self.modules;
         let first = modules.revisions(kind).map(|it| it.first_since_deletion());
         matches!(&modules.history(kind)[..], [only] if Ok(only.revision) == first)
     }
@@ -101,7 +100,7 @@ impl RowService {
     fn is_current(&self, kind: &GrainType, fence: u64) -> bool {
         match fence {
             0 => self.host.cluster().is_none() || self.has_one_revision(kind),
-            _ => self.host.parts.modules.revisions(kind).map(|it| it.version()) == Ok(fence),
+            _ => self.modules.revisions(kind).map(|it| it.version()) == Ok(fence),
         }
     }
 
@@ -113,7 +112,7 @@ impl RowService {
             let redefined = self.redefined.notified();
             // No check removes the mark of a host that has left, so it would undo each result.
             let is_holder = || self.topology().is_ok_and(|it| it.holders.contains(&self.host.id));
-            if self.replicated().is_some() && self.host.parts.storage.rows().is_in_use() && is_holder() {
+            if self.replicated().is_some() && self.store.local().rows().is_in_use() && is_holder() {
                 let (states, (alive, _)) = (self.check_states().await, self.host.peers());
                 shared.retain(|index, state| states.get(index) == Some(state) && alive == peers);
                 peers = alive;
@@ -128,7 +127,7 @@ impl RowService {
     }
 
     async fn check_states(&self) -> BTreeMap<(GrainType, IndexId), CheckState> {
-        self.host.parts.read(|storage| storage.rows().checks()).await
+        self.store.read(|storage| storage.rows().checks()).await
     }
 
     /// Returns whether all of `peers` have responded. One that lacks the index asks when it gets it.
@@ -139,7 +138,7 @@ impl RowService {
         let Some(own) = self.check_states().await.remove(of) else {
             return true;
         };
-        let update = Checks::of(states.iter().copied()).to_share(own, self.host.parts.modules.adopted());
+        let update = Checks::of(states.iter().copied()).to_share(own, self.modules.adopted());
         if states.iter().any(|state| state.after(update) != *state) {
             let request = |_| UpdateCheck(of.0.clone(), of.1, update);
             silent.extend(self.host.gather(self, request, RPC_TIMEOUT).await.1);

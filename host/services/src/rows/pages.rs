@@ -210,7 +210,7 @@ impl RowService {
         contest: Option<Contest>,
         deadline: Instant,
     ) -> Result<RowReply, CallFailure> {
-        self.host.parts.metrics.row_reads.inc();
+        self.host.metrics.row_reads.inc();
         let reply = tokio::time::timeout_at(deadline, self.host.calls.peek(grain, SystemWork::ReadRow(contest))).await;
         reply.unwrap_or_else(|_| Err(CallFailure::deadline(granary_core::api::Committed::No)))
     }

@@ -292,14 +292,14 @@ impl Handler<AwaitChange> for RowService {
         let wait = async {
             loop {
                 // The bell rings only for an empty queue, so it is heard before the queue is looked at.
-                let (queued, is_queued) = (self.queued.notified(), self.host.parts.storage.rows().has_queued());
+                let (queued, is_queued) = (self.queued.notified(), self.store.local().rows().has_queued());
                 let changed = self
                     .read(&kind, move |source, kind| source.changes(kind, Some(after), 1))
                     .await?;
                 if changed.is_some_and(|it| it.is_lost || !it.keys.is_empty()) {
                     return Ok(());
                 }
-                match self.host.parts.shared_store() {
+                match self.store.shared_store() {
                     Some(_) => tokio::time::sleep(STORE_POLL).await,
                     None if is_queued => tokio::time::sleep(QUEUE_POLL).await,
                     None => queued.await,

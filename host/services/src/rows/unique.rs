@@ -30,7 +30,7 @@ impl RowService {
         value: UniqueValue,
         deadline: Instant,
     ) -> Result<Option<Rival>, CallFailure> {
-        let revisions = self.host.parts.modules.revisions(&claimant.kind)?;
+        let revisions = self.modules.revisions(&claimant.kind)?;
         let find = || {
             let ((id, values), current) = (IndexId::of(&value)?, revisions.current());
             let (_, index) = current.contract.index_by_id(id)?;

@@ -55,7 +55,7 @@ impl RowService {
     }
 
     pub(super) fn with_rows(&self) -> Vec<Arc<Deployment>> {
-        let all = self.host.parts.modules.all().into_iter();
+        let all = self.modules.all().into_iter();
         all.filter(|current| current.contract.row.is_some()).collect()
     }
 
@@ -64,7 +64,7 @@ impl RowService {
         let (mut defined, mut retry_at) = (HashMap::new(), Instant::now());
         loop {
             let (redefined, mut has_failed) = (self.redefined.notified(), false);
-            for current in self.host.parts.modules.all() {
+            for current in self.modules.all() {
                 let version = (current.module, current.revision);
                 if defined.get(&current.kind) != Some(&version) && retry_at <= Instant::now() {
                     match self.read(&current.kind, |_, _| Ok(())).await {
@@ -77,8 +77,7 @@ impl RowService {
                 retry_at = Instant::now() + RETRY;
             }
             let has_rows = !self.with_rows().is_empty();
-            let has_more =
-                self.host.parts.storage.rows().is_in_use() && self.host.parts.read(|it| it.rows().work(it)).await;
+            let has_more = self.store.local().rows().is_in_use() && self.store.read(|it| it.rows().work(it)).await;
             if !has_more {
                 tokio::time::timeout(if has_rows { WRITE_INTERVAL } else { INTERVAL }, redefined)
                     .await
@@ -93,7 +92,7 @@ impl RowService {
         loop {
             let mut has_more = false;
             behind.retain(|_, settling| settling.retry_at > Instant::now());
-            for kind in self.host.parts.storage.rows().kinds() {
+            for kind in self.store.local().rows().kinds() {
                 match self.settle_some(&kind, &mut behind).await {
                     Ok(more) => has_more |= more,
                     Err(failure) => tracing::debug!(%kind, %failure, "cannot settle replaced rows yet"),
@@ -112,8 +111,7 @@ impl RowService {
     ) -> Result<bool, CallFailure> {
         let (of, after) = (kind.clone(), behind.get(kind).map(|settling| settling.after));
         let mut found = self
-            .host
-            .parts
+            .store
             .read(move |it| it.rows().unsettled(&of, after, SETTLE_AGE))
             .await;
         let count = found.records.len();
@@ -143,8 +141,7 @@ impl RowService {
             );
         }
         let (of, upto) = (kind.clone(), (!behind.contains_key(kind)).then_some(found.upto));
-        self.host
-            .parts
+        self.store
             .read(move |it| it.rows().settle(&of, &found.records, upto))
             .await;
         Ok(found.has_more)
@@ -211,9 +208,8 @@ impl RowService {
                 driver.evict();
             }
             match reply.result {
-                Ok(_) if self.host.parts.storage.rows().is_in_use() => {
-                    self.host
-                        .parts
+                Ok(_) if self.store.local().rows().is_in_use() => {
+                    self.store
                         .read(move |storage| storage.rows().reload(storage, &grain))
                         .await;
                 }

@@ -61,7 +61,7 @@ impl Scheduler {
     /// Lists a grain's effects, with the dead letters whose ids are above `after`.
     #[boxed]
     pub async fn effects(&self, grain: &GrainName, after: u64) -> Result<(Listing, Details), CallFailure> {
-        let (level, calls) = (self.host.parts.format_level(), &self.host.calls);
+        let (level, calls) = (self.host.format_level(), &self.host.calls);
         if level >= FormatLevel::EDITIONS {
             calls.peek(grain, SystemWork::Inspect(after)).await
         } else if level >= FormatLevel::EFFECTS {
@@ -74,7 +74,7 @@ impl Scheduler {
     /// Retries or drops some of a grain's dead letters.
     #[boxed]
     pub async fn resolve(&self, grain: &GrainName, resolution: &Resolution) -> Result<Resolved, CallFailure> {
-        let (level, calls) = (self.host.parts.format_level(), &self.host.calls);
+        let (level, calls) = (self.host.format_level(), &self.host.calls);
         level.require_effects(Code::EffectNotAllowed, "changing dead letters")?;
         if level < FormatLevel::EDITIONS && resolution.method.is_none() && resolution.code.is_none() {
             // No dead letter has a record at this level, so the other choices make no difference.
@@ -180,8 +180,7 @@ impl Scheduler {
     /// The first grains from `from` on that have dead letters, according to this host's replicas.
     async fn local_dead_letter_grains(&self, from: Option<GrainName>) -> Result<Vec<GrainName>, CallFailure> {
         let grains = self
-            .host
-            .parts
+            .store
             .read_grains(move |grains| grains.with_dead_letters(from.as_ref(), PAGE));
         grains.await.map_err(|error| unreadable(&error))
     }
@@ -196,7 +195,7 @@ impl Scheduler {
             .await?
             .into_iter()
             .collect();
-        if self.host.parts.format_level() >= FormatLevel::EFFECTS {
+        if self.host.format_level() >= FormatLevel::EFFECTS {
             let request = ListDeadLetterGrains(from.cloned());
             grains.extend(
                 self.host

@@ -101,19 +101,19 @@ impl Scheduler {
     }
 
     pub(super) fn require_editions(&self, what: &str) -> Result<(), CallFailure> {
-        let level = self.host.parts.format_level();
+        let level = self.host.format_level();
         level.require(FormatLevel::EDITIONS, Code::EffectNotAllowed, what)
     }
 }
 
 impl Handler<ListBacklogs> for Scheduler {
     async fn handle(self: &Arc<Self>, _: HostId, _: ListBacklogs) -> RpcResult<ListBacklogs> {
-        let (parts, now_ms) = (&self.host.parts, wall_millis());
-        let messages = parts.stalls.oldest(BACKLOGS, self.host.now()).into_iter();
+        let now_ms = wall_millis();
+        let messages = self.stalls.oldest(BACKLOGS, self.host.now()).into_iter();
         let messages = messages.map(|(age_ms, sender, target)| (age_ms, Waiting::Messages { sender, target }));
-        let wakeups = parts.storage.due().lock().held_ms(now_ms).into_iter();
+        let wakeups = self.store.local().due().lock().held_ms(now_ms).into_iter();
         let wakeups = wakeups.map(|(kind, age_ms)| (age_ms, Waiting::Wakeups(kind)));
-        let holdups = parts.holdups.oldest(BACKLOGS, now_ms).into_iter();
+        let holdups = self.holdups.oldest(BACKLOGS, now_ms).into_iter();
         let holdups = holdups.map(|(age_ms, grain, holdup)| match holdup {
             Holdup::Retrying => (age_ms, Waiting::Retry(grain)),
             Holdup::Paused => (age_ms, Waiting::Paused(grain)),

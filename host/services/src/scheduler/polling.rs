@@ -54,7 +54,7 @@ impl Scheduler {
                     .as_ref()
                     .is_some_and(|config| config.replicas(slot).contains(&me));
                 if is_ours && found.insert(grain.hash) && noted.is_none_or(|noted| !noted.contains(&grain.hash)) {
-                    self.host.parts.storage.due().hint(&grain.name, grain.agenda);
+                    self.store.local().due().hint(&grain.name, grain.agenda);
                 }
             }
         }

@@ -162,7 +162,7 @@ impl Subscriber {
 impl Streams {
     /// Prepares an update for its receivers.
     pub(super) fn share(&self, update: Update) -> Arc<Shared> {
-        let metrics = self.parts().metrics.clone();
+        let metrics = self.host.metrics.clone();
         metrics.stream_bytes.add(update.cost() as i64);
         let encoded = Default::default();
         Arc::new(Shared {
@@ -174,7 +174,7 @@ impl Streams {
 
     /// Charges the memory budget until its next measurement, which then includes whatever is still held.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
-        self.parts().metrics.stream_bytes.get() < HOST_LIMIT && self.parts().budget.take(bytes as u64).is_some()
+        self.host.metrics.stream_bytes.get() < HOST_LIMIT && self.budget.take(bytes as u64).is_some()
     }
 
     /// How far behind a connection may be that gets these updates.
@@ -198,20 +198,20 @@ impl Streams {
         if batch.is_empty() {
             return;
         }
-        let (parts, limit) = (self.parts(), self.backlog_limit(batch));
+        let limit = self.backlog_limit(batch);
         let mut receivers = 0;
         for (stream, subscriber) in to {
             if subscriber.inbox.push(*stream, batch, limit) {
-                parts.metrics.slow_stream_clients.inc();
+                self.host.metrics.slow_stream_clients.inc();
             }
             receivers += 1;
         }
         let count =
             |is: fn(&Update) -> bool| receivers * batch.iter().filter(|shared| is(&shared.update)).count() as u64;
         let deliveries = count(|update| matches!(update, Update::Event(..) | Update::Value(_)));
-        parts.metrics.stream_deliveries.inc_by(deliveries);
+        self.host.metrics.stream_deliveries.inc_by(deliveries);
         let gaps = count(|update| matches!(update, Update::Gap(..) | Update::Reset(_)));
-        parts.metrics.stream_gaps.inc_by(gaps);
+        self.host.metrics.stream_gaps.inc_by(gaps);
     }
 }
 

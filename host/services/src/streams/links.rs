@@ -57,8 +57,9 @@ impl Streams {
     /// Serves other hosts' session requests.
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
         router.add_topic(Topic::Streams, self.clone(), |streams, _, request| async move {
-            let (request, parts) = (SessionRequest::from_bytes(&request).ok()?, streams.parts());
-            Some(parts.hub.serve_peer(parts.clock, &request).await.to_bytes().into())
+            let request = SessionRequest::from_bytes(&request).ok()?;
+            let response = streams.hub.serve_peer(streams.host.clock, &request).await;
+            Some(response.to_bytes().into())
         });
     }
 
@@ -71,7 +72,7 @@ impl Streams {
         config: Option<&Config>,
         is_new: bool,
     ) {
-        let (me, grain) = (self.parts().storage.host(), feed.grain.id());
+        let (me, grain) = (self.host.id, feed.grain.id());
         let is_member =
             |peer: HostId| config.is_some_and(|config| config.members.iter().any(|member| member.host == peer));
         for removed in feed.peers.extract_if(.., |peer| *peer != me && !is_member(*peer)) {
@@ -112,7 +113,7 @@ impl Streams {
         }
         feed.peers.push(peer);
         let link = links.entry(peer).or_insert_with(|| {
-            self.parts().runtime.spawn(self.clone().run_link(peer));
+            self.runtime.spawn(self.clone().run_link(peer));
             Link::default()
         });
         link.set(feed.grain.id(), true);
@@ -129,7 +130,7 @@ impl Streams {
                 SessionEnd::NotOpened => {}
             }
             let seems_alive = self
-                .parts()
+                .host
                 .cluster()
                 .is_none_or(|cluster| cluster.others().contains(&peer));
             let doubts = may_have_committed && doubted.is_none_or(|at| at.elapsed() >= DOUBT_PAUSE);
@@ -217,13 +218,12 @@ impl Streams {
 
     /// `None` if the session has ended, or if a response may have been lost.
     async fn ask(&self, peer: HostId, request: SessionRequest) -> Option<Vec<(GrainId, Notice)>> {
-        let parts = self.parts();
-        if peer == parts.storage.host() {
-            return parts.hub.serve(parts.clock, &request).await;
+        if peer == self.host.id {
+            return self.hub.serve(self.host.clock, &request).await;
         }
         let mut bytes = vec![Topic::Streams as u8];
         request.put(&mut bytes);
-        let response = parts.cluster()?.call(peer, bytes.into(), RPC_TIMEOUT).await.ok()?;
+        let response = self.host.cluster()?.call(peer, bytes.into(), RPC_TIMEOUT).await.ok()?;
         Option::from_bytes(&response).ok()?
     }
 }

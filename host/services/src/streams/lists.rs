@@ -89,7 +89,6 @@ impl Lists {
         let of_type = types.entry(kind.clone()).or_insert_with(|| {
             let of_type = OfType::default();
             self.streams
-                .parts()
                 .runtime
                 .spawn(self.clone().follow(kind.clone(), of_type.joined.clone()));
             of_type
@@ -106,7 +105,7 @@ impl Lists {
         list.joining.insert(id, Subscriber::new(inbox));
         list.due = Some(Instant::now());
         of_type.joined.notify_one();
-        self.streams.parts().metrics.watches.inc();
+        self.streams.host.metrics.watches.inc();
         ListStream {
             lists: self.clone(),
             kind,
@@ -165,7 +164,7 @@ impl Lists {
             types.remove(kind);
             return None;
         }
-        let current = self.streams.parts().modules.current(kind).map(|it| it.revision);
+        let current = self.streams.modules.current(kind).map(|it| it.revision);
         let contents = tail.map_or(&[][..], |tail| &tail.contents);
         let changed = BTreeSet::from_iter(contents.iter().map(|(key, _)| key.as_str()));
         let (mut entries, mut due) = (HashMap::new(), Vec::new());
@@ -190,7 +189,7 @@ impl Lists {
     }
 
     async fn evaluate(&self, kind: &GrainType, key: ListKey, lookup: Arc<Prepared>) {
-        self.streams.parts().metrics.watch_evaluations.inc();
+        self.streams.host.metrics.watch_evaluations.inc();
         let found = self.rows.look_up(&lookup, TIMEOUT).await;
         let invalid = |error: serde_json::Error| CallFailure::before(Code::Internal, error.to_string());
         let line = |page| {
@@ -261,7 +260,7 @@ impl ListStream {
 
 impl Drop for ListStream {
     fn drop(&mut self) {
-        self.lists.streams.parts().metrics.watches.dec();
+        self.lists.streams.host.metrics.watches.dec();
         let mut types = self.lists.lock();
         let Some(OfType { lists, .. }) = types.get_mut(&self.kind) else {
             return;

@@ -71,7 +71,7 @@ impl Streams {
             return self.remove_stream(feed, &user);
         }
         let (this, grain) = (self.clone(), feed.grain.id());
-        self.parts().runtime.spawn(async move {
+        self.runtime.spawn(async move {
             tokio::time::sleep(LINGER).await;
             let mut state = this.lock();
             if let Some(feed) = state.feeds.get_mut(&grain) {
@@ -89,7 +89,7 @@ impl Streams {
         }
         users.is_outdated = true;
         if !std::mem::replace(&mut users.is_running, true) {
-            self.parts().runtime.spawn(self.clone().keep_declaring(feed.grain.id()));
+            self.runtime.spawn(self.clone().keep_declaring(feed.grain.id()));
         }
     }
 
@@ -145,9 +145,7 @@ impl Streams {
             return None;
         }
         users.has_changed = false;
-        let lease = users
-            .lease
-            .get_or_insert_with(|| self.claims.hold(self.parts().storage.host()));
+        let lease = users.lease.get_or_insert_with(|| self.claims.hold(self.host.id));
         let mut declared = revocation(&feed.grain, lease.claim, &current);
         if has_hooks(&current) && !users.streams.is_empty() {
             declared.users = users.streams.keys().map(|user| json_string(user)).collect();
@@ -157,11 +155,11 @@ impl Streams {
     }
 
     async fn revoke(self: Arc<Self>, grain: GrainName, claim: Claim) {
-        self.claims.until_released(self.parts(), claim).await;
+        self.claims.until_released(&self.host, claim).await;
         // The holder's users may be reconnecting elsewhere.
         tokio::time::sleep(LINGER).await;
-        while !self.calls.has_stopped_effects() {
-            let revoked = match self.parts().modules.find(&grain.kind).await {
+        while !self.host.calls.has_stopped_effects() {
+            let revoked = match self.modules.find(&grain.kind).await {
                 Ok(revisions) => {
                     let _permit = self.requests.acquire(&grain.kind, &grain.id(), 1).await;
                     let declared = revocation(&grain, claim, &revisions.current());
@@ -184,9 +182,10 @@ impl Streams {
             Work::System(Arc::new(SystemWork::Declare(declared))),
         );
         let envelope = self
+            .host
             .calls
             .envelope(RequestId([0; 16]), grain, work, None, REQUEST_TIMEOUT);
-        self.calls.serve(envelope).await
+        self.host.calls.serve(envelope).await
     }
 }
 

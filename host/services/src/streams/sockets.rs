@@ -191,7 +191,7 @@ impl Drop for Connection {
 
 impl Room {
     fn open(streams: &Arc<Streams>, grain: &GrainName) -> Arc<Room> {
-        let lease = streams.claims.hold(streams.parts().storage.host());
+        let lease = streams.claims.hold(streams.host.id);
         let room = Arc::new(Room {
             streams: streams.clone(),
             grain: grain.clone(),
@@ -200,7 +200,7 @@ impl Room {
             has_work: Notify::new(),
             is_ready: watch::Sender::new(false),
         });
-        streams.parts().runtime.spawn(room.clone().run(lease));
+        streams.runtime.spawn(room.clone().run(lease));
         room
     }
 
@@ -307,7 +307,7 @@ impl Room {
 
     /// Wakes each socket once, however many of the events are for it.
     fn fan_out(&self, events: &[Arc<Shared>]) {
-        let (limit, metrics) = (self.streams.backlog_limit(events), &self.streams.parts().metrics);
+        let (limit, metrics) = (self.streams.backlog_limit(events), &self.streams.host.metrics);
         let (mut state, mut receivers) = (self.lock(), Vec::new());
         for event in events {
             let mut add = |id: SocketId, member: &mut Member| {

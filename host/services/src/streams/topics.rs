@@ -30,7 +30,7 @@ impl Streams {
         id: u64,
         inbox: &Arc<Inbox>,
     ) {
-        self.parts().metrics.subscriptions.inc();
+        self.host.metrics.subscriptions.inc();
         let (groups, mut out) = (feed.topics.entry(topic.clone()).or_default(), Vec::new());
         let fits =
             |group: &Group| group.follower.cursor() == cursor || cursor.is_none() && group.follower.settled().is_some();
@@ -53,7 +53,7 @@ impl Streams {
     }
 
     pub(super) fn leave_topic(&self, feed: &mut Feed, topic: &str, id: u64) {
-        self.parts().metrics.subscriptions.dec();
+        self.host.metrics.subscriptions.dec();
         let Some(groups) = feed.topics.get_mut(topic) else {
             return;
         };
@@ -104,7 +104,7 @@ impl Streams {
                     let read = self
                         .clone()
                         .read_topic((grain.clone(), topic.clone()), group.id, cursor);
-                    self.parts().runtime.spawn(read);
+                    self.runtime.spawn(read);
                 }
                 Output::Ready(cursor) => {
                     let new = group.subscribers.iter().filter(|(_, subscriber)| !subscriber.has_begun);
@@ -127,10 +127,10 @@ impl Streams {
         cursor: Option<Cursor>,
     ) -> Option<()> {
         let work = Work::System(Arc::new(SystemWork::ReadTopic(topic.clone(), cursor)));
-        let (calls, id) = (&self.calls, RequestId([0; 16]));
+        let (calls, id) = (&self.host.calls, RequestId([0; 16]));
         let read = || calls.serve(calls.envelope(id, grain.clone(), work.clone(), None, REQUEST_TIMEOUT));
         let reply = self.request((&grain.kind, grain.id()), read).await?;
-        self.parts().metrics.topic_reads.inc();
+        self.host.metrics.topic_reads.inc();
         let invalid = |error| CallFailure::before(Code::Internal, format!("invalid reply from {grain}: {error}"));
         let run = reply.result.and_then(|bytes| Run::from_bytes(&bytes).map_err(invalid));
         let mut state = self.lock();

@@ -53,7 +53,7 @@ impl Streams {
         id: u64,
         inbox: &Arc<Inbox>,
     ) -> Arc<WatchKey> {
-        self.parts().metrics.watches.inc();
+        self.host.metrics.watches.inc();
         let is_personal = feed.revisions.current().code().imports_caller();
         let identity = match is_personal {
             true => call.identity.clone(),
@@ -95,7 +95,7 @@ impl Streams {
     }
 
     pub(super) fn leave_watch(&self, feed: &mut Feed, key: &WatchKey, id: u64) {
-        self.parts().metrics.watches.dec();
+        self.host.metrics.watches.dec();
         let Some(watch) = feed.watches.get_mut(key) else { return };
         watch.subscribers.remove(&id);
         if watch.subscribers.is_empty() {
@@ -113,21 +113,21 @@ impl Streams {
         watch.is_outdated = true;
         if !std::mem::replace(&mut watch.is_running, true) {
             let evaluate = self.clone().evaluate(key.clone(), watch.id, watch.call.clone());
-            self.parts().runtime.spawn(evaluate);
+            self.runtime.spawn(evaluate);
         }
     }
 
     /// Runs the read until its result is up to date.
     async fn evaluate(self: Arc<Self>, key: Arc<WatchKey>, id: u64, call: Arc<Invocation>) -> Option<()> {
-        let (grain, revisions) = (call.grain.id(), self.parts().modules.revisions(&call.grain.kind).ok()?);
+        let (grain, revisions) = (call.grain.id(), self.modules.revisions(&call.grain.kind).ok()?);
         let is_current = || revisions.current().revision == key.revision;
         loop {
             self.with_watch((grain, &key, id), Watch::begin)??;
             let (began, mut reply) = (tokio::time::Instant::now(), None);
             if is_current() {
-                let read = || self.calls.invoke(Invocation::clone(&call));
+                let read = || self.host.calls.invoke(Invocation::clone(&call));
                 reply = Some(self.request((&call.grain.kind, grain), read).await?);
-                self.parts().metrics.watch_evaluations.inc();
+                self.host.metrics.watch_evaluations.inc();
             }
             // After a deploy the arguments may mean something else. The watchers then open the read again, unless a
             // rollback comes first.
@@ -152,7 +152,7 @@ impl Streams {
     /// Refuses the result of a grain that runs another revision, if it would be shared and could depend on the caller.
     async fn check_other(&self, revisions: &TypeRevisions, ran: Revision, key: &WatchKey) -> Result<(), CallFailure> {
         if key.identity.is_some()
-            || !Box::pin(self.parts().modules.numbered(revisions, ran))
+            || !Box::pin(self.modules.numbered(revisions, ran))
                 .await?
                 .code()
                 .imports_caller()

@@ -283,7 +283,7 @@ pub(super) async fn page(
     };
     let kind = revisions.kind().clone();
     let list = move |grains: &dyn StoredGrains| grains.list(&kind, "", from.as_ref(), PAGE);
-    let listing = service.host.parts.read_grains(list).await;
+    let listing = service.store.read_grains(list).await;
     let listing = listing.map_err(|error| CallFailure::before(Code::Internal, error.to_string()))?;
     *after = Some(listing.keys.last().filter(|_| listing.more).cloned());
     let grains = listing
@@ -326,10 +326,9 @@ async fn one(
 }
 
 async fn ask(service: &UpgradeService, revisions: &TypeRevisions, grain: &GrainName) -> Result<(), CallFailure> {
-    let parts = &service.host.parts;
     if service.host.catalog.find(grain.id()).is_none() {
         let name = grain.clone();
-        let head = parts.read_grains(move |grains| grains.head(&name)).await;
+        let head = service.store.read_grains(move |grains| grains.head(&name)).await;
         let is_current = |module| module == revisions.current().module;
         // A grain that can't be read fails when it's loaded, and says so then.
         if let Ok(Some(head)) = &head
@@ -338,6 +337,6 @@ async fn ask(service: &UpgradeService, revisions: &TypeRevisions, grain: &GrainN
             return Ok(());
         }
     }
-    let timeout = granary_runtime::activation::upgrade_wait(parts);
+    let timeout = service.copies.upgrade_wait();
     service.host.calls.ask(grain, Work::Upgrade, timeout).await
 }

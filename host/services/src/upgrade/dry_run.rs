@@ -11,7 +11,6 @@ use std::time::Duration;
 use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, HostId, Revision};
-use granary_runtime::activation::try_upgrade;
 use granary_runtime::modules::{Deployment, Switch, TypeRevisions};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
@@ -53,13 +52,13 @@ impl UpgradeService {
         switch: &Switch,
         mut options: DryRunOptions,
     ) -> Result<DryRun, CallFailure> {
-        let (parts, target, share) = (&self.host.parts, &switch.to, self.share());
-        let others: Vec<_> = share.division().others(parts.storage.host()).collect();
+        let (target, share) = (&switch.to, self.share());
+        let others: Vec<_> = share.division().others(self.host.id).collect();
         options.sample = options.sample.map(|sample| sample.div_ceil(others.len() + 1));
         let requests = self.host.cluster().map(|cluster| {
             let (kind, division, revision) = (target.kind.clone(), share.division().clone(), target.revision);
             // A peer compiles first, and finishes the grain that it has started on.
-            let timeout = parts.engine.config().compiler.deadline + options.timeout + GRACE;
+            let timeout = self.compile_timeout + options.timeout + GRACE;
             match switch.module.as_deref().map(Vec::from) {
                 Some(module) => cluster.request_all(
                     others,
@@ -115,7 +114,7 @@ impl UpgradeService {
         options: DryRunOptions,
     ) -> Result<DryRun, CallFailure> {
         let (share, mut report) = (self.share(), DryRun::default());
-        match self.host.parts.modules.find(&target.kind).await {
+        match self.modules.find(&target.kind).await {
             Ok(revisions) if revisions.deployed().is_err() => {}
             Ok(_) if share.division() != division => report.skip("the cluster's membership is changing"),
             Ok(revisions) => return self.try_share(&revisions, target, &share, options).await,
@@ -163,7 +162,7 @@ impl UpgradeService {
                     return Ok(report);
                 }
                 let values = report.values.0.get_or_insert_default();
-                let trial = Box::pin(try_upgrade(&self.host.catalog, revisions, &grain, target, values));
+                let trial = Box::pin(self.copies.try_upgrade(revisions, &grain, target, values));
                 match timeout_at(deadline + GRACE, trial).await {
                     Ok(Ok(trial)) => report.record(grain.key.as_str(), trial),
                     Ok(Err(failure)) => report.skip(&failure.detail),
@@ -179,14 +178,14 @@ impl UpgradeService {
 
 impl Handler<TryShare> for UpgradeService {
     async fn handle(self: &Arc<Self>, _: HostId, request: TryShare) -> RpcResult<TryShare> {
-        let target = self.host.parts.modules.candidate(&request.kind, request.module).await?;
+        let target = self.modules.candidate(&request.kind, request.module).await?;
         Ok(self.try_division(&target, &request.division, request.options).await?)
     }
 }
 
 impl Handler<TryRollback> for UpgradeService {
     async fn handle(self: &Arc<Self>, _: HostId, request: TryRollback) -> RpcResult<TryRollback> {
-        let modules = &self.host.parts.modules;
+        let modules = &self.modules;
         let revisions = modules.find(&request.kind).await?;
         let target = modules.numbered(&revisions, request.revision).await?;
         Ok(self.try_division(&target, &request.division, request.options).await?)

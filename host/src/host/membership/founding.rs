@@ -35,7 +35,7 @@ impl Membership {
     /// Answers other hosts from now on, and takes part unless no host has ever joined. Called before any request is
     /// handed to a grain.
     pub(in crate::host) async fn begin(self: &Arc<Self>) -> Result<(), MemberError> {
-        let (parts, takes_part) = (self.services.parts(), !self.member.is_unknown());
+        let (parts, takes_part) = (&self.services.calls.catalog.parts, !self.member.is_unknown());
         let is_empty = parts.modules.all().is_empty();
         self.member.set_handler(self.clone());
         if takes_part {
@@ -62,7 +62,7 @@ impl Membership {
     /// Loads the deployed types, which an empty directory lacks. From then on, reads the tables whenever they change,
     /// since the host that changed them may be unreachable.
     async fn follow_store(&self, link: &Link, follower: Arc<Follower>) {
-        let (parts, mut tables) = (self.services.parts(), link.watch_tables());
+        let (parts, mut tables) = (&self.services.calls.catalog.parts, link.watch_tables());
         // The first search may have looked into the data directory.
         parts.absent.lock().expect("no panic under this lock").search_again();
         follower.refresh().await;
@@ -80,7 +80,7 @@ impl Membership {
 
     /// Takes part in the cluster from now on, if it doesn't yet. An error says why not; nothing has changed then.
     pub(super) async fn found(&self) -> Result<(), String> {
-        let parts = self.services.parts();
+        let parts = &self.services.calls.catalog.parts;
         let limit = Instant::now() + PATIENCE;
         let deploys = tokio::time::timeout_at(limit, parts.modules.without_deploys()).await;
         let _no_deploys = deploys.map_err(|_| "a deploy is in progress".to_owned())?;
@@ -96,7 +96,7 @@ impl Membership {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        let storage = parts.storage.clone();
+        let storage = parts.store.local().clone();
         let settle = tokio::task::spawn_blocking(move || storage.settle());
         if !settle.await.is_ok_and(|is_durable| is_durable) {
             return Err("its disk failed".to_owned());
@@ -112,7 +112,7 @@ impl Membership {
     }
 
     async fn take_part(&self) -> Result<(), MemberError> {
-        let parts = self.services.parts();
+        let parts = &self.services.calls.catalog.parts;
         self.member.participate()?;
         parts.cluster.get_or_init(|| self.handle.clone());
         let revisions = Revisions::new(self.handle.clone(), self.member.me());

@@ -10,7 +10,7 @@ use granary_core::image::Image;
 use granary_core::message::{MemoryWork, Work};
 
 use crate::activation::jobs::admission::not_admitted;
-use crate::activation::parts::unreadable;
+use crate::activation::store::unreadable;
 use crate::activation::{Damage, Parts};
 
 pub(super) struct Discard {
@@ -24,10 +24,14 @@ impl Discard {
     /// Makes every check that could refuse `work`, because a grain that was discarded in vain would answer as a new one.
     pub(super) async fn prepare(parts: &Parts, grain: &GrainName, work: &Work) -> Result<Discard, CallFailure> {
         let name = grain.clone();
-        let found = parts.read(move |storage| storage.head(&name)).await.map_err(|error| {
-            tracing::error!(%grain, %error, "cannot discard a damaged grain");
-            unreadable()
-        })?;
+        let found = parts
+            .store
+            .read(move |storage| storage.head(&name))
+            .await
+            .map_err(|error| {
+                tracing::error!(%grain, %error, "cannot discard a damaged grain");
+                unreadable()
+            })?;
         Discard::after(parts, grain, found.ok_or_else(unreadable)?.head, work)
     }
 
@@ -88,7 +92,7 @@ impl Discard {
             ..self.deletion(self.head.ballot)
         };
         parts.storage.repair(&self.grain, encoded(&placeholder).into());
-        if parts.wait_for_repair(&self.grain).await {
+        if parts.store.wait_for_repair(&self.grain).await {
             return Ok(());
         }
         Err(CallFailure::before(
@@ -133,7 +137,7 @@ impl Discard {
 
 fn replacement(parts: &Parts, grain: &GrainName, work: &MemoryWork) -> Result<Image, CallFailure> {
     let MemoryWork::Replace { image, .. } = work else {
-        return Err(parts.damaged(grain));
+        return Err(parts.store.damaged(grain));
     };
     parts.storage.admit().map_err(|error| not_admitted(&error))?;
     let invalid = |error| CallFailure::before(Code::Internal, format!("invalid memory image: {error}"));

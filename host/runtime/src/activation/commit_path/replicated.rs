@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use super::{Discard, LastCommit, Recovered};
 use crate::activation::Parts;
-use crate::activation::parts::unreadable;
+use crate::activation::store::unreadable;
 
 /// How long replicas have to promise. Waiting longer than the lease of a holder that has just died is of no use:
 /// callers wait.
@@ -107,7 +107,9 @@ impl Replicas {
         self.admit()?;
         let discard = match parts.storage.damage().take_condemned(name) {
             Some(work) => Some(Discard::prepare(parts, name, &work).await?),
-            None if parts.storage.damage().has(name) && !parts.has_replicas() => return Err(parts.damaged(name)),
+            None if parts.storage.damage().has(name) && !parts.store.has_replicas() => {
+                return Err(parts.store.damaged(name));
+            }
             None => None,
         };
         if let Some(discard) = &discard {
@@ -119,7 +121,7 @@ impl Replicas {
             Err(_) => {
                 self.cluster.close(self.grain, None);
                 let detail = match parts.storage.damage().has(name) {
-                    true => parts.damaged(name).detail,
+                    true => parts.store.damaged(name).detail,
                     false => "too few of the grain's replicas responded: check `granary status`".to_owned(),
                 };
                 return Err(self.cluster.no_quorum(&detail));

@@ -18,8 +18,9 @@ impl Streams {
     /// Runs the close hooks of all sockets that a grain still has under a claim.
     pub(in crate::streams) async fn close_sockets_of(&self, grain: &GrainName, claim: Claim) {
         let mut backoff = BACKOFF;
-        while !self.calls.has_stopped_effects() && self.parts().format_level() >= FormatLevel::EDITIONS {
+        while !self.host.calls.has_stopped_effects() && self.host.format_level() >= FormatLevel::EDITIONS {
             match self
+                .host
                 .calls
                 .peek::<Vec<SocketId>>(grain, SystemWork::ListSockets(claim))
                 .await
@@ -55,7 +56,7 @@ impl Streams {
         let (mut singles, mut backoff) = (0, BACKOFF);
         // A frame that has failed does not run again, because its calls may have taken effect. Only those before it do.
         let mut failed: Vec<(usize, CallFailure)> = Vec::new();
-        while !frames.is_empty() && !self.calls.has_stopped_effects() {
+        while !frames.is_empty() && !self.host.calls.has_stopped_effects() {
             let length = match failed.last() {
                 _ if singles > 0 => 1,
                 Some((index, _)) => (*index).max(1),
@@ -112,7 +113,7 @@ impl Streams {
     async fn run_batch(&self, grain: &GrainName, frames: &[Frame]) -> Result<usize, CallFailure> {
         let mut args = (frames.len() as u64).to_bytes();
         frames.iter().for_each(|frame| frame.put(&mut args));
-        let revision = self.parts().modules.find(&grain.kind).await?.current().revision;
+        let revision = self.modules.find(&grain.kind).await?.current().revision;
         let work = Work::Call {
             method: SOCKET_METHOD.into(),
             args,
@@ -120,9 +121,10 @@ impl Streams {
             revision,
         };
         let envelope = self
+            .host
             .calls
             .envelope(RequestId([0; 16]), grain.clone(), work, None, BATCH_TIMEOUT);
-        let count = u64::from_bytes(&self.calls.serve(envelope).await.result?);
+        let count = u64::from_bytes(&self.host.calls.serve(envelope).await.result?);
         let invalid = |error| CallFailure::before(Code::Internal, format!("invalid reply from {grain}: {error}"));
         Ok(count.map_err(invalid)? as usize)
     }
