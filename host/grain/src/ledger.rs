@@ -23,8 +23,7 @@ use crate::messages::releases::Releases;
 use crate::rules::Rule;
 
 /// The detail of a dead letter whose work was called off.
-pub(crate) const ABANDONED: &str =
-    "it was cancelled or dropped between two attempts, after some of its calls had been made";
+const ABANDONED: &str = "it was cancelled or dropped between two attempts, after some of its calls had been made";
 
 /// The effects of one activation.
 #[derive(Debug)]
@@ -214,4 +213,9 @@ impl Ledger {
             self.edit(Edit::DeadCalls(id, attempted));
         }
     }
+}
+
+/// Whether [`Ledger::abandon`] has made this dead letter. Its stored format is released, and has no field for that.
+pub(crate) fn is_abandoned(dead: &DeadLetter) -> bool {
+    &*dead.detail == ABANDONED
 }

@@ -110,7 +110,6 @@ impl Services {
             clock: parts.clock,
             metrics: parts.metrics.clone(),
             cluster: parts.cluster.clone(),
-            parts: parts.clone(),
             member,
             background,
         });

@@ -16,7 +16,7 @@ use granary_core::id::{GrainName, HostId};
 use granary_core::time::Time;
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::routing::{ForwardState, HOPS_MOST};
-use granary_runtime::activation::{Catalog, Parts, unavailable};
+use granary_runtime::activation::{Catalog, unavailable};
 use granary_runtime::calls::Calls;
 use granary_storage::StorageError;
 
@@ -34,8 +34,6 @@ pub(crate) struct LocalHost {
     pub(crate) metrics: Arc<Metrics>,
     /// Set once this host is in a cluster.
     pub(crate) cluster: Arc<OnceLock<Handle>>,
-    /// Only for `rows/lookup.rs`. A service gets the parts that it uses in its constructor.
-    pub(crate) parts: Arc<Parts>,
     /// `None` if no other host may join.
     pub(crate) member: Option<Arc<ClusterMember>>,
     /// Low-priority threads, for work that must not delay calls.

@@ -4,12 +4,11 @@
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 
+use granary_core::guest::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 use granary_core::id::ModuleHash;
 use granary_core::page::Patches;
 use granary_host::snapshot::{Choice, SnapshotConfig, Tracker, Tracking};
-use granary_host::wasm::{
-    Engine, GuestCall, GuestCallError, Instance, LogLevel, LogSource, Module, Replies, TurnHost, WasmConfig,
-};
+use granary_host::wasm::{Engine, Instance, Module, WasmConfig};
 use tokio::runtime::Runtime;
 
 use crate::Outcome;

@@ -9,7 +9,7 @@ use granary_core::system::{
     Retry, RetryKey, Sender, TaskId,
 };
 
-use crate::ledger::{ABANDONED, Ledger};
+use crate::ledger::{Ledger, is_abandoned};
 use crate::messages::outbox;
 use crate::tasks::{controls, results};
 
@@ -26,7 +26,7 @@ pub(crate) fn resolve(ledger: &mut Ledger, resolution: &Resolution) -> Result<Re
     // A retry without force repeats no call, so selecting the code is enough. It would complete cancelled work, though.
     let is_skipped = |dead: &DeadLetter| {
         let is_bulk = resolution.retries && id.is_none() && !resolution.is_forced;
-        let is_partial = &*dead.code == Code::PartlyApplied.as_str() && (code.is_none() || &*dead.detail == ABANDONED);
+        let is_partial = &*dead.code == Code::PartlyApplied.as_str() && (code.is_none() || is_abandoned(dead));
         // Tidying up dead letters must not kill a task.
         is_bulk && is_partial || !resolution.retries && paused_task(dead).is_some()
     };

@@ -110,7 +110,7 @@ impl RowService {
                 format!("this user may not make this lookup in `{name:.128}` of `{kind}`"),
             )
         };
-        let modules = &self.host.parts.modules;
+        let modules = &self.modules;
         // For the same reason, no refusal of a user waits for other hosts to confirm that a name is missing.
         let deployment = match user {
             None => self.deployment(kind).await?,
@@ -181,7 +181,7 @@ impl RowService {
         lookup: &Prepared,
         timeout: Duration,
     ) -> Result<(Page, Option<Vec<u8>>), CallFailure> {
-        let (kind, now, metrics) = (&lookup.deployment.kind, Instant::now(), &self.host.parts.metrics);
+        let (kind, now, metrics) = (&lookup.deployment.kind, Instant::now(), &self.host.metrics);
         metrics.lookups.inc();
         let mut reading = Reading {
             kind: kind.clone(),

@@ -5,11 +5,33 @@ use crate::workspace::Workspace;
 
 /// A package and all that it may depend on.
 const ONLY: &[(&str, &[&str])] = &[
-    // rand_core has the trait through which foca takes our seeded generator. croner and jiff compute schedules from a
-    // given time and bundled time zones.
+    // rand_core has the trait through which foca takes our seeded generator. jiff parses the times in rows.
     (
         "granary-core",
-        &["blake3", "bytes", "croner", "jiff", "rand_core", "serde", "thiserror"],
+        &[
+            "blake3",
+            "bytes",
+            "jiff",
+            "rand_core",
+            "serde",
+            "serde_json",
+            "thiserror",
+        ],
+    ),
+    ("granary-schema", &["blake3", "granary-core", "serde", "serde_json"]),
+    // croner and jiff compute schedules from a given time and bundled time zones.
+    (
+        "granary-grain",
+        &[
+            "base64",
+            "blake3",
+            "croner",
+            "granary-core",
+            "granary-schema",
+            "jiff",
+            "serde",
+            "serde_json",
+        ],
     ),
     // foca is a state machine without I/O too. stateright is for tests: it explores small models.
     (
@@ -19,6 +41,7 @@ const ONLY: &[(&str, &[&str])] = &[
             "bytes",
             "foca",
             "granary-core",
+            "granary-grain",
             "jiff",
             "serde",
             "serde_json",
@@ -42,6 +65,7 @@ const HOST: &[&str] = &[
     "granary-cluster",
     "granary-core",
     "granary-crypto",
+    "granary-grain",
     "granary-host",
     "granary-http",
     "granary-outgoing",
