@@ -1,22 +1,16 @@
-//! The decisions of a grain host, apart from how it carries them out.
+//! What all parts of a host share, without I/O.
 //!
-//! - ids, messages, and a turn's changes ([`commit`]);
-//! - the [`activation`] machine of a grain in memory;
-//! - stored replies, and how a repeated call is recognised ([`reply_table`], [`fingerprint`](mod@fingerprint),
-//!   [`idempotency`], [`child_calls`]), and replies of reads that may be old ([`read_cache`]);
-//! - messages, schedules and the rest of the state that the host keeps for a grain ([`system`]), and how their turns
-//!   are retried without repeating calls ([`replay`]), as are turns that a deploy overtakes ([`rerun`]);
-//! - the wait-for graph ([`waits`]), which requests to refuse ([`admission`]);
-//! - how hosts follow grains for live reads and subscriptions ([`stream`]).
+//! - ids, errors, requests ([`message`]), and the interface to a [`guest`];
+//! - what a grain stores: a turn's changes ([`commit`]), its effects ([`system`]) and the entries of its [`rows`];
+//! - cached replies, and how a repeated call is recognized ([`reply_table`], [`fingerprint`](mod@fingerprint),
+//!   [`idempotency`]), and replies of reads that may be old ([`read_cache`]);
+//! - the wait-for graph ([`waits`]), and which requests a host refuses ([`admission`]).
 //!
 //! Nothing here reads a clock, opens a socket or a file, starts a thread or iterates in an order that differs between
-//! runs. Time and randomness come in as arguments, decisions go out as data that a test can print and compare.
+//! runs. Time and randomness come in as arguments.
 //!
-//! The machines share one shape: `handle(&mut self, input, &mut Vec<Output>)`. The host drives them from tokio tasks, a
-//! simulator from a virtual clock.
-//!
-//! **Not here:** the cluster protocols (`granary_protocol`), how a guest runs (`granary_wasm`), how bytes reach the disk
-//! (`granary_storage`).
+//! **Not here:** the decisions about a grain (`granary_grain`), the cluster protocols (`granary_protocol`), how a guest runs
+//! (`granary_wasm`), and how bytes reach the disk (`granary_storage`).
 
 pub mod admission;
 pub mod api;

@@ -1,4 +1,13 @@
 //! Every decision about a grain.
+//!
+//! The [`activation`] is a state machine that orders a grain's requests and commits. A [`turn`] runs one of them on a guest.
+//! Each kind of effect has a directory with its host functions (`functions.rs`), its part of a running turn (`staged.rs`) and
+//! its rules, which edit the ledger that the next commit stores.
+//!
+//! Nothing here reads a clock, opens a socket or a file, starts a thread or iterates in an order that differs between runs. A
+//! driver feeds the activation, and gives turns an [`environment`].
+//!
+//! **Not here:** the formats of commits and requests (`granary_core`), and the cluster protocols (`granary_protocol`).
 
 pub mod activation;
 pub mod arguments;

@@ -9,13 +9,17 @@ use granary_grain::turn::TurnEnd;
 
 use super::grain::Grain;
 
+// Operators filter by these targets, so they stay as they were released.
+const TURN: &str = "granary_runtime::activation::jobs::turn";
+const UNHEARD: &str = "granary_runtime::activation::jobs::unheard";
+
 pub(super) fn observe(grain: &Grain, request: RequestId, report: Report<'_>) {
     let metrics = &grain.parts.metrics;
     match report {
         Report::Trapped { method, failure } => {
             metrics.failed_turns.inc();
             let request = request.to_string();
-            tracing::warn!(grain = %grain.name, %method, request, %failure, "turn failed; the grain's state is unchanged");
+            tracing::warn!(target: TURN, grain = %grain.name, %method, request, %failure, "turn failed; the grain's state is unchanged");
         }
         Report::RowRefused(failure) if failure.code == Code::BadRow => metrics.failed_turns.inc(),
         Report::Delivered {
@@ -50,15 +54,15 @@ fn unheard(grain: &Grain, request: RequestId, method: &str, end: &TurnEnd) {
     match end {
         TurnEnd::Done(Outcome::GuestError { .. }) => {
             metrics.delivery_errors.inc();
-            tracing::warn!(grain = %grain.name, %method, %request, "a delivery returned an error; see `granary logs`");
+            tracing::warn!(target: UNHEARD, grain = %grain.name, %method, %request, "a delivery returned an error; see `granary logs`");
         }
         TurnEnd::Done(Outcome::PassedOn { code, .. }) => {
             metrics.delivery_errors.inc();
-            tracing::warn!(grain = %grain.name, %method, %request, %code, "a delivery ended with a failed call or effect");
+            tracing::warn!(target: UNHEARD, grain = %grain.name, %method, %request, %code, "a delivery ended with a failed call or effect");
         }
         TurnEnd::Undone(failure) => {
             metrics.deliveries_undone.inc();
-            tracing::info!(grain = %grain.name, %method, %request, code = %failure.code, "a delivery was undone");
+            tracing::info!(target: UNHEARD, grain = %grain.name, %method, %request, code = %failure.code, "a delivery was undone");
         }
         TurnEnd::Done(Outcome::Value(_)) | TurnEnd::Refused(_) | TurnEnd::Failed(_) => {}
     }

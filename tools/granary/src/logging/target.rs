@@ -11,6 +11,10 @@ const PREFIXES: &[(&str, &str)] = &[
     ("granary_outgoing", "granary_host::outgoing"),
     ("granary_postgres", "granary_host::postgres"),
     ("granary_protocol", "granary_core"),
+    (
+        "granary_runtime::activation::driver::upgrading",
+        "granary_host::activation::driver",
+    ),
     ("granary_runtime::activation::store", "granary_host::activation::parts"),
     ("granary_runtime", "granary_host"),
     ("granary_schema", "granary_host"),
