@@ -593,10 +593,4 @@ impl Activation {
         self.forget_call(running.once);
         self.answer(now, (running.token, running.caller), result, rests_on, bytes, out);
     }
-
-    fn forget_call(&mut self, once: Option<Once>) {
-        if let Some(once) = once {
-            self.at_work.remove(&once.call);
-        }
-    }
 }

@@ -3,6 +3,10 @@
 //! The features' rules are functions over a [`Ledger`], each in its own directory. They change the state only through
 //! [`Ledger::edit`], so the commit has exactly what the activation goes on with.
 //!
+//! A message, a request and a schedule's next run are stored with the [nonce](crate::activation::Loaded::nonce) of the
+//! activation that has numbered them. So all attempts of one have the same IDs, also after a restore, and another one that
+//! gets its number there does not.
+//!
 //! **Not here:** the mailbox, turns and replies ([`activation`](crate::activation)).
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 // One attempt of a delivery or of a call with an idempotency key, or of a call below those: which calls are answered
-// from the record of earlier attempts, and whether the turn commits. The rules are those of host/core/src/replay.rs.
+// from the record of earlier attempts, and whether the turn commits. The rules are those of host/grain/src/turn/replay.rs.
 
 import { createHash, randomBytes } from 'node:crypto';
 import { CallError } from '../errors.ts';

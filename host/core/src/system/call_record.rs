@@ -4,7 +4,7 @@
 //! schedule or callback, and then with its dead letter. A callee that is undone itself returns its record with its
 //! failure and gets it back with the next attempt, so that one grain holds the calls of all depths.
 //!
-//! **Not here:** how a turn fills and follows a record ([`replay`](crate::replay)).
+//! **Not here:** how a turn fills and follows a record (`granary_grain::turn`).
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ fields!(CallRecord: calls, is_forced);
 /// One writing call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedCall {
-    /// From [`ChildCalls`](crate::child_calls::ChildCalls), so it covers the callee, the method and the arguments.
+    /// It covers the callee, the method and the arguments.
     pub id: CallId,
     /// 0 for a call of the turn itself, 1 for a call of its callee, and so on.
     pub depth: u32,

@@ -34,7 +34,7 @@ pub struct Message {
     pub on_behalf_of: Option<Arc<Identity>>,
     /// The sender's wait for this message's result, or the receiver's that it ends. Set only at format level 3.
     pub reply_to: Option<WaitId>,
-    /// The [nonce](crate::activation::Loaded::nonce) of the activation that has numbered it, or zero.
+    /// The nonce of the activation that has numbered it, or zero.
     pub nonce: u64,
 }
 

@@ -1,10 +1,10 @@
 //! A grain's topics: the bounded history of their durable events, and the cursors that name positions in it.
 //!
 //! A cursor is an epoch and an offset. The epoch's high half stands for the topic's history, and is new after a deletion.
-//! Its low half is from the [nonce](crate::activation::Loaded::nonce) of the activation that has published the event. So if
+//! Its low half is from the nonce of the activation that has published the event. So if
 //! storage goes back in time, a cursor of a lost event is not taken for that of the new event at its offset.
 //!
-//! **Not here:** how subscribers get events ([`stream`](crate::stream)).
+//! **Not here:** how subscribers get events (`granary_grain::events`).
 
 use std::collections::BTreeMap;
 use std::fmt;

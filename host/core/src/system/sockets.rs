@@ -10,7 +10,7 @@
 //! 4. A wake-up's reply lists the claims, as for [presence](super::presence). Once a holder is gone, a replica closes its
 //!    sockets in its place.
 //!
-//! **Not here:** running the hooks (`granary_runtime`), and the connections (`granary_services`, `granary_http`).
+//! **Not here:** running the hooks (`granary_grain`), and the connections (`granary_services`, `granary_http`).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

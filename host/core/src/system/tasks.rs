@@ -10,7 +10,7 @@
 //! 4. A suspended function cannot move to other code, so it *pins* its grain, except at a restart point.
 //! 5. Whatever replaces or deletes the memory ends its tasks in the same commit.
 //!
-//! **Not here:** the guest's protocol (`granary_runtime`), and waiting for a result (`granary_services`).
+//! **Not here:** the guest's protocol (`granary_grain`), and waiting for a result (`granary_services`).
 
 mod exchanges;
 mod graph;

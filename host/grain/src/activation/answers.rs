@@ -173,6 +173,12 @@ impl Activation {
             horizon: Lsn(0),
         });
     }
+
+    pub(super) fn forget_call(&mut self, once: Option<Once>) {
+        if let Some(once) = once {
+            self.at_work.remove(&once.call);
+        }
+    }
 }
 
 /// The entries for a repeat of this call, without the outcome when that's too long.

@@ -199,7 +199,7 @@ pub enum Output {
     Send(Shipment),
     /// Tell a receiver that it can drop a mark of this grain.
     Release(Release),
-    /// A call waits for the upgrade. [`search`](granary_core::system::search) for a cycle through it, and break that.
+    /// A call waits for the upgrade. [`search`](crate::tasks::cycles::search) for a cycle through it, and break that.
     Held(Held),
     /// Pass a turn's events to the grain's subscribers. All that they depend on is durable.
     Publish(Arc<Publication>),

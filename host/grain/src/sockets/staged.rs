@@ -1,4 +1,4 @@
-//! What a running turn does to its grain's sockets. The rules are in [`sockets`](granary_core::system::sockets).
+//! What a running turn does to its grain's sockets. The rules are in `granary_core::system::sockets`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

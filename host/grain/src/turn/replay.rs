@@ -14,7 +14,7 @@
 //! 6. A retry may omit the calls of `activate`, which runs only until some turn has created the state. If it runs again,
 //!    rule 3 applies among them too.
 //!
-//! **Not here:** the calls' IDs ([`child_calls`](crate::child_calls)), and when the next attempt runs (the ledger).
+//! **Not here:** the calls' IDs ([`child_calls`](super::child_calls)), and when the next attempt runs (the ledger).
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! The webhooks that a running turn begins and ends. The rules are in [`webhooks`](granary_core::system::webhooks).
+//! The webhooks that a running turn begins and ends. The rules are in `granary_core::system::webhooks`.
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::CallId;
