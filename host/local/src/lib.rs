@@ -1,0 +1,1 @@
+//! Runs grains on the engine in memory and in virtual time, for tests.
