@@ -2,5 +2,6 @@
 //!
 //! **Not here:** lookups across replicas (`granary_protocol`), and claims on unique values (`granary_grain`).
 
+pub mod entries;
 pub mod key;
 pub mod layout;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use granary_core::commit::{Commit, CommitChange, NOTHING};
 use granary_core::id::{Ballot, ModuleHash};
-use granary_core::system::{Row, UniqueValue};
+pub use granary_core::rows::entries::Content;
+use granary_core::system::UniqueValue;
 use serde::{Deserialize, Serialize};
 
 use super::layout::{Index, IndexId, Layout, Members};
@@ -20,56 +21,6 @@ pub struct Stamp {
     pub ballot: [u8; 8],
 }
 
-/// What a grain's last commit says about its row.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Content {
-    /// The grain has no row, or does not exist.
-    #[default]
-    None,
-    /// The grain's revision has no row method.
-    Unknown,
-    /// The row's JSON, and a hash of its schema.
-    Row(Arc<str>, u32),
-}
-
-impl Content {
-    /// The content of a grain with this row in its system state.
-    pub fn of(exists: bool, row: Option<&Row>) -> Content {
-        match row {
-            _ if !exists => Content::None,
-            Some(Row {
-                json: Some(json),
-                shape,
-                ..
-            }) => Content::Row(json.clone(), *shape),
-            // Shape 0 is a claim by a grain whose row method has never run.
-            Some(Row { shape: 1.., .. }) => Content::None,
-            Some(_) | None => Content::Unknown,
-        }
-    }
-
-    /// The row's JSON.
-    pub fn json(&self) -> Option<&Arc<str>> {
-        match self {
-            Content::Row(json, _) => Some(json),
-            Content::None | Content::Unknown => None,
-        }
-    }
-
-    /// The encoded values of its entries in an index, or `None` if it lacks the index's fields.
-    pub fn values(&self, index: &Index) -> Option<Vec<Vec<u8>>> {
-        match self {
-            Content::None => Some(Vec::new()),
-            Content::Unknown => None,
-            Content::Row(..) if index.fields.is_empty() => Some(vec![Vec::new()]),
-            Content::Row(json, _) => {
-                let all = index.values(&Members::of(json)?).ok()?;
-                Some(all.into_iter().map(|values| values.bytes).collect())
-            }
-        }
-    }
-}
-
 /// What one commit means for its grain's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update {
@@ -77,7 +28,7 @@ pub struct Update {
     pub stamp: Stamp,
     /// The commit's number.
     pub seq: u64,
-    /// See [`Row::chosen`].
+    /// See [`Row::chosen`](granary_core::system::Row::chosen).
     pub chosen: u64,
     /// The module whose memory the grain has.
     pub module: ModuleHash,
@@ -85,7 +36,7 @@ pub struct Update {
     pub exists: bool,
     /// The row after the commit.
     pub content: Content,
-    /// See [`Row::wanted`].
+    /// See [`Row::wanted`](granary_core::system::Row::wanted).
     pub wanted: Vec<UniqueValue>,
     /// Whether the commit is a copy of a whole state.
     pub is_copy: bool,
