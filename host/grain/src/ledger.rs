@@ -58,6 +58,8 @@ pub(crate) struct Ledger {
     pub(crate) rng: Rng,
     pub(crate) nonce: u64,
     pub(crate) wall_ms: u64,
+    /// See [`Limits`](crate::activation::Limits).
+    pub(crate) backs_off_after_traps: bool,
 }
 
 impl Ledger {
@@ -82,6 +84,7 @@ impl Ledger {
             rng,
             nonce: 0,
             wall_ms: 0,
+            backs_off_after_traps: true,
         }
     }
 

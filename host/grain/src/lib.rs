@@ -9,6 +9,7 @@
 //!
 //! **Not here:** the formats of commits and requests (`granary_core`), and the cluster protocols (`granary_protocol`).
 
+pub mod access;
 pub mod activation;
 pub mod arguments;
 mod commits;
@@ -22,11 +23,12 @@ pub mod json;
 mod ledger;
 pub mod messages;
 pub mod report;
-mod requests;
+pub mod requests;
+pub mod routing;
 pub mod rows;
 mod rules;
 pub mod schedules;
-mod sockets;
+pub mod sockets;
 pub mod staged;
 pub mod tasks;
 pub mod turn;

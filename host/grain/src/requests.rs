@@ -14,7 +14,8 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use granary_core::system::Fetch;
+use granary_core::system::{Fetch, Message};
+use serde_json::value::RawValue;
 
 /// A turn's changes to its grain's requests.
 #[derive(Debug, Default)]
@@ -29,5 +30,21 @@ pub(crate) struct StagedFetches {
 impl StagedFetches {
     pub(crate) fn is_empty(&self) -> bool {
         self.numbers == 0 && self.removed.is_empty()
+    }
+}
+
+/// A request's callback with `result` as its last argument, or for a task in place of its arguments. A host encodes large
+/// responses in place instead.
+pub fn callback_with(fetch: &Fetch, result: &str) -> Message {
+    let mut args = result.as_bytes().to_vec();
+    if fetch.callback.reply_to.is_none() {
+        // The turn has checked the arguments. Were they invalid, the callback would become a dead letter.
+        let mut named: BTreeMap<String, &RawValue> = serde_json::from_slice(&fetch.callback.args).unwrap_or_default();
+        named.extend(serde_json::from_str(result).map(|result| (fetch.result_param.to_string(), result)));
+        args = serde_json::to_vec(&named).expect("raw JSON can be written");
+    }
+    Message {
+        args: args.into(),
+        ..fetch.callback.clone()
     }
 }

@@ -1,6 +1,7 @@
 //! The WebSockets that a grain has accepted. Their protocol is in `granary_core::system::sockets`.
 
 pub(crate) mod batch;
+pub mod frames;
 pub(crate) mod functions;
 mod staged;
 pub(crate) mod table;

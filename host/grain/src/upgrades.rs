@@ -9,6 +9,9 @@ use granary_schema::compat;
 use crate::activation::{Activation, UpgradeEnd, Upgraded};
 use crate::deployed::Deployed;
 
+/// Why the calls of an upgrade's hooks fail.
+pub const NO_CALLS: &str = "a grain cannot call other grains while it is being upgraded";
+
 /// What the driver has to do for [`Output::Upgrade`](crate::activation::Output::Upgrade).
 #[derive(Debug)]
 pub enum UpgradePlan {

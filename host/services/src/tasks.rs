@@ -14,10 +14,11 @@ use futures_util::future::join_all;
 use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
-use granary_core::message::{Reply, Work};
+use granary_core::message::Reply;
 use granary_core::system::{
-    Control, Encoding, Resume, SystemWork, TASK_METHOD, TaskFilter, TaskId, TaskRequest, TaskState, TaskView,
+    Control, Encoding, Resume, SystemWork, TaskFilter, TaskId, TaskRequest, TaskState, TaskView,
 };
+use granary_grain::tasks::guest::drop_killed;
 use granary_protocol::format_level::FormatLevel;
 use granary_runtime::activation::Driver;
 use granary_runtime::modules::Modules;
@@ -92,19 +93,9 @@ impl TaskService {
         Ok(views)
     }
 
-    /// Lets the guest free killed tasks. That runs their destructors, so it is a turn of its own: a kill must work
-    /// whatever the guest does.
     async fn drop_killed(&self, grain: &GrainName, revision: Revision, killed: &[TaskView]) {
-        let started = killed.iter().filter(|task| task.progress.steps > 0);
-        let ids: Vec<String> = started.map(|task| task.id.to_string()).collect();
-        if ids.is_empty() {
+        let Some(work) = drop_killed(killed, revision) else {
             return;
-        }
-        let work = Work::Call {
-            method: TASK_METHOD.into(),
-            args: serde_json::to_vec(&ids).expect("strings can be serialized"),
-            read: false,
-            revision,
         };
         if let Err(failure) = self.host.calls.ask(grain, work, REQUEST_TIMEOUT).await {
             let code = failure.code.as_str();

@@ -59,6 +59,7 @@ mod tests {
         backoff_after: 3,
         backoff_first_nanos: 10,
         backoff_most_nanos: 1000,
+        backs_off_after_traps: true,
         mailbox_messages: 1,
         mailbox_bytes: 1,
         pipeline_turns: 1,

@@ -115,8 +115,8 @@ impl Activation {
     }
 
     pub(super) fn ledger(&mut self, now: Now) -> &mut Ledger {
-        let ledger = &mut self.active().ledger;
-        ledger.wall_ms = now.wall_ms;
+        let (backs_off, ledger) = (self.limits.backs_off_after_traps, &mut self.active().ledger);
+        (ledger.wall_ms, ledger.backs_off_after_traps) = (now.wall_ms, backs_off);
         ledger
     }
 

@@ -31,6 +31,8 @@ pub struct Limits {
     pub backoff_first_nanos: u64,
     /// A grain's longest rest in nanoseconds.
     pub backoff_most_nanos: u64,
+    /// Whether a schedule or a step that has trapped waits before its next attempt. Only users' tests turn this off.
+    pub backs_off_after_traps: bool,
 }
 
 impl Default for Limits {
@@ -43,6 +45,7 @@ impl Default for Limits {
             backoff_after: 3,
             backoff_first_nanos: 10_000_000,
             backoff_most_nanos: 1_000_000_000,
+            backs_off_after_traps: true,
         }
     }
 }

@@ -25,6 +25,11 @@ impl Activation {
         self.tasks().is_some_and(Tasks::is_pinned) && Rule::Pin.holds()
     }
 
+    /// Whether such a task waits for a call, and so may wait for a message that waits for the upgrade.
+    pub fn tasks_await_calls(&self) -> bool {
+        self.tasks().is_some_and(Tasks::pins_await_calls)
+    }
+
     /// Commits a part, and runs its step when the request returns from the mailbox. So both commits share a sync, and the
     /// reply finds the task waiting for the next part.
     ///
@@ -51,7 +56,7 @@ impl Activation {
     pub(super) fn recheck_held(&mut self, now: Now, out: &mut Vec<Output>) {
         if self.is_held(now) {
             let due = held::recheck_held(self.ledger(now));
-            if self.tasks().is_some_and(Tasks::pins_await_calls) {
+            if self.tasks_await_calls() {
                 out.extend(due.into_iter().map(|id| Output::Held(Ok(id))));
             }
         }
@@ -61,7 +66,7 @@ impl Activation {
     pub(super) fn report_held(&mut self, now: Now, delivery: &Delivery, request: &Request, out: &mut Vec<Output>) {
         if let (Origin::Message(_, number), Work::System(work)) = (&delivery.origin, &request.work)
             && let SystemWork::Deliver(batch) = &**work
-            && self.tasks().is_some_and(Tasks::pins_await_calls)
+            && self.tasks_await_calls()
         {
             held::hold_message(self.ledger(now), &batch.sender, *number);
             let (sender, messages) = (batch.sender.clone(), vec![(*number, delivery.message.clone())]);

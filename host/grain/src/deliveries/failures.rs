@@ -69,7 +69,10 @@ pub(crate) fn fail(
     // Without room for a dead letter, even a final failure is retried, and it must back off like any other.
     let traps = traps.saturating_add((is_final && verdict != Verdict::Trap).into());
     let retry = attempted.map(|attempted| Arc::new(Retry { last, attempted }));
-    let pause_ms = backoff_ms(retry.as_ref().map_or(traps, |retry| retry.attempted.count));
+    let pause_ms = match verdict != Verdict::Trap || ledger.backs_off_after_traps {
+        true => backoff_ms(retry.as_ref().map_or(traps, |retry| retry.attempted.count)),
+        false => 0,
+    };
     let retry_ms = (now_ms + pause_ms).max(retry.as_ref().map_or(0, |retry| retry.not_before_ms()));
     postpone(ledger, &delivery.origin, traps, retry_ms);
     if let Some(key) = delivery.origin.key().filter(|_| retry.is_some()) {

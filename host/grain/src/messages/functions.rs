@@ -1,11 +1,14 @@
-//! Checks a guest's messages against the deployed types.
+//! Checks the messages of guests and clients against the deployed types.
+
+use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::GuestCall;
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, SpanId};
-use granary_core::message::Principal;
-use granary_core::system::Message;
-use granary_schema::description::MethodKind;
+use granary_core::identity::Identity;
+use granary_core::message::{Principal, Work};
+use granary_core::system::{Message, SystemWork};
+use granary_schema::description::{Contract, MethodKind};
 
 use crate::arguments::by_name;
 use crate::deployed::Deployed;
@@ -31,7 +34,7 @@ pub(crate) fn to_self(scope: &Scope, method: &str, args: &[u8]) -> Result<Messag
 }
 
 /// A message that `receiver`, a revision of the target's type, would accept from `principal`.
-pub fn message_to(
+fn message_to(
     receiver: &Deployed,
     target: GrainName,
     principal: Principal,
@@ -68,4 +71,40 @@ pub(crate) fn target_of(call: &GuestCall) -> Result<GrainName, CallFailure> {
     let kind = GrainType::new(&call.kind).map_err(|error| CallFailure::before(Code::UnknownType, error.to_string()))?;
     let key = GrainKey::new(&call.key).map_err(|error| CallFailure::before(Code::BadKey, error.to_string()))?;
     Ok(GrainName::new(kind, key))
+}
+
+/// The request that stores a client's message in its receiver's own outbox.
+pub fn post(
+    receiver: &Deployed,
+    target: &GrainName,
+    caller: &Identity,
+    call: (&str, &[u8]),
+    trace: (RequestId, Option<SpanId>),
+    delay_ms: u64,
+) -> Result<Work, CallFailure> {
+    let principal = match caller {
+        // A message would run long after its authorization, and could fill the grain's outbox.
+        Identity::User(_) => return Err(CallFailure::before(Code::Forbidden, "users cannot send messages")),
+        Identity::Grain(_) => Principal::Grain,
+        _ => Principal::Client,
+    };
+    let message = Arc::new(Message {
+        on_behalf_of: Some(Arc::new(caller.clone())),
+        ..message_to(receiver, target.clone(), principal, call, trace)?
+    });
+    Ok(Work::System(Arc::new(SystemWork::Post { message, delay_ms })))
+}
+
+/// Identifies a client's message under its idempotency key. The same key on a call, or with another delay, is a different
+/// request.
+pub fn fingerprint(receiver: &Contract, (method, args): (&str, &[u8]), delay_ms: u64) -> [u8; 16] {
+    let mut hasher = blake3::Hasher::new_derive_key("granary 2026 fingerprint of a message");
+    let exact = receiver.exact_fingerprint(method, args);
+    hasher.update(&exact.unwrap_or_else(|| receiver.fingerprint(method, args)));
+    let mut fingerprint = [0; 16];
+    hasher
+        .update(&delay_ms.to_le_bytes())
+        .finalize_xof()
+        .fill(&mut fingerprint);
+    fingerprint
 }

@@ -239,7 +239,7 @@ impl Lanes {
 }
 
 /// The pause after this many failures in a row.
-pub(crate) fn backoff_ms(failures: u32) -> u64 {
+pub fn backoff_ms(failures: u32) -> u64 {
     let pause = |times| doubled(BACKOFF_FIRST_MS, times, BACKOFF_MOST_MS);
     failures.checked_sub(1).map_or(0, pause)
 }

@@ -9,7 +9,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use granary_core::id::GrainName;
-use granary_core::system::{TaskId, WaitGraph, WaitId, WaitingTask};
+use granary_core::system::{Held, TaskId, WaitGraph, WaitId, WaitingTask};
+
+/// Tasks that an error names.
+const SHOWN: usize = 8;
 
 /// The result of a [`search`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,6 +149,26 @@ impl<'a> Walk<'a> {
         path.reverse();
         path
     }
+}
+
+/// What [`search`] needs to know of a held call.
+pub fn key_of(held: &Held) -> Result<TaskId, &GrainName> {
+    held.as_ref().copied().map_err(|batch| &batch.sender.grain)
+}
+
+/// Says why a call that `grain` holds has to fail.
+pub fn describe(grain: &GrainName, cycle: &[(GrainName, TaskId)]) -> String {
+    let mut tasks: Vec<_> = cycle
+        .iter()
+        .map(|(grain, id)| format!("task {id} of {grain}"))
+        .collect();
+    if tasks.len() > SHOWN {
+        tasks.splice(SHOWN - 1..tasks.len() - 1, ["…".to_owned()]);
+    }
+    format!(
+        "the call needs the new revision of {grain}, whose upgrade waits for it: {}",
+        tasks.join(" → ")
+    )
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use granary_core::guest::{Answer, FaultKind, TurnFailure};
 use granary_core::id::Revision;
-use granary_core::system::{Signal, TASK_METHOD, TaskId};
+use granary_core::message::Work;
+use granary_core::system::{Signal, TASK_METHOD, TaskId, TaskView};
 
 use super::admission::Plan;
 use super::protocol::Reply;
@@ -22,6 +23,19 @@ pub(crate) struct TaskGuest<'a, G> {
 /// The reply to a call that has started a task, or attached to one.
 pub(crate) fn started(task: TaskId) -> Vec<u8> {
     format!(r#"{{"task":"{task}"}}"#).into_bytes()
+}
+
+/// The request that lets a guest free killed tasks. That runs their destructors, so it is a turn of its own: a kill must work
+/// whatever the guest does.
+pub fn drop_killed(killed: &[TaskView], revision: Revision) -> Option<Work> {
+    let started = killed.iter().filter(|task| task.progress.steps > 0);
+    let ids: Vec<String> = started.map(|task| task.id.to_string()).collect();
+    (!ids.is_empty()).then(|| Work::Call {
+        method: TASK_METHOD.into(),
+        args: serde_json::to_vec(&ids).expect("strings can be serialized"),
+        read: false,
+        revision,
+    })
 }
 
 impl<'a, G: Guest> TaskGuest<'a, G> {

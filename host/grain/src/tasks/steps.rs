@@ -126,7 +126,12 @@ pub(crate) fn fail_step(
         endings::end_task(ledger, id, Err(failure.clone().into()), false);
     } else if is_misfit || has_run && failure.code != Code::Overloaded {
         let (traps, wall_ms) = (progress.traps + 1, ledger.wall_ms);
-        let due_ms = (traps < TRAP_LIMIT && !is_misfit).then(|| wall_ms + backoff_ms(traps));
+        let pause_ms = if ledger.backs_off_after_traps {
+            backoff_ms(traps)
+        } else {
+            0
+        };
+        let due_ms = (traps < TRAP_LIMIT && !is_misfit).then_some(wall_ms + pause_ms);
         table::update(ledger, id, |it| {
             (it.traps, it.due_ms, it.is_ready, it.awaits_upgrade) = (traps, due_ms, false, false)
         });

@@ -1,16 +1,12 @@
-//! Decides whether an end user may call a method or subscribe to a topic.
-//!
-//! [`Calls::invoke`] does this before it looks at the read cache or the grain, so cached and stored replies need the
-//! same authorization as new ones. If the grain turns out to run another revision, `activation::jobs::translate` compares
-//! the rules.
+//! Authorizes end users, by the rules of [`access`]. [`Calls::invoke`] does this before it looks at the read cache.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, RequestId, SpanId};
-use granary_core::identity::{Identity, User};
-use granary_core::message::{Envelope, Principal};
+use granary_core::identity::User;
+use granary_grain::access;
 use granary_schema::description::Action;
 
 use super::Calls;
@@ -38,22 +34,12 @@ impl Calls {
     }
 
     pub(super) async fn authorize_by(&self, current: &Deployment, asked: Authorization<'_>) -> Result<(), CallFailure> {
-        let Some(hook) = current.contract.admit(asked.user, asked.grain, asked.action)? else {
+        let deadline = self.parts().clock.time().plus_nanos(asked.timeout.as_nanos() as u64);
+        let Some(mut call) = access::hook_call(current, (asked.id, deadline), asked.user, asked.grain, asked.action)?
+        else {
             return Ok(());
         };
-        let target = current.target(Principal::Host, hook)?;
-        let takes_action = current.method_for(Principal::Host, hook)?.1.params.len();
-        let args = serde_json::to_vec(&[asked.action][..takes_action]).expect("an action is a name and a string");
-        let envelope = Envelope {
-            identity: Identity::User(asked.user.clone()),
-            max_age: target.max_age,
-            stateless: target.stateless,
-            span: asked.span,
-            ..self.envelope(asked.id, asked.grain.clone(), target.work(args), None, asked.timeout)
-        };
-        match serde_json::from_slice(&self.serve(envelope).await.result?) {
-            Ok(true) => Ok(()),
-            _ => Err(asked.action.forbidden(asked.grain)),
-        }
+        call.span = asked.span;
+        access::verdict(&self.serve(call).await.result?, asked.grain, asked.action)
     }
 }

@@ -10,9 +10,9 @@ use granary_base::boxed;
 use granary_base::fair_permits::FairPermits;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, RequestId};
-use granary_core::message::{Principal, Reply, Work};
+use granary_core::message::{Reply, Work};
 use granary_core::system::{Encoding, Receipt, SystemWork};
-use granary_grain::messages::functions::message_to;
+use granary_grain::messages::functions::{fingerprint, post};
 
 use super::replica_health::Loss;
 use super::{Calls, Invocation};
@@ -56,27 +56,10 @@ impl Calls {
             let level = self.parts().format_level();
             level.require_effects(Code::EffectNotAllowed, "sending a message")?;
             let receiver = self.parts().modules.revisions(&call.grain.kind)?.current();
-            let (target, trace) = (call.grain.clone(), (call.id, call.span));
-            if call.identity.user().is_some() {
-                // A message would run long after its authorization, and could fill the grain's outbox.
-                return Err(CallFailure::before(Code::Forbidden, "users cannot send messages"));
-            }
-            let mut message = message_to(&receiver, target, Principal::Client, (&call.method, &call.args), trace)?;
-            message.on_behalf_of = Some(Arc::new(call.identity.clone()));
-            let once = call.idempotency.as_ref().map(|key| {
-                // The same key on a call, or with another delay, is a different request.
-                let mut hasher = blake3::Hasher::new_derive_key("granary 2026 fingerprint of a message");
-                let exact = receiver.contract.exact_fingerprint(&call.method, &call.args);
-                hasher.update(&exact.unwrap_or_else(|| receiver.contract.fingerprint(&call.method, &call.args)));
-                let mut fingerprint = [0; 16];
-                hasher
-                    .update(&delay_ms.to_le_bytes())
-                    .finalize_xof()
-                    .fill(&mut fingerprint);
-                key.once(&call.grain, fingerprint)
-            });
-            let message = Arc::new(message);
-            let work = Work::System(Arc::new(SystemWork::Post { message, delay_ms }));
+            let (message, trace) = ((&*call.method, &call.args[..]), (call.id, call.span));
+            let work = post(&receiver, &call.grain, &call.identity, message, trace, delay_ms)?;
+            let once = (call.idempotency.as_ref())
+                .map(|key| key.once(&call.grain, fingerprint(&receiver.contract, message, delay_ms)));
             Ok(self.envelope(call.id, call.grain.clone(), work, once, call.timeout))
         };
         match prepare() {

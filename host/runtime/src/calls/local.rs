@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use granary_base::clock::Clock;
 use granary_base::spans::{OpenSpan, SpanKind};
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::id::{GrainId, Lsn};
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Reply, Request, Token, Work};
 use granary_core::time::Time;
+use granary_grain::routing;
 use tokio::sync::oneshot;
 
 use super::Calls;
@@ -132,21 +133,16 @@ impl Calls {
         edge.map(Some).ok_or_else(|| {
             let caller = envelope.caller.or(envelope.chain.last().copied());
             self.note_deadlock(caller, &envelope.grain, envelope.id);
-            let detail = format!(
-                "call cycle: `{}` is directly or indirectly waiting for this call",
-                envelope.grain
-            );
-            CallFailure::before(Code::Deadlock, detail)
+            routing::deadlock(&envelope.grain)
         })
     }
 }
 
-/// Sets the exact fingerprint of a keyed call. The grain's host does this, since the caller's may be of an older release.
+/// See [`routing::refine_fingerprint`].
 pub(super) fn refine_fingerprint(revisions: &TypeRevisions, envelope: &mut Envelope) {
-    if let (Some(once), Work::Call { method, args, .. }) = (&mut envelope.once, &envelope.work)
-        && once.exact.is_none()
-    {
-        once.exact = revisions.current().contract.exact_fingerprint(method, args);
+    // Most calls have no key, and need not look at the revision.
+    if envelope.once.is_some() {
+        routing::refine_fingerprint(&revisions.current().contract, envelope);
     }
 }
 

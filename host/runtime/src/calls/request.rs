@@ -9,6 +9,7 @@ use granary_core::id::{GrainName, RequestId, SpanId};
 use granary_core::idempotency;
 use granary_core::identity::{Identity, User};
 use granary_core::message::{Envelope, Once, Precondition, Principal, Reply, Work};
+use granary_grain::routing;
 use granary_schema::description::{Action, MethodKind};
 
 use super::{Authorization, Calls, Queued};
@@ -226,19 +227,10 @@ impl Calls {
         once: Option<Once>,
         timeout: Duration,
     ) -> Envelope {
+        let deadline = self.parts().clock.time().plus_nanos(timeout.as_nanos() as u64);
         Envelope {
-            id,
-            grain,
-            work,
             once,
-            chain: Arc::default(),
-            record: None,
-            deadline: self.parts().clock.time().plus_nanos(timeout.as_nanos() as u64),
-            caller: None,
-            identity: Identity::default(),
-            max_age: Duration::ZERO,
-            stateless: false,
-            span: None,
+            ..routing::envelope(id, grain, work, deadline)
         }
     }
 }

@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
 use granary_core::system::{Held, SystemWork, TaskId, WaitGraph};
-use granary_grain::tasks::cycles::{Search, search};
+use granary_grain::tasks::cycles::{Search, describe, key_of, search};
 use tokio::sync::Semaphore;
 
 use super::Calls;
@@ -28,8 +28,6 @@ const GRAIN_LIMIT: usize = 2048;
 /// A search keeps its permit for a multiple of its own time, since it activates sleeping grains.
 const REST_FACTOR: u32 = 4;
 const REST_MOST: Duration = Duration::from_secs(10);
-/// Tasks that an error names.
-const SHOWN: usize = 8;
 
 /// The queued tasks, and the senders of messages, for which each grain has a search.
 type Pending = BTreeMap<GrainName, BTreeSet<Result<TaskId, GrainName>>>;
@@ -92,17 +90,7 @@ impl Calls {
         let Some(cycle) = self.find_cycle(grain, key_of(&held)).await else {
             return Ok(());
         };
-        let mut tasks: Vec<_> = cycle
-            .iter()
-            .map(|(grain, id)| format!("task {id} of {grain}"))
-            .collect();
-        if tasks.len() > SHOWN {
-            tasks.splice(SHOWN - 1..tasks.len() - 1, ["…".to_owned()]);
-        }
-        let detail = format!(
-            "the call needs the new revision of {grain}, whose upgrade waits for it: {}",
-            tasks.join(" → ")
-        );
+        let detail = describe(grain, &cycle);
         tracing::warn!(%grain, detail, "failing a call that is in a deadlock with an upgrade");
         self.parts().metrics.deadlocks.inc();
         let work = SystemWork::BreakCycle(held, detail.into());
@@ -144,8 +132,4 @@ impl Calls {
         let graph = graph.inspect_err(|failure| tracing::debug!(%grain, %failure, "cannot ask a grain for its waits"));
         (grain, graph.unwrap_or_default())
     }
-}
-
-fn key_of(held: &Held) -> Result<TaskId, &GrainName> {
-    held.as_ref().copied().map_err(|batch| &batch.sender.grain)
 }

@@ -28,6 +28,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::guest::{LogLevel, TurnHost};
 use granary_core::id::{GrainName, RequestId};
+use granary_grain::upgrades::NO_CALLS;
 
 use self::loading::{Loaded, Loader, StepError, ended};
 pub(super) use self::saving::{save_readably, save_verified};
@@ -180,8 +181,7 @@ fn go_back(grain: &Grain, target: &Arc<Deployment>, parts: &[Delta]) -> UpgradeO
 }
 
 pub(super) fn guest_host(parts: &Parts, grain: &GrainName) -> Arc<dyn TurnHost> {
-    let refusal = "a grain cannot call other grains while it is being upgraded";
-    Arc::new(log_only(parts, grain, REQUEST, WAIT_LIMIT, refusal))
+    Arc::new(log_only(parts, grain, REQUEST, WAIT_LIMIT, NO_CALLS))
 }
 
 /// Upgrades the state by `save` and `load`.

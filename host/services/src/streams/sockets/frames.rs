@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId};
-use granary_core::message::Work;
-use granary_core::system::{Claim, Encoding, Frame, SOCKET_METHOD, SocketEvent, SocketId, SystemWork};
+use granary_core::system::{Claim, Encoding, Frame, SocketEvent, SocketId, SystemWork};
+use granary_grain::sockets::frames::{after_failure, is_transient, work};
 use granary_protocol::format_level::FormatLevel;
 
-use super::{ABNORMAL, BATCH_FRAMES};
 use crate::streams::{BACKOFF, Streams};
+use super::{ABNORMAL, BATCH_FRAMES};
 
 /// How long a batch may wait for its turn and for other grains, as long as a message may.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -86,14 +86,12 @@ impl Streams {
                     }
                     continue;
                 }
-                // The turn has logged why. A socket whose hook fails must not stay for ever.
-                Err(_) if matches!(batch[0].event, SocketEvent::Close(..)) => {
-                    frames[0].event = SocketEvent::Remove;
-                    continue;
-                }
-                Err(failure) if matches!(batch[0].event, SocketEvent::Text(_) | SocketEvent::Binary(_)) => {
-                    tracing::warn!(%grain, code = %failure.code, "closing a WebSocket whose message has failed");
-                    frames[0].event = SocketEvent::Failed(failure.code.as_str().into());
+                Err(failure) if let Some(event) = after_failure(&batch[0].event, &failure) => {
+                    // The turn has logged why.
+                    if event != SocketEvent::Remove {
+                        tracing::warn!(%grain, code = %failure.code, "closing a WebSocket whose message has failed");
+                    }
+                    frames[0].event = event;
                     continue;
                 }
                 // The socket's later messages do not run, because they do not follow its mark.
@@ -111,15 +109,7 @@ impl Streams {
 
     /// Returns how many of the frames are done.
     async fn run_batch(&self, grain: &GrainName, frames: &[Frame]) -> Result<usize, CallFailure> {
-        let mut args = (frames.len() as u64).to_bytes();
-        frames.iter().for_each(|frame| frame.put(&mut args));
-        let revision = self.modules.find(&grain.kind).await?.current().revision;
-        let work = Work::Call {
-            method: SOCKET_METHOD.into(),
-            args,
-            read: false,
-            revision,
-        };
+        let work = work(frames, self.modules.find(&grain.kind).await?.current().revision);
         let envelope = self
             .host
             .calls
@@ -131,6 +121,3 @@ impl Streams {
 }
 
 /// Marks make it safe to repeat a batch whose outcome is unknown.
-fn is_transient(failure: &CallFailure) -> bool {
-    failure.code.is_retryable() || failure.committed == Committed::Unknown
-}
