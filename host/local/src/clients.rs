@@ -1,0 +1,183 @@
+//! Requests from outside: a client's calls and messages, an operator's requests, and the frames of WebSockets.
+
+use std::sync::Arc;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainName, GrainType, RequestId};
+use granary_core::idempotency;
+use granary_core::identity::{Identity, User};
+use granary_core::message::{Envelope, Once, Principal, Work};
+use granary_core::system::{Encoding, Frame, SystemWork, TaskRequest, TaskView};
+use granary_grain::sockets::frames;
+use granary_grain::tasks::guest::drop_killed;
+use granary_grain::{access, messages, routing};
+use granary_schema::description::Action;
+
+use crate::local::Local;
+use crate::routing::NEVER;
+use crate::world::Shared;
+
+/// A call or message from outside.
+#[derive(Clone, Debug)]
+pub struct Call {
+    /// The request's ID, which guests see.
+    pub id: RequestId,
+    /// The callee.
+    pub grain: GrainName,
+    /// Its method.
+    pub method: String,
+    /// A JSON array.
+    pub args: Vec<u8>,
+    /// Who calls. An end user is authorized by the type's rules. A grain may also call internal methods.
+    pub identity: Identity,
+    /// The idempotency key. In a run with faults, a call without one gets its own, as from a client library.
+    pub key: Option<String>,
+    /// Whether this is an HTTP request for a handler.
+    pub is_mounted: bool,
+}
+
+impl Local {
+    /// Makes a call, and returns its result. That of a task's method names the task.
+    pub fn call(&self, call: Call) -> Result<Vec<u8>, CallFailure> {
+        self.call_all(vec![call]).remove(0)
+    }
+
+    /// Makes calls concurrently.
+    pub fn call_all(&self, calls: Vec<Call>) -> Vec<Result<Vec<u8>, CallFailure>> {
+        self.block_on(|shared| async move {
+            let (mut envelopes, mut refusals) = (Vec::new(), Vec::new());
+            for call in calls {
+                refusals.push(shared.admit(call).await.map(|envelope| envelopes.push(envelope)));
+            }
+            let mut replies = shared.serve_all(envelopes, false).await.into_iter();
+            let mut reply = |()| replies.next().expect("each request has a reply").result;
+            refusals
+                .into_iter()
+                .map(|admitted| admitted.and_then(&mut reply))
+                .collect()
+        })
+    }
+
+    /// Stores a message for delivery after `delay_ms`.
+    pub fn post(&self, call: Call, delay_ms: u64) -> Result<(), CallFailure> {
+        let receiver = self.current(&call.grain.kind)?;
+        let (message, trace) = ((&*call.method, &call.args[..]), (call.id, None));
+        let work = messages::functions::post(&receiver, &call.grain, &call.identity, message, trace, delay_ms)?;
+        let fingerprint = || messages::functions::fingerprint(&receiver.contract, message, delay_ms);
+        let envelope = Envelope {
+            once: self.shared.once(&call, fingerprint),
+            ..routing::envelope(call.id, call.grain, work, NEVER)
+        };
+        self.block_on(|shared| async move { shared.serve(envelope).await.result.map(drop) })
+    }
+
+    /// Checks whether an end user may subscribe to a topic.
+    pub fn authorize_subscription(&self, user: Arc<User>, grain: &GrainName, topic: &str) -> Result<(), CallFailure> {
+        let (grain, topic) = (grain.clone(), topic.to_owned());
+        self.block_on(|shared| async move {
+            shared
+                .authorize(RequestId([0; 16]), &user, &grain, Action::Subscribe(&topic))
+                .await
+        })
+    }
+
+    /// Makes a request of the host itself, such as a deletion.
+    pub fn request(&self, grain: &GrainName, work: Work) -> Result<Vec<u8>, CallFailure> {
+        let envelope = routing::envelope(RequestId([0; 16]), grain.clone(), work, NEVER);
+        self.block_on(|shared| async move { shared.serve(envelope).await.result })
+    }
+
+    /// Makes a request about a grain's effects, whose reply is a `T`.
+    pub fn system<T: Encoding + 'static>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
+        let grain = grain.clone();
+        self.block_on(|shared| async move { shared.system(&grain, work).await })
+    }
+
+    /// Kills the selected tasks. The second result is that of the turn in which the guest drops them.
+    pub fn kill(&self, grain: &GrainName, request: TaskRequest) -> Result<Result<(), CallFailure>, CallFailure> {
+        let killed: Vec<TaskView> = self.system(grain, SystemWork::Tasks(request))?;
+        let work = drop_killed(&killed, self.current(&grain.kind)?.revision);
+        Ok(work.map_or(Ok(()), |work| self.request(grain, work).map(drop)))
+    }
+
+    /// Runs the hook of a WebSocket's frame. If that fails, the socket ends, and this returns why.
+    pub fn send_frame(&self, grain: &GrainName, mut frame: Frame) -> Result<(), CallFailure> {
+        let revision = self.current(&grain.kind)?.revision;
+        let mut result = Ok(());
+        loop {
+            match self.request(grain, frames::work(std::slice::from_ref(&frame), revision)) {
+                Ok(_) => return result,
+                // The grain's mark for the socket stops a second run.
+                Err(failure) if frames::is_transient(&failure) => {}
+                Err(failure) => match frames::after_failure(&frame.event, &failure) {
+                    Some(event) if failure.code != Code::NotFound => (frame.event, result) = (event, Err(failure)),
+                    _ => return result.and(Err(failure)),
+                },
+            }
+        }
+    }
+
+    /// Answers a lookup in a type's indexes. Both are JSON. With a `user`, the index's rule applies.
+    pub fn find(&self, kind: &GrainType, lookup: &[u8], user: Option<&User>) -> Result<Vec<u8>, CallFailure> {
+        let world = self.shared.lock();
+        world.tables.find(&*world.current(kind)?, lookup, user)
+    }
+}
+
+impl Shared {
+    /// Authorizes a call, and resolves its method.
+    async fn admit(&self, call: Call) -> Result<Envelope, CallFailure> {
+        let current = self.lock().current(&call.grain.kind)?;
+        if let Some(user) = call.identity.user() {
+            let action = match call.is_mounted {
+                true => Action::Handle(&call.method),
+                false => Action::Call(&call.method),
+            };
+            self.authorize(call.id, user, &call.grain, action).await?;
+        }
+        let principal = match call.identity {
+            Identity::Grain(_) => Principal::Grain,
+            _ => Principal::Client,
+        };
+        let target = current.target(principal, &call.method)?;
+        let once = self.once(&call, || current.contract.fingerprint(&target.method, &call.args));
+        Ok(Envelope {
+            once,
+            identity: call.identity,
+            stateless: target.stateless,
+            ..routing::envelope(call.id, call.grain, target.work(call.args), NEVER)
+        })
+    }
+
+    async fn authorize(
+        &self,
+        id: RequestId,
+        user: &Arc<User>,
+        grain: &GrainName,
+        action: Action<'_>,
+    ) -> Result<(), CallFailure> {
+        let current = self.lock().current(&grain.kind)?;
+        match access::hook_call(&current, (id, NEVER), user, grain, action)? {
+            Some(envelope) => access::verdict(&self.serve(envelope).await.result?, grain, action),
+            None => Ok(()),
+        }
+    }
+
+    fn once(&self, call: &Call, fingerprint: impl FnOnce() -> [u8; 16]) -> Option<Once> {
+        let mut world = self.lock();
+        let own = world
+            .faults
+            .are_random
+            .then(|| format!("simulated-{}", world.next_number()));
+        let scope = call
+            .identity
+            .user()
+            .map_or_else(String::new, |user| format!("user:{}", user.subject));
+        Some(idempotency::once(
+            &scope,
+            call.key.as_ref().or(own.as_ref())?,
+            call.grain.id(),
+            fingerprint(),
+        ))
+    }
+}

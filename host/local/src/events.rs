@@ -1,0 +1,114 @@
+//! What happens in a run, for an observer and for the history that a failed test prints.
+
+use std::collections::VecDeque;
+use std::fmt;
+
+use granary_core::guest::{LogLevel, LogSource};
+use granary_core::id::{GrainName, RequestId};
+use granary_core::message::{Request, Work};
+use granary_core::reply_table::Outcome;
+use granary_core::system::{Effects, Publication, SystemChange};
+use granary_grain::deployed::Deployed;
+use granary_grain::report::Report;
+use granary_grain::turn::TurnEnd;
+
+/// Lines that a history keeps.
+const LINES: usize = 200;
+/// Characters of arguments and results in a line.
+const TEXT: usize = 60;
+
+/// Something that has happened to a grain.
+#[derive(Clone, Copy, Debug)]
+pub enum Event<'a> {
+    /// A turn begins on this revision.
+    Began(&'a Deployed, &'a Request),
+    /// The turn has ended. A crash ends it without this.
+    Ended(&'a TurnEnd),
+    /// The guest has written a log record.
+    Logged(RequestId, LogLevel, LogSource, &'a str),
+    /// The turn has reported something.
+    Reported(RequestId, Report<'a>),
+    /// A commit with this change has left these effects.
+    Committed(&'a SystemChange, Option<&'a Effects>),
+    /// A turn's events have reached the grain's subscribers.
+    Published(&'a Publication),
+    /// The grain's host has crashed.
+    Crashed,
+    /// The test or the seed has made something else go wrong.
+    Fault(&'a str),
+}
+
+/// Is told of each event. It must not use the [`Local`](crate::Local) meanwhile.
+pub trait Observer: Send + Sync {
+    /// Takes one event.
+    fn observe(&self, grain: &GrainName, event: Event<'_>);
+}
+
+/// The last events of a run.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    lines: VecDeque<Line>,
+    dropped: usize,
+}
+
+#[derive(Debug)]
+struct Line {
+    grain: GrainName,
+    text: String,
+    /// Whether this is the beginning of a turn, and nothing has followed yet.
+    is_open: bool,
+}
+
+impl History {
+    pub(crate) fn note(&mut self, grain: &GrainName, event: Event<'_>) {
+        let text = match event {
+            Event::Began(_, request) => {
+                let Work::Call { method, args, .. } = &request.work else {
+                    return;
+                };
+                format!("{:1$}{grain} {method} {2}", "", 2 * request.chain.len(), short(args))
+            }
+            Event::Ended(end) => match self.lines.back_mut().filter(|it| it.is_open && it.grain == *grain) {
+                Some(line) => {
+                    line.is_open = false;
+                    return line.text.push_str(&format!(" -> {}", summary(end)));
+                }
+                None => format!("{grain} -> {}", summary(end)),
+            },
+            Event::Crashed => format!("! the host of {grain} crashes"),
+            Event::Fault(what) => format!("! {grain}: {what}"),
+            Event::Logged(..) | Event::Reported(..) | Event::Committed(..) | Event::Published(_) => return,
+        };
+        if self.lines.len() == LINES {
+            self.lines.pop_front();
+            self.dropped += 1;
+        }
+        let (grain, is_open) = (grain.clone(), matches!(event, Event::Began(..)));
+        self.lines.push_back(Line { grain, text, is_open });
+    }
+}
+
+impl fmt::Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.dropped > 0 {
+            writeln!(f, "  ({} earlier events)", self.dropped)?;
+        }
+        let mut lines = self.lines.iter();
+        lines.try_for_each(|line| writeln!(f, "  {}{}", line.text, if line.is_open { " ..." } else { "" }))
+    }
+}
+
+fn summary(end: &TurnEnd) -> String {
+    match end {
+        TurnEnd::Done(Outcome::Value(value)) => short(value),
+        TurnEnd::Done(Outcome::GuestError { message, .. }) => format!("guest_error: {message}"),
+        TurnEnd::Done(Outcome::PassedOn { code, message, .. }) => format!("{code}: {message}"),
+        TurnEnd::Refused(failure) | TurnEnd::Undone(failure) | TurnEnd::Failed(failure) => format!("undone: {failure}"),
+    }
+}
+
+fn short(json: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&json[..json.len().min(4 * TEXT + 1)]);
+    let shown = text.chars().take(TEXT).map(|it| if it.is_control() { ' ' } else { it });
+    shown.chain(text.chars().nth(TEXT).map(|_| '…')).collect()
+}

@@ -1,0 +1,345 @@
+//! Loads grains, runs their turns and upgrades them.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::guest::{Answer, TurnFailure, TurnHost};
+use granary_core::id::{GrainId, GrainName, GrainType, RequestId, Revision};
+use granary_core::message::{Caller, Reply, Request, Work};
+use granary_core::system::{Aftermath, Row, Verdict};
+use granary_grain::activation::{Activation, Input, UpgradeEnd, Upgraded};
+use granary_grain::deployed::Deployed;
+use granary_grain::environment::{Environment, Guest, Obstacle};
+use granary_grain::rows::evaluation::of_new_memory;
+use granary_grain::turn::answer::result_alone;
+use granary_grain::turn::log_only::LogOnly;
+use granary_grain::turn::{self, Ended, Start, TurnEnd};
+use granary_grain::upgrades::{self, UpgradePlan};
+
+use crate::environment::Surroundings;
+use crate::events::Event;
+use crate::faults::Fail;
+use crate::program::{Instance, Memory, Program};
+use crate::routing::HOST;
+use crate::world::{Shared, World};
+
+type Programs = BTreeMap<(GrainType, Revision), Rc<dyn Program>>;
+type Instances = BTreeMap<GrainName, (u64, Box<dyn Instance>)>;
+
+/// The guests' side of a run.
+pub(crate) struct Guests {
+    pub(crate) shared: Shared,
+    pub(crate) programs: RefCell<Programs>,
+    /// After each grain's last turn that has stood. It counts only if the grain's slot has a revision for it.
+    memories: RefCell<BTreeMap<GrainName, Memory>>,
+    /// The instances between their turns, each with its number in the grain's slot.
+    instances: RefCell<Instances>,
+}
+
+impl Guests {
+    pub(crate) fn new(shared: Shared) -> Guests {
+        Guests {
+            shared,
+            programs: RefCell::default(),
+            memories: RefCell::default(),
+            instances: RefCell::default(),
+        }
+    }
+
+    fn start(
+        &self,
+        grain: &GrainName,
+        revision: Revision,
+        memory: Option<&Memory>,
+    ) -> Result<Box<dyn Instance>, CallFailure> {
+        let program = self.programs.borrow()[&(grain.kind.clone(), revision)].clone();
+        program.start(grain, memory)
+    }
+
+    /// The grain's instance, or a new one with its memory.
+    pub(crate) fn take_instance(
+        &self,
+        grain: &GrainName,
+        revision: Revision,
+    ) -> Result<Box<dyn Instance>, CallFailure> {
+        let (number, has_memory) = {
+            let mut world = self.shared.lock();
+            let slot = world.slot(grain);
+            (slot.instance, slot.stored.revision.is_some())
+        };
+        let kept = self.instances.borrow_mut().remove(grain);
+        if let Some((_, instance)) = kept.filter(|(own, _)| *own == number) {
+            return Ok(instance);
+        }
+        let memory = self.memories.borrow().get(grain).filter(|_| has_memory).cloned();
+        self.start(grain, revision, memory.as_ref())
+    }
+
+    /// Keeps an instance for the next turn. With a seed, each turn starts from the memory instead, as it may after any crash.
+    pub(crate) fn put_back(&self, grain: &GrainName, instance: Box<dyn Instance>) {
+        let number = {
+            let mut world = self.shared.lock();
+            (!world.is_seeded).then(|| world.slot(grain).instance)
+        };
+        let replaced = number.and_then(|number| self.instances.borrow_mut().insert(grain.clone(), (number, instance)));
+        drop(replaced);
+    }
+
+    fn keep(&self, grain: &GrainName, memory: Memory) {
+        let replaced = self.memories.borrow_mut().insert(grain.clone(), memory);
+        drop(replaced);
+    }
+
+    pub(crate) fn load(&self, grain: &GrainName) {
+        let mut world = self.shared.lock();
+        let input = world.load(grain).map_or_else(Input::LoadFailed, Input::Loaded);
+        world.step(grain, input);
+    }
+
+    pub(crate) async fn turn(&self, grain: &GrainName, request: Request) {
+        let (running, start, fail) = {
+            let mut world = self.shared.lock();
+            let (running, start) = (
+                running_of(&mut world, grain),
+                activation_of(&mut world, grain).start_of_turn(),
+            );
+            let fail = world.failure_of(grain, &running, &request, start.effects.step.is_some());
+            (running, start, fail)
+        };
+        let (is_delivery, token) = (request.caller == Caller::Effect, request.token);
+        let ended = match (&fail, self.take_instance(grain, running.revision)) {
+            (Some(Fail::Refused(failure)), _) => start.end(TurnEnd::Refused(failure.clone())),
+            (_, Err(failure)) => start.end(TurnEnd::Failed(failure)),
+            (_, Ok(instance)) => {
+                let (ended, guest) = self
+                    .run((grain, grain.id()), &running, instance, (start, request), fail.as_ref())
+                    .await;
+                guest.memory.into_iter().for_each(|memory| self.keep(grain, memory));
+                self.put_back(grain, guest.instance);
+                ended
+            }
+        };
+        let mut world = self.shared.lock();
+        let is_trap = matches!(&ended.end, TurnEnd::Failed(failure) if !is_transient(failure));
+        world.slot(grain).has_trapped = is_delivery && (is_trap || fail.is_some());
+        if is_delivery && fail == Some(Fail::ReplyLost) {
+            world.note(grain, Event::Fault("its reply is lost"));
+            world.answer(token, Reply::refused(CallFailure::stopped()));
+        }
+        let input = activation_of(&mut world, grain).end_of_turn(ended);
+        world.step(grain, input);
+    }
+
+    /// Runs a call of a stateless type.
+    pub(crate) async fn turn_alone(&self, grain: &GrainName, request: Request) {
+        let (token, may_commit) = (request.token, request.may_commit());
+        let (running, fail) = {
+            let mut world = self.shared.lock();
+            let running = world.current(&grain.kind).expect("the request has found its type");
+            let doomed = world.slot(grain).doomed.take_if(|(own, _)| *own == token);
+            (running, doomed.map(|(_, fail)| fail))
+        };
+        let result = match self.start(grain, running.revision, None) {
+            Ok(instance) => {
+                let (who, turn) = (
+                    (grain, GrainId::of_stateless_call(HOST, token.0)),
+                    (Start::default(), request),
+                );
+                result_alone(
+                    self.run(who, &running, instance, turn, fail.as_ref()).await.0.end,
+                    may_commit,
+                )
+            }
+            Err(failure) => Err(failure),
+        };
+        let reply = Reply {
+            result,
+            revision: running.revision,
+            ..Reply::refused(CallFailure::stopped())
+        };
+        self.shared.lock().answer(token, reply);
+    }
+
+    async fn run(
+        &self,
+        (grain, id): (&GrainName, GrainId),
+        running: &Arc<Deployed>,
+        instance: Box<dyn Instance>,
+        (start, request): (Start, Request),
+        fail: Option<&Fail>,
+    ) -> (Ended, Turning) {
+        let calls_left = match fail {
+            Some(Fail::Crash { after_calls }) => Some(*after_calls),
+            _ => None,
+        };
+        self.shared.lock().note(grain, Event::Began(running, &request));
+        let mut guest = Turning {
+            instance,
+            memory: None,
+            traps: fail == Some(&Fail::Trap),
+        };
+        let env = Surroundings::of(&self.shared, grain, id, calls_left);
+        let ended = turn::run(&env, running, &mut guest, start, request).await;
+        if calls_left.is_some() {
+            self.shared.lock().crash(grain);
+            return pending().await;
+        }
+        self.shared.lock().note(grain, Event::Ended(&ended.end));
+        (ended, guest)
+    }
+
+    pub(crate) async fn upgrade(&self, grain: &GrainName) {
+        let (from, to, plan) = {
+            let mut world = self.shared.lock();
+            let (from, to) = (running_of(&mut world, grain), world.current(&grain.kind));
+            let to = to.expect("only a deployed type has grains");
+            let plan = upgrades::plan(activation_of(&mut world, grain), &from, &to, false);
+            (from, to, plan)
+        };
+        let (mut row, mut obstacle) = (None, None);
+        let end = match plan {
+            UpgradePlan::Delete => UpgradeEnd::TypeDeleted,
+            UpgradePlan::HoldBack(failure) => {
+                obstacle = Some(Obstacle::HeldBack(failure.detail.clone()));
+                UpgradeEnd::HeldBack(failure)
+            }
+            UpgradePlan::Renumber | UpgradePlan::Restart => UpgradeEnd::Unwritten(Upgraded::to(&to)),
+            UpgradePlan::Convert => match self.convert(grain, &from, &to).await {
+                Ok(new_row) => {
+                    row = Some(new_row);
+                    upgrades::converted(&from, &to)
+                }
+                Err(failure) => {
+                    obstacle = Some(Obstacle::Failed(failure.detail.clone()));
+                    UpgradeEnd::Failed(failure)
+                }
+            },
+        };
+        let mut world = self.shared.lock();
+        let slot = world.slot(grain);
+        if obstacle.is_none() {
+            // Also where nothing is committed, a memory belongs to the new revision from now on.
+            slot.stored.revision = slot.stored.revision.map(|_| to.revision);
+            (slot.running, slot.instance) = (Some(to), slot.instance + 1);
+        }
+        slot.obstacle = obstacle;
+        row.into_iter()
+            .for_each(|row| activation_of(&mut world, grain).stage_row(row));
+        world.step(grain, Input::Upgraded(end));
+    }
+
+    /// Brings the state under the new code, keeps the memory of that, and returns its row.
+    async fn convert(&self, grain: &GrainName, from: &Deployed, to: &Deployed) -> Result<Option<Row>, CallFailure> {
+        let env = Surroundings::of(&self.shared, grain, grain.id(), None);
+        let state = self.take_instance(grain, from.revision)?.save(log_only(&env)).await?;
+        let mut guest = Turning {
+            instance: self.start(grain, to.revision, None)?,
+            memory: None,
+            traps: false,
+        };
+        let version = from.contract.description.version;
+        guest.instance.load(log_only(&env), version, state).await?;
+        let memory = guest.instance.snapshot()?;
+        let row = of_new_memory(&env, &to.contract, &mut guest, true).await?;
+        self.keep(grain, memory);
+        Ok(row)
+    }
+}
+
+impl World {
+    /// What goes wrong in a turn that is about to begin.
+    fn failure_of(&mut self, grain: &GrainName, running: &Deployed, request: &Request, is_step: bool) -> Option<Fail> {
+        let doomed = self.slot(grain).doomed.take_if(|(token, _)| *token == request.token);
+        // A native guest cannot take back a step, because its future cannot be copied.
+        let may_step = is_step || running.contract.tasks.is_some() && is_task(running, request);
+        match doomed {
+            Some((_, fail)) => Some(fail),
+            None if is_step => None,
+            None if request.caller == Caller::Effect && self.faults.next.contains_key(grain) => {
+                self.faults.next.remove(grain)
+            }
+            None if may_step || !self.is_durable(grain) => None,
+            None => self.random_crash(),
+        }
+    }
+}
+
+/// Whether a turn has trapped on a failure that time may repair.
+fn is_transient(failure: &CallFailure) -> bool {
+    let is_by_verdict = matches!(
+        failure.aftermath.as_deref(),
+        Some(Aftermath::Undone(Verdict::Transient(_), _))
+    );
+    is_by_verdict || failure.code == Code::Overloaded
+}
+
+fn is_task(running: &Deployed, request: &Request) -> bool {
+    let Work::Call { method, .. } = &request.work else {
+        return false;
+    };
+    running.contract.method(method).is_none_or(|(_, method)| method.task)
+}
+
+fn activation_of<'a>(world: &'a mut World, grain: &GrainName) -> &'a mut Activation {
+    world
+        .slot(grain)
+        .activation
+        .as_mut()
+        .expect("a crash aborts the grain's job")
+}
+
+fn running_of(world: &mut World, grain: &GrainName) -> Arc<Deployed> {
+    world.slot(grain).running.clone().expect("the grain was loaded before")
+}
+
+fn log_only(env: &Arc<dyn Environment>) -> Arc<dyn TurnHost> {
+    let (config, env) = (env.config(), env.clone());
+    Arc::new(LogOnly {
+        log: Box::new(move |level, source, message| env.log(RequestId([0; 16]), level, source, message)),
+        config,
+        time_left: Box::new(|| Duration::ZERO),
+        refusal: upgrades::NO_CALLS,
+        effects: None,
+        has_called: false.into(),
+    })
+}
+
+/// An instance during a turn.
+struct Turning {
+    instance: Box<dyn Instance>,
+    /// Set if the turn has stood.
+    memory: Option<Memory>,
+    /// Whether the test wants the method to trap at its end.
+    traps: bool,
+}
+
+impl Guest for Turning {
+    async fn call(
+        &mut self,
+        host: Arc<dyn TurnHost>,
+        key: &str,
+        request_id: &str,
+        method: &str,
+        args: &[u8],
+    ) -> Result<Answer, TurnFailure> {
+        let answer = self.instance.call(host, key, request_id, method, args).await?;
+        // The empty name only has a new grain run `activate`.
+        match self.traps && !method.is_empty() {
+            true => Err(TurnFailure::Trap {
+                message: "trap injected by the test".to_owned(),
+                code: "unreachable",
+            }),
+            false => Ok(answer),
+        }
+    }
+
+    fn keep_changes(&mut self, may_commit: bool) -> Result<(), CallFailure> {
+        self.memory = may_commit.then(|| self.instance.snapshot()).transpose()?;
+        Ok(())
+    }
+}

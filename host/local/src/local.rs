@@ -1,0 +1,343 @@
+//! A run: its types, its clock, and how its work gets done.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainKey, GrainName, GrainType, ModuleHash, Revision};
+use granary_core::message::Work;
+use granary_core::system::Effects;
+use granary_grain::deployed::Deployed;
+use granary_schema::description::Contract;
+
+use crate::events::Observer;
+use crate::executor::Executor;
+use crate::faults::Fail;
+use crate::jobs::Guests;
+use crate::program::{Configs, Instance, Program};
+use crate::requests::Outgoing;
+use crate::world::{Background, Job, Shared, World};
+
+/// Rounds of new work after which grains are taken to keep each other busy for ever.
+const ROUNDS: usize = 100_000;
+/// Deliveries that a seed lets run at a time.
+const AT_ONCE: u64 = 4;
+
+/// How a run begins.
+pub struct Options {
+    /// Interleaves concurrent work. Without one, each call and delivery ends before the next one begins.
+    pub seed: Option<u64>,
+    /// Whether the seed also crashes hosts, loses replies and repeats batches of messages.
+    pub has_faults: bool,
+    /// The time in Unix milliseconds.
+    pub wall_ms: u64,
+    /// The types' configuration.
+    pub configs: Arc<dyn Configs>,
+    /// Is told of each event.
+    pub observer: Arc<dyn Observer>,
+}
+
+/// Grains in memory and in virtual time. A clone is another handle to the same ones.
+#[derive(Clone)]
+pub struct Local {
+    pub(crate) shared: Shared,
+    guests: Rc<Guests>,
+    executor: Rc<Executor>,
+}
+
+impl Local {
+    /// A run without types.
+    pub fn new(options: Options) -> Local {
+        let shared = Shared::new(options.wall_ms, options.seed, options.configs, options.observer);
+        shared.lock().faults.are_random = options.has_faults;
+        Local {
+            guests: Rc::new(Guests::new(shared.clone())),
+            executor: Rc::default(),
+            shared,
+        }
+    }
+
+    /// Makes a program the current revision of a type. Each grain is upgraded before its next turn, unless `module` is
+    /// that of its revision.
+    pub fn deploy(
+        &self,
+        kind: &GrainType,
+        module: ModuleHash,
+        contract: Contract,
+        program: Rc<dyn Program>,
+    ) -> Revision {
+        let mut world = self.shared.lock();
+        let deployed = Arc::new(Deployed {
+            kind: kind.clone(),
+            revision: Revision(world.types.get(kind).map_or(0, Vec::len) as u32 + 1),
+            module,
+            at_ms: world.wall_ms,
+            contract: Arc::new(contract),
+            imports_effects: true,
+            is_tombstone: false,
+        });
+        (self.guests.programs.borrow_mut()).insert((kind.clone(), deployed.revision), program);
+        world.tables.deploy(&deployed);
+        let mut held = Vec::new();
+        for (_, slot) in world.grains.iter_mut().filter(|(grain, _)| grain.kind == *kind) {
+            slot.obstacle = None;
+            held.append(&mut slot.held);
+        }
+        for (sender, shipment) in held {
+            world.later(&sender, 0, Background::Ship(shipment));
+        }
+        world.types.entry(kind.clone()).or_default().push(deployed.clone());
+        deployed.revision
+    }
+
+    /// Upgrades all grains of a type, and returns why some stay on their revision.
+    pub fn upgrade_all(&self, kind: &GrainType) -> BTreeMap<GrainKey, CallFailure> {
+        let failure = |grain: GrainName| {
+            let told = self.request(&grain, Work::Upgrade).err()?;
+            let mut world = self.shared.lock();
+            let cause = world
+                .slot(&grain)
+                .activation
+                .as_ref()
+                .and_then(|it| it.refusal().cloned());
+            Some((
+                grain.key,
+                cause.filter(|_| told.code == Code::UpgradeFailed).unwrap_or(told),
+            ))
+        };
+        self.grains(kind).into_iter().filter_map(failure).collect()
+    }
+
+    /// A type's current revision.
+    pub fn current(&self, kind: &GrainType) -> Result<Arc<Deployed>, CallFailure> {
+        self.shared.lock().current(kind)
+    }
+
+    /// The grains of a type that have a memory or an activation.
+    pub fn grains(&self, kind: &GrainType) -> Vec<GrainName> {
+        let world = self.shared.lock();
+        let known = (world.grains.iter()).filter(|(_, slot)| slot.stored.revision.is_some() || slot.running.is_some());
+        known
+            .map(|(grain, _)| grain)
+            .filter(|it| it.kind == *kind)
+            .cloned()
+            .collect()
+    }
+
+    /// A grain's committed messages, schedules, tasks and other effects.
+    pub fn effects(&self, grain: &GrainName) -> Option<Arc<Effects>> {
+        self.shared.lock().grains.get(grain)?.stored.system.effects.clone()
+    }
+
+    /// Shows `look` a grain's instance, if it has a memory or is active. `look` may use the run.
+    pub fn with_instance<T>(
+        &self,
+        grain: &GrainName,
+        look: impl FnOnce(&dyn Instance) -> T,
+    ) -> Result<Option<T>, CallFailure> {
+        let (revision, lsn) = {
+            let mut world = self.shared.lock();
+            let (lsn, slot) = (world.lsn, world.slot(grain));
+            (
+                slot.stored.revision.or(slot.running.as_ref().map(|it| it.revision)),
+                lsn,
+            )
+        };
+        let Some(revision) = revision else { return Ok(None) };
+        let instance = self.guests.take_instance(grain, revision)?;
+        let seen = look(&*instance);
+        if self.shared.lock().lsn == lsn {
+            self.guests.put_back(grain, instance);
+        }
+        Ok(Some(seen))
+    }
+
+    /// Makes the grain's next call or delivery fail.
+    pub fn fail_next(&self, grain: &GrainName, fail: Fail) {
+        self.shared.lock().faults.next.insert(grain.clone(), fail);
+    }
+
+    /// Ends a grain's activation, as if its host had crashed between two turns.
+    pub fn crash(&self, grain: &GrainName) {
+        self.shared.lock().crash(grain);
+    }
+
+    /// The HTTP requests that wait for their server, oldest first. Only settling adds to them.
+    pub fn requests(&self) -> Vec<Outgoing> {
+        self.shared.lock().requests.clone()
+    }
+
+    /// Gives a request its result, which is the JSON that its callback takes. That runs when the run settles.
+    pub fn respond(&self, request: &Outgoing, result: &str) {
+        self.shared.lock().respond(request, result);
+    }
+
+    /// The time in Unix milliseconds.
+    pub fn wall_ms(&self) -> u64 {
+        self.shared.lock().wall_ms
+    }
+
+    /// A number below `limit`, by the seed.
+    pub fn choose(&self, limit: u64) -> u64 {
+        self.shared.lock().rng.below(limit)
+    }
+
+    /// Whether the seed wants a fault that only the caller can bring about, such as sending an HTTP request twice.
+    pub fn strikes(&self) -> bool {
+        self.shared.lock().strikes()
+    }
+
+    /// The last turns and faults, one on each line.
+    pub fn history(&self) -> String {
+        self.shared.lock().history.to_string()
+    }
+
+    /// Runs all messages, schedules, callbacks and steps that are due, and all that they cause. The clock does not move.
+    ///
+    /// # Panics
+    ///
+    /// If the grains never stop making new work.
+    pub fn settle(&self) {
+        self.shared.lock().faults.renew();
+        let mut rounds = 0;
+        loop {
+            let round = self.shared.lock().next_round();
+            if round.is_empty() {
+                return;
+            }
+            let mut is_new = false;
+            for entries in round {
+                for (grain, work) in Vec::from_iter(entries.iter().filter_map(|entry| self.shared.lock().take(*entry)))
+                {
+                    is_new |= matches!(work, Background::Wake);
+                    let shared = self.shared.clone();
+                    self.spawn(None, async move { shared.work(grain, work).await });
+                }
+                self.run_all();
+            }
+            // Working off a long queue is not a loop.
+            rounds += usize::from(std::mem::take(&mut self.shared.lock().has_sent) || is_new);
+            assert!(
+                rounds < ROUNDS,
+                "messages are still pending after {ROUNDS} rounds of delivery: check for grains that send in a loop, and for \
+                 tasks that loop without a sleep"
+            );
+        }
+    }
+
+    /// Moves the clock to `wall_ms`, and settles at each time on the way at which something is due.
+    pub fn advance_to(&self, wall_ms: u64) {
+        loop {
+            self.settle();
+            let mut world = self.shared.lock();
+            match world.background.first_key_value().map(|((at_ms, _), _)| *at_ms) {
+                Some(at_ms) if at_ms <= wall_ms => world.set_clock(at_ms),
+                _ => return world.set_clock(wall_ms),
+            }
+        }
+    }
+
+    /// Moves the clock to `wall_ms` without running anything, as in an outage.
+    pub fn jump_to(&self, wall_ms: u64) {
+        self.shared.lock().set_clock(wall_ms);
+    }
+
+    /// Runs a future, and all turns that it causes.
+    pub(crate) fn block_on<T: 'static, F: Future<Output = T> + 'static>(&self, work: impl FnOnce(Shared) -> F) -> T {
+        assert!(self.executor.is_idle(), "a test cannot use its host during a turn");
+        self.shared.lock().faults.renew();
+        let (result, work) = (Rc::new(RefCell::new(None)), work(self.shared.clone()));
+        let slot = result.clone();
+        self.spawn(None, async move { *slot.borrow_mut() = Some(work.await) });
+        self.run_all();
+        result.take().expect("all tasks have ended")
+    }
+
+    fn spawn(&self, grain: Option<GrainName>, future: impl Future<Output = ()> + 'static) {
+        let number = self.shared.lock().next_number();
+        self.executor.spawn(number, grain, Box::pin(future));
+    }
+
+    /// Runs until no task is left.
+    fn run_all(&self) {
+        loop {
+            self.start_jobs();
+            let choose = |count| {
+                let mut world = self.shared.lock();
+                if world.is_seeded {
+                    world.rng.below(count as u64) as usize
+                } else {
+                    0
+                }
+            };
+            if self.executor.poll_one(choose) {
+                continue;
+            }
+            if self.executor.is_idle() {
+                return;
+            }
+            let mut world = self.shared.lock();
+            let ((at, _), waker) = world
+                .timers
+                .pop_first()
+                .expect("a call that would close a cycle is refused");
+            world.time = world.time.max(at);
+            waker.wake();
+        }
+    }
+
+    fn start_jobs(&self) {
+        loop {
+            let Some((grain, job)) = self.shared.lock().jobs.pop_front() else {
+                return;
+            };
+            let (guests, owner) = (self.guests.clone(), Some(grain.clone()));
+            match job {
+                Job::Load => guests.load(&grain),
+                Job::Run(request) => self.spawn(owner, async move { guests.turn(&grain, request).await }),
+                Job::RunAlone(request) => self.spawn(owner, async move { guests.turn_alone(&grain, request).await }),
+                Job::Upgrade => self.spawn(owner, async move { guests.upgrade(&grain).await }),
+                Job::Abort => self.executor.abort(&grain),
+            }
+        }
+    }
+}
+
+impl World {
+    /// The entries that are due, in groups that run concurrently. With a seed they are a random part of those, so that later
+    /// ones can overtake the rest.
+    fn next_round(&mut self) -> Vec<Vec<(u64, u64)>> {
+        let mut due = Vec::from_iter(
+            self.background
+                .range(..=(self.wall_ms, u64::MAX))
+                .map(|(entry, _)| *entry),
+        );
+        if !self.is_seeded || due.is_empty() {
+            return due.into_iter().map(|entry| vec![entry]).collect();
+        }
+        self.shuffle(&mut due);
+        due.truncate(1 + self.rng.below(due.len() as u64) as usize);
+        let size = 1 + self.rng.below(AT_ONCE) as usize;
+        due.chunks(size).map(<[_]>::to_vec).collect()
+    }
+
+    /// An entry's work, unless an earlier turn has moved or removed it.
+    fn take(&mut self, entry: (u64, u64)) -> Option<(GrainName, Background)> {
+        let (grain, work) = self.background.remove(&entry)?;
+        self.slot(&grain).wake.take_if(|wake| *wake == entry);
+        Some((grain, work))
+    }
+
+    fn set_clock(&mut self, wall_ms: u64) {
+        let nanos = wall_ms.saturating_sub(self.wall_ms).saturating_mul(1_000_000);
+        (self.time, self.wall_ms) = (self.time.plus_nanos(nanos), wall_ms.max(self.wall_ms));
+    }
+}
+
+impl std::fmt::Debug for Local {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Local").finish_non_exhaustive()
+    }
+}

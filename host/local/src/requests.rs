@@ -1,0 +1,111 @@
+//! Guests' HTTP requests, which wait until the test responds to them or their time is up.
+
+use std::sync::Arc;
+
+use granary_core::id::GrainName;
+use granary_core::system::{Claim, ClaimFetch, Claimed, CompleteFetch, Fetch, FetchId, PendingFetch, SystemWork};
+use granary_grain::messages::lanes::backoff_ms;
+use granary_grain::requests::callback_with;
+use serde::Deserialize;
+
+use crate::routing::HOST;
+use crate::world::{Background, Shared, World};
+
+/// As `docs/reference/outgoing-http.md` says.
+const DEFAULT_TIMEOUT_MS: u64 = 30_000;
+const TIMED_OUT: &str = r#"{"Err":{"code":"timeout","message":"the test did not respond in time"}}"#;
+
+/// A request that waits for its server.
+#[derive(Clone, Debug)]
+pub struct Outgoing {
+    /// The grain that has made it.
+    pub grain: GrainName,
+    /// Identifies it within that grain.
+    pub id: FetchId,
+    /// Its head, body and callback.
+    pub fetch: Arc<Fetch>,
+}
+
+#[derive(Deserialize)]
+struct Head {
+    timeout_ms: Option<u64>,
+}
+
+impl Shared {
+    /// Takes charge of the requests that a wake-up has listed.
+    pub(crate) async fn claim(&self, grain: &GrainName, fetches: Vec<PendingFetch>) {
+        let claim = Claim { host: HOST, nonce: 1 };
+        for PendingFetch { id, .. } in fetches {
+            if self.lock().slot(grain).claimed.contains(&id) {
+                continue;
+            }
+            self.lock().slot(grain).claimed.push(id);
+            let request = ClaimFetch {
+                id,
+                claim,
+                replaces: None,
+            };
+            let claimed = self.system(grain, SystemWork::ClaimFetch(request)).await;
+            let mut world = self.lock();
+            let Ok(Claimed::Granted(fetch)) = claimed else {
+                world.slot(grain).claimed.retain(|other| *other != id);
+                continue;
+            };
+            let head = serde_json::from_slice::<Head>(&fetch.head).ok();
+            let timeout_ms = head.and_then(|head| head.timeout_ms).unwrap_or(DEFAULT_TIMEOUT_MS);
+            let outgoing = Outgoing {
+                grain: grain.clone(),
+                id,
+                fetch,
+            };
+            world.later(
+                grain,
+                timeout_ms,
+                Background::Complete(outgoing.clone(), TIMED_OUT.into(), 0),
+            );
+            world.requests.push(outgoing);
+        }
+    }
+
+    /// Runs a request's callback, or has it tried again.
+    pub(crate) async fn complete(&self, request: Outgoing, result: Arc<str>, attempts: u32) {
+        let Outgoing { grain, id, fetch } = &request;
+        self.lock().requests.retain(|it| (&it.grain, it.id) != (grain, *id));
+        let complete = CompleteFetch {
+            id: *id,
+            callback: Arc::new(callback_with(fetch, &result)),
+        };
+        if self.system(grain, SystemWork::CompleteFetch(complete)).await != Ok(true) {
+            let (mut world, grain) = (self.lock(), grain.clone());
+            let has_trapped = std::mem::take(&mut world.slot(&grain).has_trapped);
+            let delay_ms = if has_trapped { 0 } else { backoff_ms(attempts + 1) };
+            world.later(&grain, delay_ms, Background::Complete(request, result, attempts + 1));
+        }
+    }
+}
+
+impl World {
+    /// Gives a request its result in place of its timeout, unless it has one or was cancelled.
+    pub(crate) fn respond(&mut self, request: &Outgoing, result: &str) {
+        let is_it = |other: &Outgoing| (&other.grain, other.id) == (&request.grain, request.id);
+        if let Some(at) = self.requests.iter().position(is_it) {
+            self.requests.remove(at);
+            (self.background).retain(|_, (_, work)| !matches!(work, Background::Complete(other, ..) if is_it(other)));
+            self.later(
+                &request.grain,
+                0,
+                Background::Complete(request.clone(), result.into(), 0),
+            );
+        }
+    }
+
+    /// Drops the requests that a commit has removed.
+    pub(crate) fn forget_requests(&mut self, grain: &GrainName, is_removed: impl Fn(FetchId) -> bool) {
+        let is_gone = |it: &Outgoing| it.grain == *grain && is_removed(it.id);
+        self.slot(grain).claimed.retain(|id| !is_removed(*id));
+        if self.requests.iter().any(is_gone) {
+            self.requests.retain(|it| !is_gone(it));
+            (self.background).retain(|_, (_, work)| !matches!(work, Background::Complete(it, ..) if is_gone(it)));
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! All that a run knows, apart from its guests' instances and memories, which cannot leave their thread.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use granary_core::api::CallFailure;
+use granary_core::id::{GrainName, GrainType, Lsn, Revision, Seq};
+use granary_core::message::{Reply, Request, Token};
+use granary_core::rng::Rng;
+use granary_core::system::{Batch, FetchId, Held, SystemState};
+use granary_core::time::Time;
+use granary_core::waits::WaitGraph;
+use granary_grain::activation::Activation;
+use granary_grain::deployed::{Deployed, unknown_type};
+use granary_grain::environment::{Obstacle, Pending};
+use granary_grain::messages::lanes::Shipment;
+use granary_grain::messages::releases::Release;
+
+use crate::events::{Event, History, Observer};
+use crate::faults::{Fail, Faults};
+use crate::program::Configs;
+use crate::requests::Outgoing;
+use crate::rows::Tables;
+
+/// The world, as turns and tasks share it. There is one thread, but the engine's traits ask for a lock.
+#[derive(Clone)]
+pub(crate) struct Shared(Arc<Mutex<World>>);
+
+pub(crate) struct World {
+    /// The monotonic clock. It also advances while all work waits for a timer, which the wall clock does not.
+    pub(crate) time: Time,
+    pub(crate) wall_ms: u64,
+    pub(crate) rng: Rng,
+    /// Whether concurrent work is interleaved. Otherwise each call and delivery ends before the next one begins.
+    pub(crate) is_seeded: bool,
+    pub(crate) faults: Faults,
+    /// Each type's revisions, oldest first.
+    pub(crate) types: BTreeMap<GrainType, Vec<Arc<Deployed>>>,
+    pub(crate) grains: BTreeMap<GrainName, Slot>,
+    pub(crate) tables: Tables,
+    pub(crate) lsn: Lsn,
+    pub(crate) waiters: BTreeMap<Token, Waiter>,
+    pub(crate) waits: WaitGraph,
+    pub(crate) timers: BTreeMap<(Time, u64), Waker>,
+    /// What the executor has to start or stop.
+    pub(crate) jobs: VecDeque<(GrainName, Job)>,
+    /// What waits until the run settles, by its time and then by its age.
+    pub(crate) background: BTreeMap<(u64, u64), (GrainName, Background)>,
+    /// Whether a commit has added a message since this was last cleared.
+    pub(crate) has_sent: bool,
+    /// The HTTP requests that wait for their server, oldest first.
+    pub(crate) requests: Vec<Outgoing>,
+    pub(crate) configs: Arc<dyn Configs>,
+    pub(crate) history: History,
+    observer: Arc<dyn Observer>,
+    last_number: u64,
+}
+
+/// One grain.
+#[derive(Default)]
+pub(crate) struct Slot {
+    pub(crate) activation: Option<Activation>,
+    /// How many have ended.
+    pub(crate) activations: u64,
+    /// The revision of the activation's instance.
+    pub(crate) running: Option<Arc<Deployed>>,
+    pub(crate) stored: Stored,
+    /// Rises whenever the instance is dropped.
+    pub(crate) instance: u64,
+    /// Its entry in `background`.
+    pub(crate) wake: Option<(u64, u64)>,
+    pub(crate) obstacle: Option<Obstacle>,
+    /// Whether its last delivery has trapped, so that the next attempt does not wait.
+    pub(crate) has_trapped: bool,
+    /// The batches that wait for its upgrade, with their senders.
+    pub(crate) held: Vec<(GrainName, Shipment)>,
+    /// Its requests that this host has claimed.
+    pub(crate) claimed: Vec<FetchId>,
+    /// What is to go wrong in the next turn of a request.
+    pub(crate) doomed: Option<(Token, Fail)>,
+}
+
+/// What a grain has committed.
+#[derive(Default)]
+pub(crate) struct Stored {
+    pub(crate) seq: Seq,
+    pub(crate) lsn: Lsn,
+    /// The revision of its memory, if it has one.
+    pub(crate) revision: Option<Revision>,
+    pub(crate) system: SystemState,
+}
+
+/// A caller that waits.
+pub(crate) struct Waiter {
+    pub(crate) grain: GrainName,
+    pub(crate) reply: Option<Reply>,
+    pub(crate) waker: Option<Waker>,
+}
+
+/// Work with guests, which only the executor can do.
+pub(crate) enum Job {
+    Load,
+    Run(Request),
+    Upgrade,
+    /// A call of a stateless type, which has no activation.
+    RunAlone(Request),
+    /// Stop the grain's running job.
+    Abort,
+}
+
+/// Work that no caller waits for.
+pub(crate) enum Background {
+    Wake,
+    Ship(Shipment),
+    /// A copy of a batch that has been on its way for long.
+    Repeat(Batch),
+    Release(Release),
+    Search(Held),
+    /// End a request with this result, unless it has ended. Counts the earlier attempts.
+    Complete(Outgoing, Arc<str>, u32),
+}
+
+impl Shared {
+    pub(crate) fn new(
+        wall_ms: u64,
+        seed: Option<u64>,
+        configs: Arc<dyn Configs>,
+        observer: Arc<dyn Observer>,
+    ) -> Shared {
+        Shared(Arc::new(Mutex::new(World {
+            time: Time(0),
+            wall_ms,
+            rng: Rng::new(seed.unwrap_or(0)),
+            is_seeded: seed.is_some(),
+            faults: Faults::default(),
+            types: BTreeMap::new(),
+            grains: BTreeMap::new(),
+            tables: Tables::default(),
+            lsn: Lsn(0),
+            waiters: BTreeMap::new(),
+            waits: WaitGraph::new(),
+            timers: BTreeMap::new(),
+            jobs: VecDeque::new(),
+            background: BTreeMap::new(),
+            has_sent: false,
+            requests: Vec::new(),
+            configs,
+            history: History::default(),
+            observer,
+            last_number: 0,
+        })))
+    }
+
+    /// A failed test still wants its history, so a poisoned lock is taken all the same.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, World> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Completes when the monotonic clock has advanced by `duration`.
+    pub(crate) fn sleep(&self, duration: Duration) -> Pending<'static, ()> {
+        let mut world = self.lock();
+        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+        let timer = Timer(self.clone(), (world.time.plus_nanos(nanos), world.next_number()));
+        Box::pin(std::future::poll_fn(move |context| timer.poll(context.waker())))
+    }
+}
+
+struct Timer(Shared, (Time, u64));
+
+impl Timer {
+    fn poll(&self, waker: &Waker) -> Poll<()> {
+        let mut world = self.0.lock();
+        if world.time >= self.1.0 {
+            return Poll::Ready(());
+        }
+        world.timers.insert(self.1, waker.clone());
+        Poll::Pending
+    }
+}
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        self.0.lock().timers.remove(&self.1);
+    }
+}
+
+impl World {
+    pub(crate) fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    pub(crate) fn slot(&mut self, grain: &GrainName) -> &mut Slot {
+        if !self.grains.contains_key(grain) {
+            self.grains.insert(grain.clone(), Slot::default());
+        }
+        self.grains.get_mut(grain).expect("inserted above")
+    }
+
+    pub(crate) fn current(&self, kind: &GrainType) -> Result<Arc<Deployed>, CallFailure> {
+        let current = self.types.get(kind).and_then(|revisions| revisions.last());
+        current.cloned().ok_or_else(|| unknown_type(kind))
+    }
+
+    pub(crate) fn numbered(&self, kind: &GrainType, revision: Revision) -> Result<Arc<Deployed>, CallFailure> {
+        let mut revisions = self.types.get(kind).into_iter().flatten();
+        let found = revisions.find(|deployed| deployed.revision == revision);
+        found.cloned().ok_or_else(|| unknown_type(kind))
+    }
+
+    pub(crate) fn note(&mut self, grain: &GrainName, event: Event<'_>) {
+        self.history.note(grain, event);
+        self.observer.observe(grain, event);
+    }
+
+    /// Adds work for `delay_ms` from now, and returns its entry.
+    pub(crate) fn later(&mut self, grain: &GrainName, delay_ms: u64, work: Background) -> (u64, u64) {
+        let entry = (self.wall_ms.saturating_add(delay_ms), self.next_number());
+        self.background.insert(entry, (grain.clone(), work));
+        entry
+    }
+
+    /// Replaces the time at which a grain is woken.
+    pub(crate) fn set_wake(&mut self, grain: &GrainName, at_ms: Option<u64>) {
+        let (old, at_ms) = (self.slot(grain).wake, at_ms.map(|at_ms| at_ms.max(self.wall_ms)));
+        if old.map(|(old_ms, _)| old_ms) != at_ms {
+            old.and_then(|entry| self.background.remove(&entry));
+            let entry = at_ms.map(|at_ms| self.later(grain, at_ms - self.wall_ms, Background::Wake));
+            self.slot(grain).wake = entry;
+        }
+    }
+}
