@@ -17,7 +17,7 @@ pub fn work(frames: &[Frame], revision: Revision) -> Work {
     }
 }
 
-/// Whether the same frames are to be sent again.
+/// Whether the same frames are to be sent again. Marks make that safe although the outcome is unknown.
 pub fn is_transient(failure: &CallFailure) -> bool {
     failure.code.is_retryable() || failure.committed == Committed::Unknown
 }

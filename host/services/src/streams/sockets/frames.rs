@@ -8,8 +8,8 @@ use granary_core::system::{Claim, Encoding, Frame, SocketEvent, SocketId, System
 use granary_grain::sockets::frames::{after_failure, is_transient, work};
 use granary_protocol::format_level::FormatLevel;
 
-use crate::streams::{BACKOFF, Streams};
 use super::{ABNORMAL, BATCH_FRAMES};
+use crate::streams::{BACKOFF, Streams};
 
 /// How long a batch may wait for its turn and for other grains, as long as a message may.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -119,5 +119,3 @@ impl Streams {
         Ok(count.map_err(invalid)? as usize)
     }
 }
-
-/// Marks make it safe to repeat a batch whose outcome is unknown.
