@@ -1,4 +1,4 @@
-//! A grain's row, and its claims on unique values.
+//! A grain's row, its claims on unique values, and the rules of lookups.
 //!
 //! # Unique values
 //!
@@ -14,10 +14,17 @@
 //!    may have left a row with the value on one replica, which could otherwise still win.
 
 mod admission;
+pub mod bodies;
 pub mod claimer;
 pub mod claims;
 pub(crate) mod committed;
+pub mod cursors;
 pub mod evaluation;
+pub mod filling;
 pub mod finder;
 pub(crate) mod functions;
+pub mod gaps;
+pub mod lookup;
+pub mod ranges;
+pub mod rivals;
 pub mod values;

@@ -1,4 +1,4 @@
-//! Lookups, unique values and the change feed. The rules are in [`granary_protocol::rows`].
+//! Lookups, unique values and the change feed. The rules are in [`granary_grain::rows`] and [`granary_protocol::rows`].
 //!
 //! The host that gets a request asks the replicas (`replicas`) and merges their answers (`pages`). With a shared
 //! store it asks only that.
@@ -11,9 +11,7 @@ mod doubts;
 mod duplicates;
 mod feed;
 mod fences;
-mod filling;
 mod fuzzing;
-mod gaps;
 mod lookup;
 mod pages;
 mod replicas;
@@ -31,6 +29,8 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, HostId, ModuleHash, Revision};
 use granary_core::system::UniqueValue;
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
+pub(crate) use granary_grain::rows::gaps::Gaps;
+use granary_grain::rows::lookup::{parse_guest_lookup, require_row};
 use granary_protocol::rows::layout::{Index, Layout};
 use granary_protocol::rows::quorums::Topology;
 use granary_runtime::activation::GrainStore;
@@ -45,8 +45,7 @@ pub(crate) use self::feed::Tail;
 #[cfg(test)]
 pub(crate) use self::fences::{DrainRows, UpdateCheck};
 pub use self::fuzzing::fuzz_rows;
-pub(crate) use self::gaps::Gaps;
-pub use self::lookup::{Prepared, parse_lookup};
+pub use self::lookup::Prepared;
 pub(crate) use self::pages::{Read, Reading};
 use self::replicas::Installing;
 #[cfg(test)]
@@ -102,12 +101,11 @@ impl RowService {
     #[boxed]
     pub async fn deployment(&self, kind: &GrainType) -> Result<Arc<Deployment>, CallFailure> {
         let current = self.modules.find(kind).await?.deployed()?;
-        if current.contract.row.is_some() {
+        let Err(failure) = require_row(&current) else {
             return Ok(current);
-        }
+        };
         self.modules.confirm_current(&current).await?;
-        let detail = format!("`{kind}` has no row: declare a row method");
-        Err(CallFailure::before(Code::UnknownIndex, detail))
+        Err(failure)
     }
 
     /// Reads a type's rows from wherever this host keeps them, under the type's current layout.
@@ -175,8 +173,7 @@ impl RowService {
 impl RowFinder for RowService {
     fn find(self: Arc<Self>, kind: GrainType, lookup: Vec<u8>, timeout: Duration) -> Finding<Vec<u8>> {
         Box::pin(async move {
-            let mut lookup = parse_lookup(&lookup)?;
-            let index = lookup.index.take().unwrap_or_default();
+            let (index, lookup) = parse_guest_lookup(&lookup)?;
             let prepare = self.prepare(&kind, &index, &lookup, None);
             let page = self.prepare_and_look_up(prepare, timeout).await?;
             Ok(granary_api::encode(&page).into_bytes())

@@ -8,7 +8,8 @@ use axum::response::{IntoResponse, Response};
 use granary_api::rows::Lookup;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
-use granary_services::rows::{FeedRequest, Prepared, parse_lookup};
+use granary_grain::rows::lookup::parse_lookup;
+use granary_services::rows::{FeedRequest, Prepared};
 use serde_json::value::to_raw_value;
 
 use crate::access::Act;

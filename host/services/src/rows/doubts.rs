@@ -9,6 +9,8 @@ use std::time::Duration;
 use granary_core::api::CallFailure;
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainType, HostId, Revision};
+use granary_grain::rows::bodies::Missing;
+use granary_grain::rows::gaps::Audience;
 use granary_protocol::rows::check::Checks;
 use granary_protocol::rows::layout::{Index, IndexId};
 use granary_protocol::rows::page::PageRow;
@@ -38,6 +40,21 @@ pub(super) enum Doubt {
     Undecided(GrainKey, String),
     /// A row for each value that several grains had at the last check.
     Duplicates(Arc<[PageRow]>),
+}
+
+impl Doubt {
+    /// Says why a unique index is incomplete although no row is missing.
+    pub(super) fn missing(&self, kind: &GrainType, audience: Audience) -> Missing {
+        let obstacle = match self {
+            Doubt::Duplicates(_) => return audience.duplicates(kind),
+            Doubt::Unchecked => None,
+            Doubt::Awaits(host) => Some(format!(
+                "the check waits for host {host}, which is down, busy or still following a deploy; check `granary status`"
+            )),
+            Doubt::Undecided(key, why) => Some(format!("the check waits for the grain `{key}`: {why}")),
+        };
+        audience.unchecked(kind, obstacle)
+    }
 }
 
 impl From<CallFailure> for Doubt {

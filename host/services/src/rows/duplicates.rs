@@ -10,6 +10,7 @@ use granary_core::api::CallFailure;
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::system::SystemWork;
+use granary_grain::rows::gaps::{Audience, incomplete};
 use granary_protocol::rows::layout::{Index, Members};
 use granary_protocol::rows::page::{Entry, Page, PageRow, Range};
 use granary_storage::LACKING_KEYS;
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 
 use super::RowService;
 use super::doubts::Doubt;
-use super::gaps::{Audience, incomplete};
 use super::unique::reading;
 use crate::local_host::RPC_TIMEOUT;
 

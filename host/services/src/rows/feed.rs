@@ -8,6 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use granary_api::rows::{Changes, KeyedRow};
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainKey, GrainType, HostId};
+use granary_grain::rows::gaps::{Audience, incomplete};
 use granary_protocol::rows::feed::{Changed, Cursor};
 use granary_protocol::rows::layout::Index;
 use granary_protocol::rows::page::Range;
@@ -15,7 +16,6 @@ use granary_protocol::rows::record::Content;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::gaps::{Audience, incomplete};
 use super::replicas::{AwaitChange, ListChanges, Reach, Round};
 use super::{Gaps, Reading, RowService, cursors};
 use crate::local_host::RPC_TIMEOUT;

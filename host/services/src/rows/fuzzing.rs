@@ -1,11 +1,13 @@
 //! The fuzz target for what comes from guests and clients: rows, lookups and cursors.
 
 use granary_core::id::GrainKey;
+use granary_grain::rows::lookup::parse_lookup;
+use granary_grain::rows::ranges;
 use granary_protocol::rows::key::Kind;
 use granary_protocol::rows::layout::{Field, Index, Members};
 use granary_protocol::rows::page::Entry;
 
-use super::{cursors, lookup};
+use super::cursors;
 
 /// Takes the bytes as a row, as a lookup and as a cursor. Two numbers sort as floats do wherever those differ, and a row
 /// is in the range of a lookup by its own values.
@@ -22,16 +24,16 @@ pub fn fuzz_rows(bytes: &[u8]) {
             is_list,
         };
         let index = Index::new(vec![field("a", false), field("b", true)], false);
-        if let Ok(asked) = lookup::parse_lookup(bytes) {
+        if let Ok(asked) = parse_lookup(bytes) {
             let equals = Vec::from_iter(asked.equals.iter().flatten().map(|value| value.get()));
-            let refusal = lookup::range(&index, &equals, &asked).err();
+            let refusal = ranges::range(&index, &equals, &asked).err();
             assert!(refusal.is_none_or(|why| why.len() < 1000));
         }
         let Some((row, first)) = row.as_ref().and_then(|row| Some((row, row.get("a")?))) else {
             continue;
         };
         for values in index.values(row).unwrap_or_default() {
-            let range = lookup::range(&index, &[first.get()], &Default::default());
+            let range = ranges::range(&index, &[first.get()], &Default::default());
             assert!(range.is_ok_and(|range| range.contains(&Entry::new(&values.bytes, &key).bytes)));
         }
     }

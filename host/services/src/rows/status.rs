@@ -7,13 +7,13 @@ use granary_api::rows::{IndexStatus, Indexes};
 use granary_base::boxed;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainType;
+use granary_grain::rows::gaps::{Audience, incomplete};
 use granary_protocol::rows::layout::IndexId;
 use granary_storage::TableStatus;
 use tokio::time::Instant;
 
 use super::RowService;
 use super::doubts::{CHECK_WAIT, Doubt};
-use super::gaps::{Audience, incomplete};
 use super::replicas::{CountRows, Reach};
 use crate::local_host::RPC_TIMEOUT;
 
@@ -40,7 +40,7 @@ impl RowService {
                         doubt = Doubt::Unchecked;
                     }
                 }
-                missing.push(Audience::Status.duplicates(kind, &doubt));
+                missing.push(doubt.missing(kind, Audience::Status));
             }
             let status = IndexStatus {
                 name: spec.name.clone(),

@@ -4,15 +4,16 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, GrainType};
-use granary_core::system::{Contest, Stance, UniqueValue};
+use granary_core::system::UniqueValue;
 use granary_grain::rows::finder::Rival;
-use granary_protocol::rows::layout::{Index, IndexId, Members};
+use granary_grain::rows::gaps::{Audience, incomplete};
+use granary_grain::rows::rivals::{contest, require_coverage, rival};
+use granary_protocol::rows::layout::{Index, IndexId};
 use granary_protocol::rows::page::Range;
 use tokio::time::Instant;
 
-use super::gaps::{Audience, incomplete};
 use super::pages::no_entries;
 use super::{Reading, RowService};
 use crate::local_host::RPC_TIMEOUT;
@@ -64,17 +65,7 @@ impl RowService {
             if let Some(holder) = holders.find(|key| *key != claimant.key) {
                 return Ok(Some(Rival::Holder(holder)));
             }
-            // Any grain that a new index lacks may have the value. Once its check has begun, such a grain has to claim too.
-            let lacks_others = read.gaps.lacking > u64::from(read.gaps.lacking_keys.contains(&claimant.key));
-            if !read.gaps.is_covered() {
-                return Err(incomplete(&read.gaps.missing(kind, Audience::User)));
-            }
-            if lacks_others && !read.checks.has_begun() {
-                let detail = format!(
-                    "a new unique index takes no values until all grains are upgraded (see `granary indexes {kind}`)"
-                );
-                return Err(CallFailure::before(Code::Incomplete, detail));
-            }
+            require_coverage(claimant, &read.gaps, read.checks.has_begun())?;
             for key in read
                 .page
                 .open
@@ -82,18 +73,12 @@ impl RowService {
                 .chain(read.page.wanting)
                 .filter(|key| *key != claimant.key)
             {
-                let contest = Contest {
-                    value: value.clone(),
-                    has_priority: claimant.key < key,
-                };
-                let reply = self
-                    .ask(&GrainName::new(kind.clone(), key.clone()), Some(contest), deadline)
-                    .await?;
-                let row = reply.row.as_ref().and_then(|row| Members::of(row.json.as_ref()?));
-                if row.is_some_and(|row| index.unique_values(&row).any(|held| held == value)) {
-                    return Ok(Some(Rival::Holder(key)));
+                let (contest, grain) = (contest(claimant, &key, &value), GrainName::new(kind.clone(), key));
+                let reply = self.ask(&grain, Some(contest), deadline).await?;
+                match rival(index, &value, grain.key, &reply) {
+                    holder @ Some(Rival::Holder(_)) => return Ok(holder),
+                    other => busy = busy.or(other),
                 }
-                busy = busy.or((reply.stance == Stance::Busy).then_some(Rival::Busy(key)));
             }
             match read.page.bound {
                 Some(bound) => reading.range = reading.range.after(&bound),

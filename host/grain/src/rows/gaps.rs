@@ -2,41 +2,42 @@
 
 use std::collections::BTreeSet;
 
-use granary_api::rows::Missing;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainType, HostId};
-use granary_storage::LACKING_KEYS;
 
-use super::doubts::Doubt;
+use super::bodies::Missing;
+
+/// How many grains a reason names.
+pub const MISSING_KEYS: usize = 10;
 
 /// The reasons for which rows may be missing.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Gaps {
+pub struct Gaps {
     /// Set if those hosts that have responded do not cover all slots.
-    pub(crate) lacks_hosts: bool,
+    pub lacks_hosts: bool,
     /// Hosts that were asked in vain, even if the others make up for them.
-    pub(crate) silent: BTreeSet<HostId>,
+    pub silent: BTreeSet<HostId>,
     /// Why one of them has failed.
-    pub(crate) error: Option<String>,
-    pub(crate) is_building: bool,
+    pub error: Option<String>,
+    pub is_building: bool,
     /// About how many grains lack the index's fields, and some of them.
-    pub(crate) lacking: u64,
-    pub(crate) lacking_keys: BTreeSet<GrainKey>,
-    pub(crate) unconfirmed: Vec<GrainKey>,
+    pub lacking: u64,
+    pub lacking_keys: BTreeSet<GrainKey>,
+    pub unconfirmed: Vec<GrainKey>,
 }
 
 impl Gaps {
     /// Whether the hosts have listed every entry that there is.
-    pub(crate) fn is_covered(&self) -> bool {
+    pub fn is_covered(&self) -> bool {
         !self.lacks_hosts && !self.is_building
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.is_covered() && self.lacking == 0 && self.unconfirmed.is_empty()
     }
 
     /// Adds those of the next page.
-    pub(crate) fn add(&mut self, other: Gaps) {
+    pub fn add(&mut self, other: Gaps) {
         self.lacks_hosts |= other.lacks_hosts;
         self.silent.extend(other.silent);
         self.error = self.error.take().or(other.error);
@@ -46,7 +47,7 @@ impl Gaps {
         self.unconfirmed.extend(other.unconfirmed);
     }
 
-    pub(crate) fn missing(&self, kind: &GrainType, audience: Audience) -> Vec<Missing> {
+    pub fn missing(&self, kind: &GrainType, audience: Audience) -> Vec<Missing> {
         let mut missing = Vec::new();
         let (status, progress) = ("check `granary status`", audience.see_indexes(kind));
         if self.lacks_hosts {
@@ -74,7 +75,7 @@ impl Gaps {
 
 /// Who is told why an index is incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Audience {
+pub enum Audience {
     /// An end user, or a grain that may pass the error on to one. It gets neither keys nor advice.
     User,
     Service,
@@ -83,20 +84,21 @@ pub(crate) enum Audience {
 }
 
 impl Audience {
-    /// Says why a unique index is incomplete although no row is missing.
-    pub(super) fn duplicates(self, kind: &GrainType, doubt: &Doubt) -> Missing {
-        let what = match doubt {
-            Doubt::Duplicates(_) => "some grains had the same value before the unique index applied to them",
-            _ => "the index has not been checked for duplicates yet",
-        };
-        let advice = match doubt {
-            Doubt::Awaits(host) => Some(format!(
-                "the check waits for host {host}, which is down, busy or still following a deploy; check `granary status`"
-            )),
-            Doubt::Undecided(key, why) => Some(format!("the check waits for the grain `{key}`: {why}")),
-            _ => self.see_indexes(kind),
-        };
-        self.tell("duplicates", what, advice.as_deref(), [])
+    /// Says that a unique index has duplicates, although no row is missing.
+    pub fn duplicates(self, kind: &GrainType) -> Missing {
+        let what = "some grains had the same value before the unique index applied to them";
+        self.tell("duplicates", what, self.see_indexes(kind).as_deref(), [])
+    }
+
+    /// Says that a unique index may have duplicates, and what its check waits for.
+    pub fn unchecked(self, kind: &GrainType, obstacle: Option<String>) -> Missing {
+        let advice = obstacle.or_else(|| self.see_indexes(kind));
+        self.tell(
+            "duplicates",
+            "the index has not been checked for duplicates yet",
+            advice.as_deref(),
+            [],
+        )
     }
 
     fn see_indexes(self, kind: &GrainType) -> Option<String> {
@@ -112,7 +114,7 @@ impl Audience {
     ) -> Missing {
         let (advice, count) = match self {
             Audience::User => (None, 0),
-            _ => (advice, LACKING_KEYS),
+            _ => (advice, MISSING_KEYS),
         };
         Missing {
             reason: reason.to_owned(),
@@ -127,7 +129,7 @@ impl Audience {
 }
 
 /// The failure of a request that needs every row.
-pub(super) fn incomplete(missing: &[Missing]) -> CallFailure {
+pub fn incomplete(missing: &[Missing]) -> CallFailure {
     let details = Vec::from_iter(missing.iter().map(|it| it.detail.as_str()));
     CallFailure {
         error: Some(serde_json::json!({ "missing": missing }).to_string().into_bytes()),

@@ -4,11 +4,12 @@
 //! a cursor, so it names the last row of its page instead. That is never beyond the entry, so no row is skipped.
 
 use granary_core::api::{CallFailure, Code};
-use granary_protocol::rows::page::PageRow;
-use granary_storage::RESPONSE_BYTES;
+use granary_core::rows::entries::PageRow;
 
 use super::gaps::Audience;
 
+/// Bytes of rows after which a page ends early.
+pub const PAGE_BYTES: usize = 1 << 20;
 pub(super) const MAX_ROWS: usize = 1000;
 /// Rounds without a row after which a page stays short, unless it is still empty.
 const EMPTY_ROUNDS: usize = 4;
@@ -17,20 +18,21 @@ const ROUNDS: usize = 128;
 /// How many more entries are read after a round without a row.
 const GROWTH: usize = 8;
 
+/// A page while its rows are read.
 #[derive(Debug)]
-pub(super) struct Filling {
+pub struct Filling {
     pub(super) rows: Vec<PageRow>,
     /// The last entry that was read; `None` at the end of the range.
-    pub(super) bound: Option<Vec<u8>>,
+    pub bound: Option<Vec<u8>>,
     /// The rows that the page still has room for.
-    pub(super) room: usize,
+    pub room: usize,
     entries: usize,
     rounds: usize,
     empty_rounds: usize,
 }
 
 impl Filling {
-    pub(super) fn new(limit: usize) -> Filling {
+    pub fn new(limit: usize) -> Filling {
         Filling {
             rows: Vec::new(),
             bound: None,
@@ -55,11 +57,11 @@ impl Filling {
     }
 
     /// The entry after which the next round begins, and how many it reads. `None` if the page is finished.
-    pub(super) fn next_round(&self, has_time: bool) -> Option<(&[u8], usize)> {
+    pub fn next_round(&self, has_time: bool) -> Option<(&[u8], usize)> {
         let bytes: usize = self.rows.iter().map(|row| row.json.len()).sum();
         let is_worth_it =
             has_time && self.rounds < ROUNDS && (self.rows.is_empty() || self.empty_rounds < EMPTY_ROUNDS);
-        let goes_on = self.room > 0 && bytes < RESPONSE_BYTES && (is_worth_it || self.rounds < EMPTY_ROUNDS);
+        let goes_on = self.room > 0 && bytes < PAGE_BYTES && (is_worth_it || self.rounds < EMPTY_ROUNDS);
         goes_on.then_some((self.bound.as_deref()?, self.entries))
     }
 
@@ -80,7 +82,7 @@ impl Filling {
 
 #[cfg(test)]
 mod tests {
-    use granary_protocol::rows::page::Entry;
+    use granary_core::rows::entries::Entry;
 
     use super::*;
 
