@@ -22,7 +22,7 @@ use granary_grain::rows::finder::RowFinder;
 use granary_schema::description::Contract;
 
 use crate::events::Event;
-use crate::rows::Finder;
+use crate::rows::finder::Finder;
 use crate::world::Shared;
 
 /// The surroundings of one job.

@@ -1,51 +1,49 @@
-//! The indexes over all grains' rows.
+//! The indexes over all grains' rows. Each commit updates them at once, so only a grain of an earlier revision can be missing.
+//!
+//! **Not here:** the rules of lookups and claims (`granary_grain::rows`).
 
+mod entries;
+pub(crate) mod finder;
+mod table;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, GrainType};
 use granary_core::identity::User;
-use granary_core::rows::layout::Index;
-use granary_core::system::{Row, UniqueValue};
+use granary_core::system::Row;
 use granary_grain::deployed::Deployed;
-use granary_grain::rows::finder::{Finding, Rival, RowFinder};
+use granary_grain::rows::lookup::parse_guest_lookup;
 
-use crate::world::Shared;
+use self::table::Table;
 
 #[derive(Default)]
-pub(crate) struct Tables {}
+pub(crate) struct Tables(BTreeMap<GrainType, Table>);
 
 impl Tables {
     /// A revision has become current.
-    pub(crate) fn deploy(&mut self, _current: &Deployed) {}
+    pub(crate) fn deploy(&mut self, current: &Deployed) {
+        self.0
+            .entry(current.kind.clone())
+            .or_default()
+            .define(&current.contract);
+    }
 
     /// After each commit: whether the grain has a memory, and its row with the values that it wants.
-    pub(crate) fn commit(&mut self, _grain: &GrainName, _exists: bool, _row: Option<Arc<Row>>) {}
-
-    pub(crate) fn find(
-        &self,
-        _current: &Deployed,
-        _lookup: &[u8],
-        _user: Option<&User>,
-    ) -> Result<Vec<u8>, CallFailure> {
-        unimplemented!()
-    }
-}
-
-/// `self.0.lock().tables`, `self.0.lock().current(kind)` and `self.0.system(grain, SystemWork::ReadRow(..)).await`.
-pub(crate) struct Finder(pub(crate) Shared);
-
-impl RowFinder for Finder {
-    fn find(self: Arc<Self>, _kind: GrainType, _lookup: Vec<u8>, _timeout: Duration) -> Finding<Vec<u8>> {
-        unimplemented!()
+    pub(crate) fn commit(&mut self, grain: &GrainName, exists: bool, row: Option<Arc<Row>>) {
+        let table = self.0.entry(grain.kind.clone()).or_default();
+        table.commit(&grain.key, exists, row.as_deref());
     }
 
-    fn rival(self: Arc<Self>, _claimant: GrainName, _value: UniqueValue, _timeout: Duration) -> Finding<Option<Rival>> {
-        unimplemented!()
+    /// Answers a lookup that names its `index`, as a guest's does. Both are JSON.
+    pub(crate) fn find(&self, current: &Deployed, lookup: &[u8], user: Option<&User>) -> Result<Vec<u8>, CallFailure> {
+        let (index, lookup) = parse_guest_lookup(lookup)?;
+        let page = self.of(&current.kind).find(current, &index, &lookup, user)?;
+        Ok(serde_json::to_vec(&page).expect("a page is made of texts and JSON"))
     }
 
-    fn has_check_begun(self: Arc<Self>, _kind: GrainType, _index: Index, _timeout: Duration) -> Finding<bool> {
-        unimplemented!()
+    fn of(&self, kind: &GrainType) -> &Table {
+        self.0.get(kind).expect("every deployed type has a table")
     }
 }
