@@ -7,10 +7,13 @@
 use std::collections::BTreeSet;
 
 use crate::test::{ANCHOR, TOGETHER};
-use crate::workspace::{Workspace, printed};
+use crate::workspace::{GUEST_TARGET, Workspace, printed};
 
 /// Crates whose edit-test loop must not wait for wasmtime.
 const WITHOUT_WASMTIME: [&str; 2] = ["granary-storage", "granary-cluster"];
+
+/// What only the SDK's test host needs. All other crates of the engine depend on `granary-core`.
+const NOT_IN_GUESTS: [&str; 2] = ["granary-core ", "corosensei "];
 
 /// Their dependencies are not linked into tests.
 const WITHOUT_MACROS: [&str; 2] = ["--exclude=granary-macros", "--exclude=granary-sdk-macros"];
@@ -26,6 +29,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
             return Err(format!("{package} and its tests must build without wasmtime"));
         }
     }
+    check_guests(workspace)?;
     let mut tests = vec!["--edges", "normal,build,dev"];
     tests.extend(TOGETHER);
     let host = tree(workspace, &host)?;
@@ -48,6 +52,25 @@ pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
         "these would be compiled twice, for the host and for the tests; give the host the features or dependencies that differ:\n{}",
         differing.join("\n")
     ))
+}
+
+/// Modules must not compile the engine, or each edit of a rule would rebuild all guests.
+fn check_guests(workspace: &Workspace) -> Result<(), String> {
+    let sdk = [
+        "--package=granary-sdk",
+        "--all-features",
+        "--edges=normal,build",
+        "--target",
+        GUEST_TARGET,
+    ];
+    let is_native = |line: &String| NOT_IN_GUESTS.iter().any(|name| line.starts_with(name));
+    match tree(workspace, &sdk)?.into_iter().find(is_native) {
+        Some(line) => Err(format!(
+            "granary-sdk must build for {GUEST_TARGET} without {}",
+            name(&line)
+        )),
+        None => Ok(()),
+    }
 }
 
 /// A build's packages: name, version, features.

@@ -33,6 +33,18 @@ const ONLY: &[(&str, &[&str])] = &[
             "serde_json",
         ],
     ),
+    // Users' tests compile it, and the three crates above.
+    (
+        "granary-local",
+        &[
+            "blake3",
+            "granary-core",
+            "granary-grain",
+            "granary-schema",
+            "serde",
+            "serde_json",
+        ],
+    ),
     // foca is a state machine without I/O too. stateright is for tests: it explores small models.
     (
         "granary-protocol",
@@ -42,7 +54,6 @@ const ONLY: &[(&str, &[&str])] = &[
             "foca",
             "granary-core",
             "granary-grain",
-            "jiff",
             "serde",
             "serde_json",
             "smallvec",
@@ -56,22 +67,24 @@ const ONLY: &[(&str, &[&str])] = &[
 /// A package and what it must not depend on.
 const NEVER: &[(&str, &[&str])] = &[
     ("granary-sdk", HOST),
+    ("granary-sdk-macros", ENGINE),
     ("granary-sdk-macros", HOST),
+    ("granary-tests", ENGINE),
     ("granary-tests", HOST),
 ];
+/// The crates that the SDK's test host runs on.
+const ENGINE: &[&str] = &["granary-core", "granary-grain", "granary-local", "granary-schema"];
+/// The host's other crates.
 const HOST: &[&str] = &[
     "granary-api",
     "granary-base",
     "granary-cluster",
-    "granary-core",
     "granary-crypto",
-    "granary-grain",
     "granary-host",
     "granary-http",
     "granary-outgoing",
     "granary-protocol",
     "granary-runtime",
-    "granary-schema",
     "granary-services",
     "granary-storage",
     "granary-wasm",
@@ -162,9 +175,11 @@ mod tests {
     }
 
     #[test]
-    fn core_stays_small_and_the_sdk_knows_no_host() {
+    fn core_stays_small_and_the_sdk_knows_only_the_engine() {
         assert_eq!(forbidden("granary-core", &["serde".into()]), []);
         assert_eq!(forbidden("granary-core", &["tokio".into()]).len(), 1);
-        assert_eq!(forbidden("granary-sdk", &["granary-core".into()]).len(), 1);
+        assert_eq!(forbidden("granary-sdk", &["granary-core".into()]), []);
+        assert_eq!(forbidden("granary-sdk", &["granary-runtime".into()]).len(), 1);
+        assert_eq!(forbidden("granary-tests", &["granary-core".into()]).len(), 1);
     }
 }

@@ -6,10 +6,14 @@ use crate::workspace::Workspace;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// A file, and the text before and after the version in it.
-const PLACES: [(&str, &str, &str); 8] = [
+const PLACES: [(&str, &str, &str); 12] = [
     ("guest-sdk/Cargo.toml", "\nversion = \"", "\""),
     ("guest-sdk/macros/Cargo.toml", "\nversion = \"", "\""),
     ("guest-sdk/testkit/Cargo.toml", "\nversion = \"", "\""),
+    ("host/core/Cargo.toml", "\nversion = \"", "\""),
+    ("host/grain/Cargo.toml", "\nversion = \"", "\""),
+    ("host/local/Cargo.toml", "\nversion = \"", "\""),
+    ("host/schema/Cargo.toml", "\nversion = \"", "\""),
     ("tools/client-rust/Cargo.toml", "\nversion = \"", "\""),
     ("tools/client-python/pyproject.toml", "\nversion = \"", "\""),
     ("tools/client/package.json", "\"version\": \"", "\""),
