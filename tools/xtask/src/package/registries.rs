@@ -12,7 +12,16 @@ use crate::work::run_quietly;
 use crate::workspace::printed;
 
 /// In the order in which they have to be published.
-const CRATES: [&str; 4] = ["granary-sdk-macros", "granary-sdk", "granary-testkit", "granary-client"];
+const CRATES: [&str; 8] = [
+    "granary-core",
+    "granary-schema",
+    "granary-grain",
+    "granary-local",
+    "granary-sdk-macros",
+    "granary-sdk",
+    "granary-testkit",
+    "granary-client",
+];
 const CLI: &str = "granary-cli";
 
 /// Makes the packages of the SDK and the clients.
@@ -146,6 +155,21 @@ fn pack(release: &Release, directory: &Path) -> Result<PathBuf, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::workspace::Workspace;
+
+    #[test]
+    fn each_crate_is_published_after_its_dependencies() {
+        let workspace = Workspace::find().unwrap();
+        for (position, name) in CRATES.iter().enumerate() {
+            let package = workspace.packages.iter().find(|package| package.name == *name).unwrap();
+            for dependency in package.dependencies.iter().filter(|name| name.starts_with("granary-")) {
+                assert!(
+                    CRATES[..position].contains(&dependency.as_str()),
+                    "{name} needs {dependency}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn no_dependency_of_the_launcher_has_a_command() {
