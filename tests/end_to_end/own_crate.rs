@@ -143,6 +143,25 @@ fn a_new_crate_is_served_and_each_save_of_it() {
     assert!(dev.child.wait().unwrap().success());
 }
 
+#[test]
+fn an_earlier_release_s_project_builds_its_tests_with_the_vendored_sdk_and_no_c_compiler() {
+    let folder = TempDir::new().unwrap();
+    let project = new(folder.path(), &["earlier"]);
+    // As 8bdc53f wrote it. It names nothing in `vendor` but the SDK.
+    let manifest = "[package]\nname = 'earlier'\nversion = '0.1.0'\nedition = '2024'\n\
+        [lib]\ncrate-type = ['cdylib']\n\
+        [dependencies]\ngranary-sdk = { path = 'vendor/guest-sdk' }\n\
+        [workspace]\nexclude = ['vendor']\n";
+    fs::write(project.join("Cargo.toml"), manifest).unwrap();
+    let mut cargo = Command::new(env!("CARGO"));
+    // Each run compiles the vendored crates again, because their files are new.
+    cargo.args([soak::or("check", "test"), "--tests", "--offline", "--quiet"]);
+    cargo.env("CARGO_TARGET_DIR", target()).env("CARGO_INCREMENTAL", "0");
+    let ended = run(cargo.env("CC", "false").current_dir(&project));
+    ended.ok();
+    assert!(!ended.stderr.contains("warning"), "{ended:?}");
+}
+
 /// Starts a host, and deploys a new project of a template, which must have these types.
 fn deployed_template(template: &str, packages: &[&str]) -> Host {
     let host = Host::start();

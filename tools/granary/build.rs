@@ -1,4 +1,5 @@
-//! Embeds what `granary new` writes: the sources of the SDKs and the clients, and the examples that its templates are.
+//! Embeds what `granary new` writes: the sources of the SDKs, the grain engine and the clients, and the examples that
+//! its templates are.
 //!
 //! The result is `FILES` in `embedded.rs`: paths from the repository's root, and the files' text.
 
@@ -38,6 +39,8 @@ const EMBEDDED: [&str; 29] = [
     "examples/presence-session/src",
     "examples/shop/src",
 ];
+/// The crates that the Rust SDK's test host runs on. Their tests are left out, so editing one does not rebuild the binary.
+const ENGINE: [&str; 4] = ["host/core", "host/grain", "host/local", "host/schema"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = Path::new(&env::var("CARGO_MANIFEST_DIR")?)
@@ -47,6 +50,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     for path in EMBEDDED {
         println!("cargo::rerun-if-changed={}", root.join(path).display());
         add(&root.join(path), &mut files)?;
+    }
+    let mut engine = Vec::new();
+    for directory in ENGINE.map(|path| root.join(path)) {
+        engine.push(directory.join("Cargo.toml"));
+        add_module(directory.join("src/lib.rs"), &directory.join("src"), &mut engine)?;
+    }
+    for file in engine {
+        println!("cargo::rerun-if-changed={}", file.display());
+        files.push(file);
     }
     files.sort();
     let mut text = "pub(super) const FILES: &[(&str, &str)] = &[\n".to_owned();
@@ -66,6 +78,24 @@ fn add(path: &Path, files: &mut Vec<PathBuf>) -> Result<(), Box<dyn Error>> {
     }
     for entry in fs::read_dir(path)? {
         add(&entry?.path(), files)?;
+    }
+    Ok(())
+}
+
+/// Adds a module's file and those of its submodules in `directory`, except for the ones under `#[cfg(test)]`.
+fn add_module(file: PathBuf, directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), Box<dyn Error>> {
+    let text = fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    files.push(file);
+    let mut previous = "";
+    for line in text.lines() {
+        let words: Vec<&str> = line.split(' ').collect();
+        if let ["mod", name] | ["pub" | "pub(crate)" | "pub(super)", "mod", name] = words[..]
+            && let Some(name) = name.strip_suffix(';')
+            && previous != "#[cfg(test)]"
+        {
+            add_module(directory.join(format!("{name}.rs")), &directory.join(name), files)?;
+        }
+        previous = line;
     }
     Ok(())
 }

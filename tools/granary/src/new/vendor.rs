@@ -7,8 +7,14 @@ use crate::embedded;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const RUST_SDK: &str = "vendor/guest-sdk";
+/// Within the SDK's directory, which therefore works wherever it is copied.
+const RUST_ENGINE: &str = "vendor/guest-sdk/engine";
 const RUST_CLIENT: &str = "vendor/client";
 const NPM_CLIENT: &str = "vendor/granary-client";
+
+const BLAKE3: &str = r#"blake3 = { version = "1.8", default-features = false, features = ["#;
+/// Needs no C compiler. The repository's manifests cannot say so: Cargo unifies features, so the host would lose its assembly.
+const PURE_BLAKE3: &str = r#"blake3 = { version = "1.8", default-features = false, features = ["pure", "#;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Source {
@@ -29,27 +35,45 @@ impl Source {
     }
 }
 
-/// The Rust SDK and the client, without their tests and their workspace. A client works only with its own copy of the SDK.
+/// The Rust SDK with the grain engine, and the client, without their tests and their workspace. A client works only with
+/// its own copy of the SDK.
 pub(super) fn crates() -> impl Iterator<Item = File> {
     let is_rust = |path: &str| {
-        ["Cargo.toml", "src/", "macros/", "testkit/"]
-            .iter()
-            .any(|start| path.starts_with(start))
+        let starts = ["Cargo.toml", "src/", "macros/", "testkit/"];
+        starts.iter().any(|start| path.starts_with(start))
     };
     let is_test = |path: &str| path.split('/').any(|part| part == "tests" || part == "tests.rs");
     let copy = move |(from, to): (&'static str, &'static str)| {
-        let sources = embedded::below(from).filter(move |(path, _)| is_rust(path) && !is_test(path));
-        sources.map(move |(path, text)| {
-            let text = text.replace("\n[lints]\nworkspace = true\n", "");
-            File::new(
-                format!("{to}/{path}"),
-                text.replace("\"../../guest-sdk\"", "\"../guest-sdk\""),
-            )
+        // The directory `guest-sdk` also holds the other languages' SDKs.
+        let is_wanted = move |path: &str| (to != RUST_SDK || is_rust(path)) && !is_test(path);
+        let sources = embedded::below(from).filter(move |(path, _)| is_wanted(path));
+        sources.map(move |(path, text)| match path.ends_with("Cargo.toml") {
+            true => File::new(format!("{to}/{path}"), vendored_manifest(text)),
+            false => File::new(format!("{to}/{path}"), without_tests(text)),
         })
     };
-    [("guest-sdk", RUST_SDK), ("tools/client-rust", RUST_CLIENT)]
-        .into_iter()
-        .flat_map(copy)
+    [
+        ("guest-sdk", RUST_SDK),
+        ("host", RUST_ENGINE),
+        ("tools/client-rust", RUST_CLIENT),
+    ]
+    .into_iter()
+    .flat_map(copy)
+}
+
+fn vendored_manifest(text: &str) -> String {
+    text.replace("\n[lints]\nworkspace = true\n", "")
+        .replace("\"../../guest-sdk\"", "\"../guest-sdk\"")
+        .replace("\"../host/", "\"engine/")
+        .replace(BLAKE3, PURE_BLAKE3)
+}
+
+/// Drops the module `tests` if it ends the file, so that all other lines keep their numbers.
+fn without_tests(text: &str) -> &str {
+    match text.split_once("\n#[cfg(test)]\nmod tests {\n") {
+        Some((code, tests)) if tests.split_once("\n}\n").is_some_and(|(_, rest)| rest.is_empty()) => code,
+        _ => text,
+    }
 }
 
 /// Completes a TypeScript project, whose template may name the vendored client.
@@ -88,4 +112,34 @@ fn npm_client() -> impl Iterator<Item = File> {
         format!("{NPM_CLIENT}/package.json"),
         format!("{manifest:#}\n"),
     )])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn vendored_manifests_need_no_workspace_and_no_c_compiler() {
+        for manifest in crates().filter(|file| file.path.ends_with("Cargo.toml")) {
+            let File { path, text } = manifest;
+            assert!(!text.contains("workspace = true"), "{path} inherits from the workspace");
+            assert_eq!(text.contains("blake3 ="), text.contains(PURE_BLAKE3), "{path}");
+        }
+    }
+
+    #[test]
+    fn the_engine_is_vendored_without_its_tests_and_models() {
+        let engine: Vec<File> = crates().filter(|file| file.path.starts_with(RUST_ENGINE)).collect();
+        let has = |end: &str| engine.iter().any(|file| file.path.ends_with(end));
+        assert!(has("/local/Cargo.toml") && has("/grain/src/schedules/cron.rs"));
+        assert!(!has("/clippy.toml") && !has("/admission/model.rs") && !has("/grain/src/fixtures.rs"));
+    }
+
+    #[test]
+    fn only_tests_at_the_end_of_a_file_are_dropped() {
+        let text = "fn a() {\n}\n\n#[cfg(test)]\nmod tests {\n    fn b() {\n    }\n}\n";
+        assert_eq!(without_tests(text), "fn a() {\n}\n");
+        let followed = format!("{text}\nfn c() {{\n}}\n");
+        assert_eq!(without_tests(&followed), followed);
+    }
 }
