@@ -42,7 +42,10 @@ type Names = Vec<(&'static str, String)>;
 const EDITION: &str = "features = [\"edition-2\"]";
 /// With `rlib`, a backend can depend on the crate for its types.
 const MODULE: &str = "[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n";
-const PROFILE: &str = "[profile.release]\n\
+const PROFILE: &str = "[profile.dev.package.\"*\"]\n\
+    # Dependencies compile in about half the time. Remove `debug` to step through them in a debugger.\n\
+    debug = false\nincremental = false\n\n\
+    [profile.release]\n\
     # An integer overflow traps and rolls the call back, instead of committing a wrapped value.\noverflow-checks = true\n";
 
 impl Template {
