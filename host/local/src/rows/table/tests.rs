@@ -115,7 +115,7 @@ fn a_user_sees_only_what_the_rule_names() {
     club.set("a", json!({ "name": "ann", "score": 1 }));
     let ann = User {
         subject: "ann".into(),
-        claims: "{}".into(),
+        claims: r#"{"sub":"ann"}"#.into(),
         expires_ms: u64::MAX,
         address: None,
     };
