@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
-use granary_core::message::Reply;
+use granary_core::message::{Reply, Work};
 use granary_core::system::{
     Control, Encoding, Resume, SystemWork, TaskFilter, TaskId, TaskRequest, TaskState, TaskView,
 };
