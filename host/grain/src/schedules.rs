@@ -2,7 +2,7 @@
 
 pub(crate) mod clock_steps;
 mod cron;
-pub(crate) mod functions;
+pub mod functions;
 pub(crate) mod runs;
 mod staged;
 pub mod timing;

@@ -33,6 +33,8 @@ pub struct TurnEffects {
     pub step: Option<TaskId>,
     /// Whether the turn is for a message whose result a task waits for.
     pub is_awaited: bool,
+    /// Whether webhooks' IDs expire at their exact times, as a test expects, instead of in groups.
+    pub has_exact_expiries: bool,
     /// Differs between the turns that commit. The epochs of new topics derive from it.
     pub(crate) salt: u64,
     /// The activation's [nonce](crate::activation::Loaded::nonce).

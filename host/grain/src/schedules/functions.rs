@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::staged::TurnEffects;
 
 /// The JSON array that the `effects` interface describes.
-pub(crate) fn list(effects: &TurnEffects) -> Vec<u8> {
+pub fn list(effects: &TurnEffects) -> Vec<u8> {
     let all = effects.schedules().into_iter();
     let shown: Value = all.map(|(name, schedule)| schedule_json(name, schedule)).collect();
     shown.to_string().into_bytes()

@@ -5,11 +5,12 @@ use std::borrow::Cow;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use granary_core::api::{CallFailure, Code};
-use granary_core::system::{Audience, Offer, SOCKET_MESSAGE_LIMIT, SOCKET_REASON_LIMIT, SocketId, SocketOutput};
+use granary_core::system::{Audience, Offer, SOCKET_MESSAGE_LIMIT, SocketId, SocketOutput};
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
+use super::frames::check_close;
 use crate::staged::TurnEffects;
 use crate::turn::scope::{Scope, invalid_arguments, unknown_function};
 
@@ -54,7 +55,7 @@ pub(crate) fn call(scope: &Scope, effects: &mut TurnEffects, name: &str, args: &
         // Whatever the code, since a close hook may pass on 1005 or 1006, which no frame may have.
         "socket.close" if !effects.socket(socket()?).is_some_and(|it| it.is_open) => json!(null),
         "socket.close" => {
-            args.check_close().map_err(|why| invalid_arguments(name, why))?;
+            check_close(args.code, &args.reason).map_err(|why| invalid_arguments(name, why))?;
             effects.close_socket(socket()?, args.code, &args.reason);
             json!(null)
         }
@@ -104,15 +105,5 @@ impl Arguments<'_> {
             return Err(CallFailure::before(Code::TooLarge, detail));
         }
         Ok(output)
-    }
-
-    /// Other codes are reserved, or never sent (RFC 6455, section 7.4).
-    fn check_close(&self) -> Result<(), &'static str> {
-        if !matches!(self.code, 1000..=1003 | 1007..=1014 | 3000..=4999) {
-            return Err("the code must be from 1000 to 1003, 1007 to 1014 or 3000 to 4999");
-        }
-        (self.reason.len() <= SOCKET_REASON_LIMIT)
-            .then_some(())
-            .ok_or("the reason may have 123 bytes")
     }
 }

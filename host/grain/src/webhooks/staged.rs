@@ -15,7 +15,7 @@ const EXPIRY_GROUPS: u64 = 32;
 impl TurnEffects {
     /// Looks a delivery up. A new one counts as running from now on if the turn is a task's step.
     pub fn begin_webhook(&mut self, id: &str, keep_ms: u64, now_ms: u64) -> Result<WebhookState, CallFailure> {
-        let (key, expires_ms, own) = (key(id), expiry(keep_ms, now_ms)?, self.running_task());
+        let (key, expires_ms, own) = (key(id), self.expiry(keep_ms, now_ms)?, self.running_task());
         let is_alive = |task| Some(task) == own || self.tasks().is_some_and(|tasks| tasks.is_unfinished(task));
         match self.webhook(key).map(|known| known.task) {
             Some(None) => return Ok(WebhookState::Done),
@@ -31,7 +31,7 @@ impl TurnEffects {
 
     /// Records a delivery that has been begun, or else lets it be begun again.
     pub fn end_webhook(&mut self, id: &str, is_done: bool, keep_ms: u64, now_ms: u64) -> Result<(), CallFailure> {
-        let (key, expires_ms) = (key(id), expiry(keep_ms, now_ms)?);
+        let (key, expires_ms) = (key(id), self.expiry(keep_ms, now_ms)?);
         let known = self.webhook(key);
         if is_done && known.is_none() {
             self.check_webhook_room()?;
@@ -41,6 +41,17 @@ impl TurnEffects {
                 .insert(key, is_done.then_some(Webhook { expires_ms, task: None }));
         }
         Ok(())
+    }
+
+    fn expiry(&self, keep_ms: u64, now_ms: u64) -> Result<u64, CallFailure> {
+        if !(1..=KEEP_LIMIT_MS).contains(&keep_ms) {
+            let detail = format!("a webhook's ID can be kept for 1 ms to 90 days, not for {keep_ms} ms");
+            return Err(CallFailure::before(Code::BadArguments, detail));
+        }
+        Ok(match self.has_exact_expiries {
+            true => now_ms + keep_ms,
+            false => (now_ms + keep_ms).next_multiple_of(keep_ms.div_ceil(EXPIRY_GROUPS)),
+        })
     }
 
     fn webhook(&self, key: CallId) -> Option<Webhook> {
@@ -64,12 +75,4 @@ impl TurnEffects {
 fn key(id: &str) -> CallId {
     let hash = blake3::derive_key("granary 2026 ID of a webhook", id.as_bytes());
     CallId(std::array::from_fn(|at| hash[at]))
-}
-
-fn expiry(keep_ms: u64, now_ms: u64) -> Result<u64, CallFailure> {
-    if !(1..=KEEP_LIMIT_MS).contains(&keep_ms) {
-        let detail = format!("a webhook's ID can be kept for 1 ms to 90 days, not for {keep_ms} ms");
-        return Err(CallFailure::before(Code::BadArguments, detail));
-    }
-    Ok((now_ms + keep_ms).next_multiple_of(keep_ms.div_ceil(EXPIRY_GROUPS)))
 }
