@@ -11,7 +11,7 @@ use granary_grain::deployed::Deployed;
 use granary_grain::messages::lanes::Shipment;
 
 use crate::events::Event;
-use crate::world::{Background, Job, World};
+use crate::world::{Background, Job, Lane, World};
 
 impl World {
     /// Gives `input` to the grain's activation, which begins if there is none.
@@ -88,15 +88,17 @@ impl World {
         }
         let (effects, exists) = (stored.system.effects.clone(), stored.revision.is_some());
         let row = stored.system.row().cloned();
-        if !slot.activation.as_ref().is_some_and(Activation::is_pinned) {
-            for (sender, shipment) in std::mem::take(&mut slot.held) {
-                self.later(&sender, 0, Background::Ship(shipment));
-            }
-        }
+        self.release_held(grain);
         self.tables.commit(grain, exists, row);
         for edit in system.effects.iter().flat_map(|change| &change.edits) {
             match edit {
-                Edit::Outbox(_, Some(_)) => self.has_sent = true,
+                Edit::Outbox(_, Some(message)) => {
+                    self.has_sent = true;
+                    // A reply overtakes a message that waits for an upgrade, but only after that one's next attempt.
+                    if message.replies_to().is_some() && self.slot(&message.target).is_held_back() {
+                        self.end_backoff(&message.target);
+                    }
+                }
                 Edit::Fetch(number, None) => self.forget_requests(grain, |id| id.number == *number),
                 _ => {}
             }
@@ -114,16 +116,33 @@ impl World {
         lsn
     }
 
+    /// Ships the batches that wait for a grain's upgrade, if that is free to come or they may be part of a cycle now.
+    fn release_held(&mut self, grain: &GrainName) {
+        let slot = self.slot(grain);
+        let pinned = slot.activation.as_ref().filter(|it| it.is_pinned());
+        let is_freed = slot.is_freed();
+        if pinned.is_none_or(Activation::tasks_await_calls) {
+            for (sender, shipment) in std::mem::take(&mut slot.held) {
+                self.later(&sender, 0, Background::Ship(shipment));
+            }
+        }
+        if is_freed {
+            self.end_backoff(grain);
+        }
+    }
+
     fn queue(&mut self, sender: &GrainName, shipment: Shipment) {
         let current = self.current(&shipment.target.kind).ok().map(|it| it.revision);
         let receiver = self.slot(&shipment.target);
         let is_held = |it: &Activation| it.is_pinned() && Some(it.revision()) != current;
+        let is_hurried = shipment.backoff_ms > 0 && receiver.hurried.remove(&Lane::Messages(sender.clone()));
+        let is_freed = receiver.is_freed();
         if shipment.ticket.is_some() {
             // This continues the attempt that has got the ticket, so it keeps its place.
             let entry = (0, self.next_number());
             self.background
                 .insert(entry, (sender.clone(), Background::Ship(shipment)));
-        } else if shipment.backoff_ms == 0 || std::mem::take(&mut receiver.has_trapped) {
+        } else if shipment.backoff_ms == 0 || is_hurried || is_freed {
             self.later(sender, 0, Background::Ship(shipment));
         } else if receiver
             .activation
@@ -181,6 +200,7 @@ impl World {
         self.jobs.push_back((grain.clone(), Job::Abort));
         let waiting = self.waiters.iter().filter(|(_, waiter)| waiter.grain == *grain);
         for token in Vec::from_iter(waiting.map(|(token, _)| *token)) {
+            self.hurry(token);
             self.answer(token, Reply::refused(CallFailure::deadline(Committed::Unknown)));
         }
         self.deactivate(grain);

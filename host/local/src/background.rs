@@ -13,7 +13,7 @@ use granary_grain::tasks::stateless;
 
 use crate::events::Event;
 use crate::routing::NEVER;
-use crate::world::{Background, Shared};
+use crate::world::{Background, Lane, Shared};
 
 /// The pause after a wake-up that has failed.
 const RETRY_MS: u64 = 1000;
@@ -56,7 +56,7 @@ impl Shared {
             let mut world = self.lock();
             let (wall_ms, slot) = (world.wall_ms, world.slot(grain));
             let due_ms = (slot.stored.system.effects.as_ref()).and_then(|it| it.agenda().next_due_ms);
-            let has_tried = std::mem::take(&mut slot.has_trapped) || slot.stored.seq != seq;
+            let has_tried = slot.hurried.remove(&Lane::Wake) || slot.stored.seq != seq;
             // A commit has set the next time itself. Without one, what is still due could not run.
             let at_ms = match due_ms {
                 Some(due_ms) if due_ms <= wall_ms && !has_tried => Some(wall_ms + wait_ms.unwrap_or(RETRY_MS).max(1)),
@@ -128,6 +128,11 @@ impl Shared {
             let (sender, reply) = (batch.sender.grain.clone(), stateless::reply_to(batch, result)?);
             return self.system(&sender, SystemWork::Deliver(reply)).await;
         }
+        if !batch.has_only_replies() {
+            // The attempt that has hurried this lane may have been its message's last.
+            let lane = Lane::Messages(batch.sender.grain.clone());
+            self.lock().slot(target).hurried.remove(&lane);
+        }
         if self.lock().strikes() {
             let mut world = self.lock();
             let delay_ms = world.rng.below(2) * 1000;
@@ -154,5 +159,6 @@ impl Shared {
         let work = SystemWork::BreakCycle(held, cycles::describe(grain, &cycle).into());
         // The call's next attempt repeats the search after a failure.
         _ = self.system_request(grain, work).await;
+        self.lock().end_backoff(grain);
     }
 }

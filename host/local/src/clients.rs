@@ -8,6 +8,7 @@ use granary_core::idempotency;
 use granary_core::identity::{Identity, User};
 use granary_core::message::{Envelope, Once, Principal, Work};
 use granary_core::system::{Encoding, Frame, SystemWork, TaskRequest, TaskView};
+use granary_grain::deployed::Deployed;
 use granary_grain::sockets::frames;
 use granary_grain::tasks::guest::drop_killed;
 use granary_grain::{access, messages, routing};
@@ -15,7 +16,7 @@ use granary_schema::description::Action;
 
 use crate::local::Local;
 use crate::routing::NEVER;
-use crate::world::Shared;
+use crate::world::{Shared, World};
 
 /// A call or message from outside.
 #[derive(Clone, Debug)]
@@ -127,7 +128,7 @@ impl Local {
 impl Shared {
     /// Authorizes a call, and resolves its method.
     async fn admit(&self, call: Call) -> Result<Envelope, CallFailure> {
-        let current = self.lock().current(&call.grain.kind)?;
+        let current = self.lock().revision_for(&call)?;
         if let Some(user) = call.identity.user() {
             let action = match call.is_mounted {
                 true => Action::Handle(&call.method),
@@ -179,5 +180,19 @@ impl Shared {
             call.grain.id(),
             fingerprint(),
         ))
+    }
+}
+
+impl World {
+    /// The revision that a client's call is made for. Unlike on a host, a test can still call a method that only the grain's
+    /// own, earlier revision has.
+    fn revision_for(&self, call: &Call) -> Result<Arc<Deployed>, CallFailure> {
+        let current = self.current(&call.grain.kind)?;
+        let own = self.grains.get(&call.grain).and_then(|slot| slot.stored.revision);
+        let own = own.and_then(|revision| self.numbered(&call.grain.kind, revision).ok());
+        let has_method = |it: &Arc<Deployed>| it.contract.method(&call.method).is_some();
+        Ok(own
+            .filter(|own| !has_method(&current) && has_method(own))
+            .unwrap_or(current))
     }
 }

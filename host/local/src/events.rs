@@ -7,7 +7,7 @@ use granary_core::guest::{LogLevel, LogSource};
 use granary_core::id::{GrainName, RequestId};
 use granary_core::message::{Request, Work};
 use granary_core::reply_table::Outcome;
-use granary_core::system::{Effects, Publication, SystemChange};
+use granary_core::system::{Effects, Encoding, Frame, Publication, SOCKET_METHOD, SystemChange};
 use granary_grain::deployed::Deployed;
 use granary_grain::report::Report;
 use granary_grain::turn::TurnEnd;
@@ -66,7 +66,12 @@ impl History {
                 let Work::Call { method, args, .. } = &request.work else {
                     return;
                 };
-                format!("{:1$}{grain} {method} {2}", "", 2 * request.chain.len(), short(args))
+                format!(
+                    "{:1$}{grain} {method} {2}",
+                    "",
+                    2 * request.chain.len(),
+                    arguments(method, args)
+                )
             }
             Event::Ended(end) => match self.lines.back_mut().filter(|it| it.is_open && it.grain == *grain) {
                 Some(line) => {
@@ -95,6 +100,18 @@ impl fmt::Display for History {
         }
         let mut lines = self.lines.iter();
         lines.try_for_each(|line| writeln!(f, "  {}{}", line.text, if line.is_open { " ..." } else { "" }))
+    }
+}
+
+fn arguments(method: &str, args: &[u8]) -> String {
+    match (method == SOCKET_METHOD).then(|| Vec::<Frame>::from_bytes(args)) {
+        Some(Ok(frames)) => {
+            let events = Vec::from_iter(frames.iter().map(|frame| &frame.event));
+            short(format!("{events:?}").as_bytes())
+        }
+        // Only a task's later steps have none.
+        _ if args.is_empty() => "continues".to_owned(),
+        _ => short(args),
     }
 }
 

@@ -6,12 +6,13 @@ use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
 use granary_core::message::{Envelope, Work};
 
-use crate::world::World;
-
 /// One in so many chances for a random fault is taken.
 const ODDS: u64 = 8;
 /// Random faults in one call of the test, or at one time of the clock. Without a bound, a long run might never end.
 const BUDGET: u32 = 64;
+
+/// The [`Event::Fault`](crate::Event::Fault) that follows the beginning of a turn with [`Fail::Trap`].
+pub const INJECTED_TRAP: &str = "its turn is going to trap";
 
 /// A failure for a grain's next call or delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,29 +46,14 @@ impl Faults {
         is_call.then(|| self.next.remove(&envelope.grain)).flatten()
     }
 
-    pub(crate) fn renew(&mut self) {
-        self.spent = 0;
-    }
-}
-
-impl World {
-    /// Whether the seed wants a fault here.
-    pub(crate) fn strikes(&mut self) -> bool {
-        let strikes = self.faults.are_random && self.faults.spent < BUDGET && self.rng.below(ODDS) == 0;
-        self.faults.spent += u32::from(strikes);
+    /// Whether the seed wants a fault here. `draw` returns a number below its argument.
+    pub(crate) fn strikes(&mut self, draw: impl FnOnce(u64) -> u64) -> bool {
+        let strikes = self.are_random && self.spent < BUDGET && draw(ODDS) == 0;
+        self.spent += u32::from(strikes);
         strikes
     }
 
-    /// A crash for a turn that is about to begin, if the seed wants one.
-    pub(crate) fn random_crash(&mut self) -> Option<Fail> {
-        let after_calls = self.strikes().then(|| self.rng.below(4) as usize)?;
-        Some(Fail::Crash { after_calls })
-    }
-
-    /// Puts items in the order of the seed, if there is one.
-    pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
-        if self.is_seeded {
-            (1..items.len()).for_each(|last| items.swap(last, self.rng.below(last as u64 + 1) as usize));
-        }
+    pub(crate) fn renew(&mut self) {
+        self.spent = 0;
     }
 }

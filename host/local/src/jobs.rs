@@ -23,7 +23,7 @@ use granary_grain::upgrades::{self, UpgradePlan};
 
 use crate::environment::Surroundings;
 use crate::events::Event;
-use crate::faults::Fail;
+use crate::faults::{Fail, INJECTED_TRAP};
 use crate::program::{Instance, Memory, Program};
 use crate::routing::HOST;
 use crate::world::{Shared, World};
@@ -81,10 +81,12 @@ impl Guests {
     }
 
     /// Keeps an instance for the next turn. With a seed, each turn starts from the memory instead, as it may after any crash.
+    /// A grain that has only been read has none.
     pub(crate) fn put_back(&self, grain: &GrainName, instance: Box<dyn Instance>) {
         let number = {
             let mut world = self.shared.lock();
-            (!world.is_seeded).then(|| world.slot(grain).instance)
+            let (is_seeded, slot) = (world.is_seeded, world.slot(grain));
+            (!is_seeded || slot.stored.revision.is_none()).then_some(slot.instance)
         };
         let replaced = number.and_then(|number| self.instances.borrow_mut().insert(grain.clone(), (number, instance)));
         drop(replaced);
@@ -104,10 +106,11 @@ impl Guests {
     pub(crate) async fn turn(&self, grain: &GrainName, request: Request) {
         let (running, start, fail) = {
             let mut world = self.shared.lock();
-            let (running, start) = (
+            let (running, mut start) = (
                 running_of(&mut world, grain),
                 activation_of(&mut world, grain).start_of_turn(),
             );
+            start.effects.has_exact_expiries = true;
             let fail = world.failure_of(grain, &running, &request, start.effects.step.is_some());
             (running, start, fail)
         };
@@ -126,7 +129,9 @@ impl Guests {
         };
         let mut world = self.shared.lock();
         let is_trap = matches!(&ended.end, TurnEnd::Failed(failure) if !is_transient(failure));
-        world.slot(grain).has_trapped = is_delivery && (is_trap || fail.is_some());
+        if is_trap || fail.is_some() {
+            world.hurry(token);
+        }
         if is_delivery && fail == Some(Fail::ReplyLost) {
             world.note(grain, Event::Fault("its reply is lost"));
             world.answer(token, Reply::refused(CallFailure::stopped()));
@@ -183,6 +188,9 @@ impl Guests {
             memory: None,
             traps: fail == Some(&Fail::Trap),
         };
+        if guest.traps {
+            self.shared.lock().note(grain, Event::Fault(INJECTED_TRAP));
+        }
         let env = Surroundings::of(&self.shared, grain, id, calls_left);
         let ended = turn::run(&env, running, &mut guest, start, request).await;
         if calls_left.is_some() {

@@ -15,6 +15,7 @@ mod executor;
 mod faults;
 mod jobs;
 mod local;
+mod outgoing;
 mod program;
 mod requests;
 mod routing;
@@ -23,7 +24,7 @@ mod world;
 
 pub use self::clients::Call;
 pub use self::events::{Event, Observer};
-pub use self::faults::Fail;
+pub use self::faults::{Fail, INJECTED_TRAP};
 pub use self::local::{Local, Options};
+pub use self::outgoing::Outgoing;
 pub use self::program::{Configs, Instance, Memory, Program, Running};
-pub use self::requests::Outgoing;

@@ -12,12 +12,12 @@ use granary_core::system::Effects;
 use granary_grain::deployed::Deployed;
 use granary_schema::description::Contract;
 
-use crate::events::Observer;
+use crate::events::{Event, Observer};
 use crate::executor::Executor;
 use crate::faults::Fail;
 use crate::jobs::Guests;
+use crate::outgoing::Outgoing;
 use crate::program::{Configs, Instance, Program};
-use crate::requests::Outgoing;
 use crate::world::{Background, Job, Shared, World};
 
 /// Rounds of new work after which grains are taken to keep each other busy for ever.
@@ -184,9 +184,21 @@ impl Local {
         self.shared.lock().rng.below(limit)
     }
 
-    /// Whether the seed wants a fault that only the caller can bring about, such as sending an HTTP request twice.
-    pub fn strikes(&self) -> bool {
-        self.shared.lock().strikes()
+    /// Whether the seed wants a fault that only the caller can bring about, such as sending an HTTP request twice. If so,
+    /// the history says `what` has happened to the grain.
+    pub fn strikes(&self, grain: &GrainName, what: &str) -> bool {
+        let mut world = self.shared.lock();
+        let strikes = world.strikes();
+        if strikes {
+            world.note(grain, Event::Fault(what));
+        }
+        strikes
+    }
+
+    /// When the next work is due, in Unix milliseconds.
+    pub fn next_due_ms(&self) -> Option<u64> {
+        let world = self.shared.lock();
+        world.background.first_key_value().map(|((at_ms, _), _)| *at_ms)
     }
 
     /// The last turns and faults, one on each line.

@@ -3,28 +3,18 @@
 use std::sync::Arc;
 
 use granary_core::id::GrainName;
-use granary_core::system::{Claim, ClaimFetch, Claimed, CompleteFetch, Fetch, FetchId, PendingFetch, SystemWork};
+use granary_core::system::{Claim, ClaimFetch, Claimed, CompleteFetch, FetchId, PendingFetch, SystemWork};
 use granary_grain::messages::lanes::backoff_ms;
 use granary_grain::requests::callback_with;
 use serde::Deserialize;
 
+use crate::outgoing::Outgoing;
 use crate::routing::HOST;
-use crate::world::{Background, Shared, World};
+use crate::world::{Background, Lane, Shared, World};
 
 /// As `docs/reference/outgoing-http.md` says.
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 const TIMED_OUT: &str = r#"{"Err":{"code":"timeout","message":"the test did not respond in time"}}"#;
-
-/// A request that waits for its server.
-#[derive(Clone, Debug)]
-pub struct Outgoing {
-    /// The grain that has made it.
-    pub grain: GrainName,
-    /// Identifies it within that grain.
-    pub id: FetchId,
-    /// Its head, body and callback.
-    pub fetch: Arc<Fetch>,
-}
 
 #[derive(Deserialize)]
 struct Head {
@@ -75,11 +65,13 @@ impl Shared {
             id: *id,
             callback: Arc::new(callback_with(fetch, &result)),
         };
-        if self.system(grain, SystemWork::CompleteFetch(complete)).await != Ok(true) {
-            let (mut world, grain) = (self.lock(), grain.clone());
-            let has_trapped = std::mem::take(&mut world.slot(&grain).has_trapped);
-            let delay_ms = if has_trapped { 0 } else { backoff_ms(attempts + 1) };
-            world.later(&grain, delay_ms, Background::Complete(request, result, attempts + 1));
+        while self.system(grain, SystemWork::CompleteFetch(complete.clone())).await != Ok(true) {
+            let mut world = self.lock();
+            if !world.slot(grain).hurried.remove(&Lane::Callback(*id)) {
+                let again = Background::Complete(request.clone(), result, attempts + 1);
+                world.later(grain, backoff_ms(attempts + 1), again);
+                return;
+            }
         }
     }
 }

@@ -16,7 +16,7 @@ use granary_grain::waiting::Unordered;
 
 use crate::events::Event;
 use crate::faults::Fail;
-use crate::world::{Job, Shared, Waiter, World};
+use crate::world::{Job, Lane, Shared, Waiter, World};
 
 /// The one host.
 pub(crate) const HOST: HostId = HostId([1; 16]);
@@ -180,6 +180,7 @@ impl World {
             grain: grain.clone(),
             reply: None,
             waker: None,
+            lane: lane_of(&request.work),
         };
         self.waiters.insert(token, waiter);
         if let Some(fail) = fail.filter(|fail| *fail != Fail::ReplyLost) {
@@ -206,6 +207,16 @@ impl World {
             true => failure.in_doubt(),
             false => failure,
         }
+    }
+}
+
+fn lane_of(work: &Work) -> Option<Lane> {
+    let Work::System(work) = work else { return None };
+    match &**work {
+        SystemWork::Deliver(batch) => Some(Lane::Messages(batch.sender.grain.clone())),
+        SystemWork::Wake => Some(Lane::Wake),
+        SystemWork::CompleteFetch(complete) => Some(Lane::Callback(complete.id)),
+        _ => None,
     }
 }
 

@@ -1,6 +1,6 @@
 //! All that a run knows, apart from its guests' instances and memories, which cannot leave their thread.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -20,8 +20,8 @@ use granary_grain::messages::releases::Release;
 
 use crate::events::{Event, History, Observer};
 use crate::faults::{Fail, Faults};
+use crate::outgoing::Outgoing;
 use crate::program::Configs;
-use crate::requests::Outgoing;
 use crate::rows::Tables;
 
 /// The world, as turns and tasks share it. There is one thread, but the engine's traits ask for a lock.
@@ -72,14 +72,26 @@ pub(crate) struct Slot {
     /// Its entry in `background`.
     pub(crate) wake: Option<(u64, u64)>,
     pub(crate) obstacle: Option<Obstacle>,
-    /// Whether its last delivery has trapped, so that the next attempt does not wait.
-    pub(crate) has_trapped: bool,
+    /// The lanes whose last attempt has trapped or crashed, so that the next one does not wait.
+    pub(crate) hurried: BTreeSet<Lane>,
     /// The batches that wait for its upgrade, with their senders.
     pub(crate) held: Vec<(GrainName, Shipment)>,
     /// Its requests that this host has claimed.
     pub(crate) claimed: Vec<FetchId>,
     /// What is to go wrong in the next turn of a request.
     pub(crate) doomed: Option<(Token, Fail)>,
+}
+
+impl Slot {
+    /// Whether its last upgrade has found it pinned by a task.
+    pub(crate) fn is_held_back(&self) -> bool {
+        matches!(self.obstacle, Some(Obstacle::HeldBack(_)))
+    }
+
+    /// Whether that no longer holds, so that its next turn upgrades it.
+    pub(crate) fn is_freed(&self) -> bool {
+        self.is_held_back() && self.activation.as_ref().is_some_and(|it| !it.is_pinned())
+    }
 }
 
 /// What a grain has committed.
@@ -97,6 +109,16 @@ pub(crate) struct Waiter {
     pub(crate) grain: GrainName,
     pub(crate) reply: Option<Reply>,
     pub(crate) waker: Option<Waker>,
+    /// Set if its request delivers something.
+    pub(crate) lane: Option<Lane>,
+}
+
+/// Deliveries to a grain that back off together.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    Messages(GrainName),
+    Wake,
+    Callback(FetchId),
 }
 
 /// Work with guests, which only the executor can do.
@@ -187,6 +209,24 @@ impl Drop for Timer {
 }
 
 impl World {
+    /// Whether the seed wants a fault here.
+    pub(crate) fn strikes(&mut self) -> bool {
+        self.faults.strikes(|bound| self.rng.below(bound))
+    }
+
+    /// A crash for a turn that is about to begin, if the seed wants one.
+    pub(crate) fn random_crash(&mut self) -> Option<Fail> {
+        let after_calls = self.strikes().then(|| self.rng.below(4) as usize)?;
+        Some(Fail::Crash { after_calls })
+    }
+
+    /// Puts items in the order of the seed, if there is one.
+    pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
+        if self.is_seeded {
+            (1..items.len()).for_each(|last| items.swap(last, self.rng.below(last as u64 + 1) as usize));
+        }
+    }
+
     pub(crate) fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
@@ -220,6 +260,28 @@ impl World {
         let entry = (self.wall_ms.saturating_add(delay_ms), self.next_number());
         self.background.insert(entry, (grain.clone(), work));
         entry
+    }
+
+    /// Lets the next attempt of a request's delivery begin at once.
+    pub(crate) fn hurry(&mut self, token: Token) {
+        if let Some(Waiter {
+            grain,
+            lane: Some(lane),
+            ..
+        }) = self.waiters.get(&token)
+        {
+            let (grain, lane) = (grain.clone(), lane.clone());
+            self.slot(&grain).hurried.insert(lane);
+        }
+    }
+
+    /// Ends the backoff of the batches for a grain, because what has held them up is gone.
+    pub(crate) fn end_backoff(&mut self, target: &GrainName) {
+        let is_for_it = |_: &_, (_, work): &mut (_, _)| matches!(work, Background::Ship(it) if it.target == *target);
+        let later = (self.wall_ms + 1, 0)..;
+        for (_, (sender, work)) in Vec::from_iter(self.background.extract_if(later, is_for_it)) {
+            self.later(&sender, 0, work);
+        }
     }
 
     /// Replaces the time at which a grain is woken.
