@@ -99,12 +99,6 @@ impl Causes {
         fault
     }
 
-    /// The code of the latest call or effect, if it failed.
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(crate) fn latest_code(&self) -> Option<String> {
-        Some(self.lock().as_ref()?.latest.as_ref()?.code.clone())
-    }
-
     fn note(&self, failure: Option<Noted>) {
         self.update(|notes| {
             notes.count += 1;

@@ -33,13 +33,19 @@ pub(crate) struct Scope(Facts);
 
 /// Begins a turn.
 pub(crate) fn enter(edition: u32) -> Scope {
-    // A test host runs a callee on its caller's thread. A module has one type, so its edition can stay.
+    // The test host runs grains on the test's thread. A module has one type, so its edition can stay.
     let outer = match cfg!(target_arch = "wasm32") {
         true => Facts::new(edition),
         false => FACTS.get(),
     };
     set(Facts::new(edition));
     Scope(outer)
+}
+
+/// Restores the present facts later, since the test host runs other turns while one waits.
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) fn keep() -> Scope {
+    Scope(FACTS.get())
 }
 
 impl Drop for Scope {

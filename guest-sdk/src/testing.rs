@@ -15,14 +15,16 @@
 //! assert_eq!(host.state("alice", |counter: &Counter| counter.value), Some(5));
 //! ```
 //!
-//! As on a real host, arguments and replies are encoded as JSON, a grain is initialized by its first call, a call cycle
-//! fails with `deadlock`, and a panic rolls back the turn. The test host enforces the limits on call depth, effects and
-//! rows, but no memory limit or deadline, and it persists nothing. Use the `granary-testkit` crate to test those.
+//! The test host runs the same engine as a real host, in memory and in virtual time. So arguments and replies are
+//! encoded as JSON, a grain is initialized by its first call, a call cycle fails with `deadlock`, and a panic rolls
+//! back the turn. It enforces the limits on call depth, effects and rows, but no memory limit or deadline, and it
+//! persists nothing. Use the `granary-testkit` crate to test those.
 //!
 //! | To | Use |
 //! |---|---|
 //! | Make calls sequentially | [`Host::new`] |
 //! | Explore interleavings of concurrent calls | [`seeds`] |
+//! | Explore crashes, lost replies and repeated deliveries too | [`simulate`] |
 //! | Inject failures and test retries | [`Host::fail_next`], [`Host::idempotent`] |
 //! | Deliver messages and run schedules | [`Host::settle`], [`Host::advance`] |
 //! | Expect a message, schedule or callback to fail | [`Host::take_failures`], [`Host::dead_letters`] |
@@ -38,45 +40,46 @@
 //! | Test upgrades | [`Host::upgrade`], [`load`], [`save`], [`upgrade`] |
 //! | Use typed clients with an external host | [`connect`] |
 
-// A call passes through `link`, `caller` and `turn`. `schedule` orders the calls, `catalog` stores what they changed,
-// and `journal` is printed when a test fails.
+// `granary_local` drives the engine, and everything here only adapts. A test's call passes through `link` and `client`
+// to the engine, which runs the `guest` on a `fiber`. Its own calls and effects return through `imports`. The
+// `notebook` collects what the engine reports.
 
-mod caller;
-mod catalog;
+mod client;
+mod config;
 mod effects;
+mod events;
 mod fail;
-mod functions;
+mod failures;
+mod fiber;
+mod guest;
 #[cfg(feature = "http")]
 mod handlers;
 mod host;
 mod ids;
-mod journal;
+mod imports;
 mod kind;
 mod link;
-mod name;
-mod overlap;
-mod random;
+mod notebook;
 mod records;
+mod requests;
 mod revision;
 mod rows;
-mod schedule;
 mod seeds;
 mod stuck;
 mod tasks;
 mod tokens;
-mod turn;
-mod undo;
 mod users;
+mod wording;
 
-pub use effects::{DeadLetter, DeliveryOutcome, FailedDelivery};
 pub use fail::Fail;
+pub use failures::{DeadLetter, DeliveryOutcome, FailedDelivery};
 #[cfg(feature = "http")]
 pub use handlers::{ConnectError, PendingResponse, SocketClient};
 pub use host::Host;
 pub use link::{Transport, connect};
 pub use records::take_logs;
 pub use revision::{load, save, upgrade};
-pub use seeds::seeds;
+pub use seeds::{seeds, simulate};
 pub use tasks::{TaskHandle, Waiting};
 
 pub(crate) use link::Link;

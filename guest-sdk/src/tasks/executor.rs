@@ -93,6 +93,14 @@ pub(crate) fn serve<G: Grain>(
     Ok(serde_json::to_vec(&report).expect("a report is made of strings and numbers"))
 }
 
+/// Removes a task without running its destructors, as the rollback of a module's memory would.
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) fn forget<G: Grain>(suspended: &mut Suspended, id: &str) {
+    if let Some(executor) = suspended.as_mut().and_then(|it| it.downcast_mut::<Executor<G>>()) {
+        mem::forget([executor.tasks.remove(id), executor.killed.remove(id)]);
+    }
+}
+
 impl<G: Grain> Executor<G> {
     fn step(&mut self, id: String, step: Step, state: &mut Option<G>, ctx: &Context) -> Result<Report, Fault> {
         if let Some(method) = &step.method {

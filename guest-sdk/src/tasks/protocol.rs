@@ -1,6 +1,4 @@
 //! The requests and replies of the method `#task`, as `docs/reference/task-protocol.md` specifies them.
-//!
-//! The native test host uses the same types from the other side.
 
 use std::collections::BTreeSet;
 

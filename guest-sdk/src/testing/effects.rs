@@ -1,156 +1,123 @@
-//! Effects on the test host.
-//!
-//! A turn collects its effects in a `buffer`, and its commit moves them to the `agenda`. When the test lets it,
-//! `delivery` runs what is due, `retry` decides what follows a failed attempt, and `failures` reports those to the
-//! test. This file only routes a context's requests.
+//! Lets the engine run what is due, and moves its clock.
 
-mod agenda;
-mod arguments;
-mod buffer;
-mod cron;
-mod delivery;
-mod events;
-mod failures;
-pub(super) mod retry;
-mod timing;
+use std::time::Duration;
 
-use std::cell::RefCell;
-use std::rc::Rc;
+use granary_core::message::Work;
+use granary_core::system::Tasks;
+use granary_grain::schedules;
+use granary_grain::staged::TurnEffects;
 
-use crate::RawCall;
-use crate::effects::{EffectError, Request, Schedule, Timing};
+use crate::Grain;
+use crate::effects::Schedule;
 
-use self::events::Event;
-use super::Link;
-use super::caller::Caller;
+use super::Host;
+use super::client::name_of;
+use super::imports::read_schedules;
 
-pub use agenda::DeadLetter;
-pub(super) use agenda::{Agenda, Due};
-pub(super) use buffer::{Buffer, check_request};
-pub use failures::{DeliveryOutcome, FailedDelivery};
+/// Ends a test whose grain never stops answering its client.
+const ROUNDS: usize = 100_000;
 
-/// Whose context it is, which decides what becomes of its effects.
-pub(super) enum Scope {
-    /// The test as an HTTP client. Its messages are queued immediately.
-    Client,
-    /// The test calling a method directly, with [`Host::context`](super::Host::context). As `Client`, but it may reach
-    /// internal methods.
-    Direct,
-    /// A grain's turn.
-    Turn(Rc<RefCell<Buffer>>),
-}
+impl Host {
+    /// Runs all messages, schedules, callbacks, tasks and close hooks that are due, and all that they cause. The clock
+    /// does not move, so a retry after a transient failure needs [`Host::advance`].
+    ///
+    /// Effects stay pending until then, so a test can inspect the state in between. On a seeded host, messages from
+    /// different senders or to different recipients can overtake each other.
+    ///
+    /// ```
+    /// # use granary_sdk::prelude::*;
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # pub struct Counter { value: i64 }
+    /// # #[grain]
+    /// # impl Counter {
+    /// #     pub fn add(&mut self, n: i64) -> i64 { self.value += n; self.value }
+    /// # }
+    /// let host = granary_sdk::testing::Host::new().with::<Counter>();
+    /// let value = || host.state("alice", |counter: &Counter| counter.value);
+    ///
+    /// host.outside().send::<Counter>("alice").add(5).unwrap();
+    /// assert_eq!(value(), None);
+    /// host.settle();
+    /// assert_eq!(value(), Some(5));
+    /// ```
+    ///
+    /// # Panics
+    /// If the grains never stop sending messages.
+    pub fn settle(&self) {
+        for _ in 0..ROUNDS {
+            self.local().settle();
+            let has_more = self.upgrade_released();
+            #[cfg(feature = "http")]
+            let has_more = self.serve_clients() || has_more;
+            if !has_more {
+                return;
+            }
+        }
+        panic!(
+            "a response is still streaming after {ROUNDS} rounds of delivery: check for tasks that loop without a sleep"
+        );
+    }
 
-/// Who made a request.
-#[derive(Debug, Clone)]
-pub(super) enum Source {
-    Client,
-    Grain,
-    /// The host. The turn's commit completes this item.
-    Agenda(Due),
-}
-
-impl Scope {
-    pub(super) fn source(&self) -> Source {
-        match self {
-            Self::Client => Source::Client,
-            Self::Direct | Self::Turn(_) => Source::Grain,
+    /// Advances the virtual clock of [`Context::now`], which starts at 2026-01-01T00:00:00Z. `std::time` is not mocked.
+    ///
+    /// Messages, schedules and request timeouts that become due run at their exact times, as in [`Host::settle`].
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use granary_sdk::testing::Host;
+    /// let host = Host::new();
+    /// let start = host.outside().now();
+    /// host.advance(Duration::from_secs(60));
+    /// assert_eq!(host.outside().now(), start + Duration::from_secs(60));
+    /// ```
+    pub fn advance(&self, time: Duration) {
+        let end = self.notes().elapsed + time;
+        loop {
+            self.settle();
+            let (next_ms, now_ms) = (self.local().next_due_ms(), self.local().wall_ms());
+            let whole = Duration::from_millis(self.notes().elapsed.as_millis() as u64);
+            match next_ms.map(|next_ms| whole + Duration::from_millis(next_ms - now_ms)) {
+                Some(next) if next <= end => self.set_clock(next),
+                _ => return self.set_clock(end),
+            }
         }
     }
 
-    pub(super) fn take_buffer(&self) -> Option<Buffer> {
-        match self {
-            Self::Turn(buffer) => Some(buffer.borrow_mut().take()),
-            Self::Client | Self::Direct => None,
+    /// Advances the clock without running anything in between, as in an outage, and then [settles](Self::settle). A
+    /// repeating schedule runs once for all the runs that it missed.
+    pub fn jump(&self, time: Duration) {
+        let end = self.notes().elapsed + time;
+        self.set_clock(end);
+        self.settle();
+    }
+
+    /// Returns a grain's schedules, sorted by name.
+    pub fn schedules<G: Grain>(&self, key: &str) -> Vec<Schedule> {
+        let effects = name_of::<G>(key).and_then(|grain| self.local().effects(&grain));
+        read_schedules(&schedules::functions::list(&TurnEffects::new(effects)))
+    }
+
+    fn set_clock(&self, elapsed: Duration) {
+        self.notes().elapsed = elapsed;
+        let wall_ms = self.notes().now_ms();
+        self.local().jump_to(wall_ms);
+    }
+
+    /// Upgrades the grains that no task holds back any more, and returns whether there were any. The engine would wait
+    /// for their next turns.
+    fn upgrade_released(&self) -> bool {
+        let mut released = self.notes().held_back.clone();
+        released.retain(|grain| {
+            !self
+                .local()
+                .effects(grain)
+                .is_some_and(|it| it.tasks().is_some_and(Tasks::is_pinned))
+        });
+        for grain in &released {
+            self.notes().held_back.remove(grain);
+            // A grain whose state fails to load stays on its revision, as after `Host::upgrade`.
+            _ = self.local().request(grain, Work::Upgrade);
         }
-    }
-}
-
-impl Link {
-    pub(crate) fn send(&self, call: RawCall, delay_ms: u64) -> Result<(), EffectError> {
-        match self.caller() {
-            Some(caller) if !matches!(caller.scope, Scope::Turn(_)) => caller.send_from_test(&call, delay_ms),
-            _ => self.write(|buffer| buffer.send(&call, delay_ms)),
-        }
-    }
-
-    pub(crate) fn schedule(&self, name: &str, timing: &Timing, call: RawCall) -> Result<(), EffectError> {
-        self.write(|buffer| buffer.schedule(name, timing, &call))
-    }
-
-    pub(crate) fn cancel_schedule(&self, name: &str) -> Result<bool, EffectError> {
-        self.write(|buffer| Ok(buffer.cancel_schedule(name)))
-    }
-
-    pub(crate) fn schedules(&self) -> Vec<Schedule> {
-        self.buffer()
-            .map_or_else(Vec::new, |buffer| buffer.borrow().schedules())
-    }
-
-    pub(crate) fn delete_self(&self) -> Result<(), EffectError> {
-        self.write(|buffer| {
-            buffer.deletes = true;
-            Ok(())
-        })
-    }
-
-    pub(crate) fn fetch(&self, request: &Request, callback: RawCall) -> Result<u64, EffectError> {
-        self.write(|buffer| buffer.fetch(request, &callback))
-    }
-
-    pub(crate) fn cancel_fetch(&self, id: u64) -> Result<bool, EffectError> {
-        self.write(|buffer| Ok(buffer.cancel_fetch(id)))
-    }
-
-    pub(crate) fn publish(&self, topic: &str, json: &[u8]) -> Result<(), EffectError> {
-        self.write(|buffer| buffer.publish(Event::new(topic, json, false)?))
-    }
-
-    pub(crate) fn publish_ephemeral(&self, topic: &str, json: &[u8]) -> Result<(), EffectError> {
-        let event = Event::new(topic, json, true)?;
-        self.turn_buffer()?.borrow_mut().publish(event)
-    }
-
-    pub(crate) fn cursor(&self, topic: &str) -> String {
-        self.buffer()
-            .map_or_else(|| "start".to_owned(), |buffer| buffer.borrow().cursor(topic))
-    }
-
-    pub(crate) fn config(&self, name: &str) -> Option<String> {
-        self.buffer()?.borrow().config(name)
-    }
-
-    fn buffer(&self) -> Option<Rc<RefCell<Buffer>>> {
-        match &self.caller()?.scope {
-            Scope::Turn(buffer) => Some(Rc::clone(buffer)),
-            Scope::Client | Scope::Direct => None,
-        }
-    }
-
-    fn write<T>(&self, record: impl FnOnce(&mut Buffer) -> Result<T, EffectError>) -> Result<T, EffectError> {
-        self.turn_buffer()?.borrow_mut().write(record)
-    }
-
-    fn turn_buffer(&self) -> Result<Rc<RefCell<Buffer>>, EffectError> {
-        let why = "this context belongs to no turn: call the method through `host.grain(key)`";
-        self.buffer().ok_or_else(|| EffectError::new("effect_not_allowed", why))
-    }
-}
-
-impl Caller {
-    fn send_from_test(&self, call: &RawCall, delay_ms: u64) -> Result<(), EffectError> {
-        let catalog = &self.place.catalog;
-        if matches!(self.called_by, crate::access::Caller::User(_)) {
-            return Err(EffectError::new("forbidden", "users cannot send messages"));
-        }
-        let message = catalog.message(call, delay_ms)?;
-        if matches!(self.scope, Scope::Client) {
-            catalog.check_public(call)?;
-        }
-        let mut known = catalog.known();
-        let key = self.once.clone().map(|once| (once, message.to.clone()));
-        if key.is_none_or(|key| known.agenda.send_keys.insert(key)) {
-            known.agenda.enqueue(None, message);
-        }
-        Ok(())
+        !released.is_empty()
     }
 }

@@ -1,5 +1,7 @@
 //! What a test wants to go wrong.
 
+use super::wording;
+
 /// A failure to inject into a grain's next call with [`Host::fail_next`](super::Host::fail_next), which has an example.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fail {
@@ -24,5 +26,16 @@ pub enum Fail {
 impl<T: AsRef<str> + ?Sized> From<&T> for Fail {
     fn from(code: &T) -> Self {
         Self::Refused(code.as_ref().to_owned())
+    }
+}
+
+impl Fail {
+    pub(super) fn for_engine(self) -> granary_local::Fail {
+        match self {
+            Self::Refused(code) => granary_local::Fail::Refused(wording::injected(&code)),
+            Self::Trap => granary_local::Fail::Trap,
+            Self::ReplyLost => granary_local::Fail::ReplyLost,
+            Self::HostDies { after_calls } => granary_local::Fail::Crash { after_calls },
+        }
     }
 }

@@ -1,37 +1,49 @@
 //! Requests to HTTP handlers on the test host, under the same rules as through a mount.
 //!
-//! `callers` decides who a handler sees, and `response` collects its response. `functions` answers a turn's calls of
-//! `#host` and changes the `table`, whose sockets `sockets` connects the test to. `secrets` signs and verifies.
+//! This is the part of a host's HTTP server. `callers` decides who a handler sees, `response` collects its response,
+//! and `sockets` is the test's end of a WebSocket. Both get from `clients` what has arrived. `secrets` signs and
+//! verifies.
 
 mod callers;
-mod functions;
+mod clients;
 mod response;
 mod secrets;
 mod sockets;
-mod table;
 
-use http::HeaderValue;
+use granary_core::id::GrainType;
+use granary_core::system::{Resume, SystemWork};
+use granary_grain::tasks::single_use;
+use http::{HeaderValue, Method};
 
 use crate::access::User;
-use crate::describe::UserRule;
 use crate::handlers::wire::{Forward, WireRequest, WireResponse};
 use crate::handlers::{Request, Response};
 use crate::sockets::SOCKET_HEADER;
-use crate::{Call, CallError, Grain};
+use crate::{AnyError, Call, CallError, Grain};
 
 use self::callers::Callers;
 use super::Host;
-use super::kind::GrainKind;
-use super::name::GrainName;
+use super::wording::failure;
 
+pub(super) use clients::Clients;
 pub use response::PendingResponse;
+pub(super) use secrets::call_crypto;
 pub use sockets::{ConnectError, SocketClient};
-pub(super) use table::{Served, Staged};
 
+// The limits of a real host.
 const FORWARD_LIMIT: usize = 4;
+const RESUME_BYTES: usize = 512 << 10;
 
 /// A grain and one of its handlers.
-type Target = (GrainName, String);
+type Target = Forward;
+
+/// What a request needs to know of its handler.
+struct Handler {
+    is_task: bool,
+    is_stateless: bool,
+    /// Whether it admits visitors, if it has a rule for users.
+    admits_visitors: Option<bool>,
+}
 
 impl Host {
     /// Sends a request to a [handler](crate::handlers), and follows it if it is forwarded. For a task, the clock moves
@@ -94,11 +106,46 @@ impl Host {
         self.exchange(Some(user), target::<G>(key, handler), request.map(Into::into), None)
     }
 
+    /// Sends a request to a task's [single-use URL](crate::tasks::Task::url), which has an example, and
+    /// [settles](Self::settle).
+    ///
+    /// # Errors
+    /// `not_found` if the URL has been used or withdrawn. `read_only_verb` unless the request is a `POST`, and
+    /// `too_large` for a body above 512 KiB; the URL then stays valid.
+    pub fn resume(&self, request: Request<impl Into<Vec<u8>>>) -> Result<(), CallError> {
+        let request: Request = request.map(Into::into);
+        if request.method() != Method::POST {
+            return Err(failed("read_only_verb", "a single-use URL takes a POST"));
+        }
+        if request.body().len() > RESUME_BYTES {
+            return Err(failed("too_large", "the body exceeds 512 KiB"));
+        }
+        let spent = || {
+            failed(
+                "not_found",
+                "this URL has already been used, or its task no longer waits for it",
+            )
+        };
+        let (task, grain) = single_use::parse(request.uri().path()).ok_or_else(spent)?;
+        let name = single_use::wait_name(request.uri().path());
+        let value = serde_json::to_vec(&WireRequest::encode(request))
+            .expect("a request is made of strings")
+            .into();
+        let is_awaited = self
+            .local()
+            .system::<bool>(&grain, SystemWork::Resume(Resume { task, name, value }));
+        if !is_awaited.map_err(|refusal| failure(refusal).read::<AnyError>())? {
+            return Err(spent());
+        }
+        self.settle();
+        Ok(())
+    }
+
     /// `offer` is set if the request is a WebSocket handshake.
     fn exchange<'h>(
         &'h self,
         user: Option<User>,
-        (mut grain, mut handler): Target,
+        mut target: Target,
         mut request: Request,
         offer: Option<&str>,
     ) -> Result<PendingResponse<'h>, CallError> {
@@ -111,62 +158,69 @@ impl Host {
             Ok(response)
         };
         for _ in 0..=FORWARD_LIMIT {
-            let (kind, rule) = self.find_handler(&grain, &handler)?;
-            let Some(caller) = callers.for_rule(rule, &request, &mut added) else {
-                let why = format!("`{handler}` requires a user who has signed in: use `request_as`");
+            let handler = self.find_handler(&target)?;
+            let Some(caller) = callers.for_rule(handler.admits_visitors, &request, &mut added) else {
+                let why = format!(
+                    "`{}` requires a user who has signed in: use `request_as`",
+                    target.handler
+                );
                 return Err(failed("unauthenticated", &why));
             };
-            let argument = WireRequest::encode(with_offer(request.clone(), offer, kind));
-            let call = Call::<WireResponse>::new(&grain.grain_type, &grain.key, &handler, &(argument,));
-            let ctx = self.client(caller);
-            if kind.is_task(&handler) {
+            let argument = WireRequest::encode(with_offer(request.clone(), offer, &handler));
+            let call = Call::<WireResponse>::new(&target.r#type, &target.key, &target.handler, &(argument,));
+            let ctx = self.context_of("outside", caller, None);
+            if handler.is_task {
                 return pending(PendingResponse::of_task(self, self.start_as(&ctx, call)?, added));
             }
             let mut returned = ctx.run(call)?;
             let (forward, response) = (returned.forward.take(), returned.decode());
-            let Some(Forward {
-                r#type: grain_type,
-                key,
-                handler: next,
-            }) = forward
-            else {
+            let Some(next) = forward else {
                 return pending(PendingResponse::of_turn(self, response, added));
             };
-            (grain, handler) = (GrainName { grain_type, key }, next);
+            target = next;
             added.push(response.into_parts().0.headers);
         }
         let why = format!("the request was forwarded more than {FORWARD_LIMIT} times");
         Err(failed("chain_too_deep", &why))
     }
 
-    fn find_handler(&self, grain: &GrainName, handler: &str) -> Result<(GrainKind, Option<UserRule>), CallError> {
-        let kind = self.place().catalog.kind(grain);
-        let Some(kind) = kind.filter(|kind| kind.handlers.contains(&handler)) else {
-            let why = format!("the test host has no HTTP handler `{handler}` of `{grain}`");
-            return Err(failed("unknown_method", &why));
-        };
-        let description = self.place().catalog.description(grain)?;
-        let method = description.methods.iter().find(|method| method.name == handler);
-        Ok((kind, method.and_then(|method| method.users)))
+    fn find_handler(&self, Target { r#type, key, handler }: &Target) -> Result<Handler, CallError> {
+        let current = GrainType::new(r#type)
+            .ok()
+            .and_then(|kind| self.local().current(&kind).ok());
+        let found = current.and_then(|current| {
+            let (_, method) = current.contract.method(handler).filter(|(_, method)| method.http)?;
+            Some(Handler {
+                is_task: method.task,
+                is_stateless: current.contract.description.stateless,
+                admits_visitors: method.users.as_ref().map(|rule| rule.visitors),
+            })
+        });
+        let why = || format!("the test host has no HTTP handler `{handler}` of `{}/{key}`", r#type);
+        found.ok_or_else(|| failed("unknown_method", &why()))
     }
 }
 
-pub(super) fn failed(code: &str, message: &str) -> CallError {
+fn failed(code: &str, message: &str) -> CallError {
     let (code, message) = (code.to_owned(), message.to_owned());
     CallError::Failed { code, message }
 }
 
 fn target<G: Grain>(key: &str, handler: &str) -> Target {
-    (GrainName::new::<G>(key), handler.to_owned())
+    Target {
+        r#type: G::NAME.to_owned(),
+        key: key.to_owned(),
+        handler: handler.to_owned(),
+    }
 }
 
 /// A front door sees that a request is a handshake, but cannot accept it.
-fn with_offer(mut request: Request, offer: Option<&str>, kind: GrainKind) -> Request {
+fn with_offer(mut request: Request, offer: Option<&str>, handler: &Handler) -> Request {
     let Some(offer) = offer else { return request };
     let headers = request.headers_mut();
     headers.insert("upgrade", HeaderValue::from_static("websocket"));
-    if !kind.stateless {
-        headers.insert(SOCKET_HEADER, offer.parse().expect("an offer is a number"));
+    if !handler.is_stateless {
+        headers.insert(SOCKET_HEADER, offer.parse().expect("an offer is ASCII"));
     }
     request
 }

@@ -1,36 +1,45 @@
 //! The host that stands in for a real one.
 
-use std::any::Any;
+use std::any::{Any, TypeId};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
+use std::sync::{Arc, MutexGuard};
 use std::thread;
-use std::time::Duration;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainKey, GrainName, ModuleHash};
+use granary_core::identity::Identity;
+use granary_local::{Local, Options};
 
 use crate::instance::Instance;
 use crate::{Context, Fault, Grain, records};
 
-use super::caller::Caller;
+use super::client::{Client, name_of, type_of};
+use super::config::AllTypes;
 use super::fail::Fail;
-use super::kind::GrainKind;
+use super::guest::{NativeInstance, NativeProgram};
+use super::kind::{AnyInstance, GrainKind, contract_of};
 use super::link::Link;
-use super::name::GrainName;
-use super::tasks::Memories;
-use super::turn::{Place, panic_text};
+use super::notebook::{Notebook, Notes};
+use super::users;
+use super::wording::reword;
 
 /// An in-process host for unit tests. See the [module documentation](super) for an example.
 ///
 /// Register every grain type that the test reaches with [`Host::with`]. If the test panics, the host prints its most
-/// recent calls.
+/// recent turns and faults.
 ///
 /// # Panics
 /// When it is dropped, if a task, or a message, schedule or callback of an edition 2 type, failed and the test did not
 /// [look at that](Host::take_failures).
 #[derive(Debug)]
 pub struct Host {
-    caller: Rc<Caller>,
+    client: Client,
     outside: Context,
-    pub(super) memories: Memories,
+    /// The Rust type of each grain type's current revision.
+    types: RefCell<BTreeMap<&'static str, TypeId>>,
+    pub(super) has_faults: bool,
 }
 
 impl Default for Host {
@@ -42,7 +51,7 @@ impl Default for Host {
 impl Host {
     /// Creates a host that makes all calls sequentially. It has no grain types yet.
     pub fn new() -> Self {
-        Self::of(Caller::test(None))
+        Self::of(None, false)
     }
 
     /// Creates a host that interleaves concurrent calls in an order determined by the seed. Most tests use it through
@@ -52,40 +61,96 @@ impl Host {
     /// order of a `HashMap`. States are serialized and reloaded between calls, as in an upgrade, so a `#[serde(skip)]`
     /// field is reset.
     pub fn seeded(seed: u64) -> Self {
-        Self::of(Caller::test(Some(seed)))
+        Self::of(Some(seed), false)
     }
 
-    fn of(caller: Caller) -> Self {
+    pub(super) fn of(seed: Option<u64>, has_faults: bool) -> Self {
         records::start();
-        let caller = Rc::new(caller);
-        let outside = Context::new("outside".to_owned(), "test".to_owned(), Link::to(&caller));
+        let notebook = Notebook::new(seed.is_some());
+        let wall_ms = notebook.lock().now_ms();
+        let local = Local::new(Options {
+            seed,
+            has_faults,
+            wall_ms,
+            configs: Arc::new(AllTypes(Arc::clone(&notebook))),
+            observer: notebook.clone(),
+        });
+        let client = Client {
+            local,
+            notebook,
+            identity: Identity::default(),
+            key: None,
+        };
         Self {
-            caller,
-            outside,
-            memories: Memories::default(),
+            outside: Context::new("outside".to_owned(), "test".to_owned(), Link::of_test(client.clone())),
+            client,
+            types: RefCell::default(),
+            has_faults,
         }
     }
 
-    pub(super) fn place(&self) -> &Place {
-        &self.caller.place
+    pub(super) fn local(&self) -> &Local {
+        &self.client.local
+    }
+
+    /// The guard must not be held while the engine runs.
+    pub(super) fn notes(&self) -> MutexGuard<'_, Notes> {
+        self.client.notebook.lock()
+    }
+
+    /// The context of another caller, whose calls have the idempotency key `once`.
+    pub(super) fn context_of(&self, key: &str, identity: Identity, once: Option<&str>) -> Context {
+        let client = Client {
+            identity,
+            key: once.map(str::to_owned),
+            ..self.client.clone()
+        };
+        Context::new(
+            key.to_owned(),
+            self.outside.request_id().to_owned(),
+            Link::of_test(client),
+        )
     }
 
     /// Registers a grain type.
     ///
     /// # Panics
-    /// If a real host would refuse the type's [`#[row]`](macro@crate::row), such as for a field that cannot be indexed.
+    /// If a real host would refuse the type, such as for a field of its [`#[row]`](macro@crate::row) that cannot be
+    /// indexed.
     #[must_use]
     pub fn with<G: Grain>(self) -> Self {
-        self.declare_row::<G>();
-        let mut known = self.caller.place.catalog.known();
-        known.types.insert(G::NAME.to_owned(), GrainKind::of::<G>());
-        drop(known);
+        if self.types.borrow().get(G::NAME) != Some(&TypeId::of::<G>()) {
+            self.deploy::<G>();
+        }
         self
     }
 
-    fn declare_row<G: Grain>(&self) {
-        let declared = self.place().catalog.known().rows.declare(G::NAME, GrainKind::of::<G>());
-        declared.unwrap_or_else(|why| panic!("the `#[row]` of `{}` is invalid: {why}", G::NAME));
+    fn deploy<G: Grain>(&self) {
+        let refuse = |why| {
+            panic!(
+                "a host would refuse `{}`: {}",
+                G::NAME,
+                reword(Code::BadModule.as_str(), why)
+            )
+        };
+        let (kind, mut contract) = (type_of::<G>(), contract_of::<G>().unwrap_or_else(refuse));
+        let previous = self.local().current(&kind).ok();
+        // On the test host, no task waits for `task_drain`, and no deploy closes a socket.
+        contract.tasks.iter_mut().for_each(|tasks| tasks.drain_ms = 0);
+        let had_state = previous
+            .as_ref()
+            .is_some_and(|it| it.contract.description.socket_state.is_some());
+        let state = &mut contract.description.socket_state;
+        *state = (had_state || state.is_some()).then_some(true.into());
+        // Each deploy is new code, also that of the same Rust type.
+        let mut module = ModuleHash([0; 32]);
+        module.0[..4].copy_from_slice(&previous.map_or(0, |it| it.revision.0).to_le_bytes());
+        let program = NativeProgram {
+            kind: GrainKind::of::<G>(),
+            notebook: Arc::clone(&self.client.notebook),
+        };
+        self.local().deploy(&kind, module, contract, Rc::new(program));
+        self.types.borrow_mut().insert(G::NAME, TypeId::of::<G>());
     }
 
     /// Returns a typed client, like [`Context::grain`]. It acts as a client with service rights, so it cannot call
@@ -100,8 +165,7 @@ impl Host {
     /// Calls through it can reach `#[internal]` methods. It belongs to no turn, so it can send messages but has no
     /// other effects.
     pub fn context(&self, key: impl Into<String>) -> Context {
-        let request_id = self.outside.request_id().to_owned();
-        Context::new(key.into(), request_id, Link::to(&Rc::new(self.caller.direct())))
+        self.context_of(&key.into(), users::stand_in(), None)
     }
 
     /// Returns the context of an external client, for using [`Context::all`], [`Context::run`], [`Context::send`] or
@@ -113,31 +177,18 @@ impl Host {
     /// Creates a context whose calls carry this idempotency key. A retried call takes effect only once, and so do the
     /// calls that it makes. See [`Host::fail_next`] for an example.
     pub fn idempotent(&self, key: &str) -> Context {
-        let caller = Rc::new(self.caller.with_key(key));
-        let request_id = self.outside.request_id().to_owned();
-        Context::new("outside".to_owned(), request_id, Link::to(&caller))
+        self.context_of("outside", Identity::default(), Some(key))
     }
 
     /// Passes a grain's state to `look` and returns the result. Returns `None` if the grain has no state, or is on a
     /// revision other than `G`.
     pub fn state<G: Grain, R>(&self, key: &str, look: impl FnOnce(&G) -> R) -> Option<R> {
-        let name = GrainName::new::<G>(key);
-        let place = &self.caller.place;
-        // Taken out meanwhile, so that `look` may call grains.
-        let resident = place.resident.as_ref();
-        let instance = match resident.and_then(|resident| resident.borrow_mut().remove(&name)) {
-            Some(instance) => instance,
-            None => {
-                let kept = place.catalog.known().grains.get(&name).cloned()?;
-                let instance = kept.kind.instance(&self.context(key), &kept.state);
-                instance.unwrap_or_else(|fault| panic!("{}", fault.message))
-            }
-        };
-        let seen = look_into(&*instance, look);
-        if let Some(resident) = resident {
-            resident.borrow_mut().entry(name).or_insert(instance);
-        }
-        seen
+        let seen = self.local().with_instance(&name_of::<G>(key)?, |instance| {
+            let native = (instance as &dyn Any).downcast_ref::<NativeInstance>()?;
+            let seen = native.look(&self.context(key), |instance| look_into(instance, look));
+            seen.unwrap_or_else(|fault| panic!("{}", fault.message))
+        });
+        seen.expect("a native instance always starts").flatten()
     }
 
     /// Makes the next call to this grain fail. `how` is a [`Fail`], or an error code such as `"mailbox_full"` with
@@ -162,24 +213,9 @@ impl Host {
     /// assert_eq!(client.grain::<Counter>("alice").add(5), Ok(5));
     /// ```
     pub fn fail_next<G: Grain>(&self, key: &str, how: impl Into<Fail>) {
-        let mut known = self.caller.place.catalog.known();
-        known.failures.insert(GrainName::new::<G>(key), how.into());
-    }
-
-    /// Advances the virtual clock of [`Context::now`], which starts at 2026-01-01T00:00:00Z. `std::time` is not mocked.
-    ///
-    /// Messages, schedules and request timeouts that become due run at their exact times, as in [`Host::settle`].
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # use granary_sdk::testing::Host;
-    /// let host = Host::new();
-    /// let start = host.outside().now();
-    /// host.advance(Duration::from_secs(60));
-    /// assert_eq!(host.outside().now(), start + Duration::from_secs(60));
-    /// ```
-    pub fn advance(&self, time: Duration) {
-        self.run_until(self.caller.now() + time);
+        if let Some(grain) = name_of::<G>(key) {
+            self.local().fail_next(&grain, how.into().for_engine());
+        }
     }
 
     /// Returns a number in `0..limit` that is determined by the seed. Use it for the test's own random choices, such as
@@ -189,7 +225,7 @@ impl Host {
     /// If `limit` is 0.
     pub fn choose(&self, limit: usize) -> usize {
         assert!(limit > 0, "`choose` requires a limit greater than 0");
-        self.caller.place.catalog.schedule.choose(limit)
+        self.local().choose(limit as u64) as usize
     }
 
     /// Makes `G` the current revision of its type and upgrades all grains, as `granary deploy --now` does.
@@ -198,75 +234,51 @@ impl Host {
     /// their old revision.
     ///
     /// A [task](crate::tasks#deploys) that waits at a restart point starts again on the new revision. Any other task
-    /// holds its grain back: the error then has the code `held_back`, and the grain is upgraded as soon as no task does.
+    /// holds its grain back: the error then has the code `held_back`, and the grain is upgraded as soon as no task
+    /// does.
     ///
     /// An upgrade also fails with `bad_row`, or with `duplicate` if the new row gains a unique value of another grain.
     ///
     /// # Panics
     /// As [`Host::with`].
     pub fn upgrade<G: Grain>(&self) -> BTreeMap<String, Fault> {
-        let catalog = &self.caller.place.catalog;
-        let kind = GrainKind::of::<G>();
-        self.declare_row::<G>();
-        let mut names: Vec<GrainName> = catalog.known().grains.keys().cloned().collect();
-        names.retain(|name| name.grain_type == G::NAME);
-        let failed = |name: GrainName| {
-            self.upgrade_with_tasks(&name, kind)
-                .err()
-                .map(|fault| (name.key, fault))
+        self.deploy::<G>();
+        let fault = |(key, failure): (GrainKey, CallFailure)| {
+            let (grain, mut notes) = (GrainName::new(type_of::<G>(), key.clone()), self.notes());
+            let own = notes
+                .turn(&grain)
+                .fault
+                .take()
+                .filter(|_| failure.code == Code::UpgradeFailed);
+            notes
+                .held_back
+                .extend((failure.code == Code::HeldBack).then_some(grain));
+            let fault = own.unwrap_or_else(|| Fault {
+                code: Some(failure.code.as_str().to_owned()),
+                ..Fault::state(reword(failure.code.as_str(), failure.detail))
+            });
+            (key.as_str().to_owned(), fault)
         };
-        let stay = names.into_iter().filter_map(failed).collect();
-        catalog.known().types.insert(G::NAME.to_owned(), kind);
-        stay
-    }
-
-    pub(super) fn upgrade_state(&self, name: &GrainName, kind: GrainKind) -> Result<(), Fault> {
-        let place = &self.caller.place;
-        let mut kept = place.catalog.grain(name, kind);
-        let ctx = self.context(&name.key);
-        let upgraded = || {
-            let saved = kept.kind.instance(&ctx, &kept.state)?.save()?;
-            let mut instance = (kind.make)();
-            instance.load(&ctx, kept.kind.version, &saved)?;
-            instance.check()?;
-            Ok((instance.copy()?, instance))
-        };
-        // A panic in a migration keeps a grain where it is, too.
-        let upgraded = catch_unwind(AssertUnwindSafe(upgraded));
-        let (state, mut instance) = upgraded.unwrap_or_else(|panic| Err(Fault::state(panic_text(panic.as_ref()))))?;
-        let has_committed = place.catalog.known().rows.has_committed(name);
-        let row = place.row_of(name, kind, has_committed.then_some(&mut *instance), true);
-        let row = row.map_err(|failure| Fault {
-            code: Some(failure.code),
-            ..Fault::state(failure.message)
-        })?;
-        place.catalog.known().rows.commit(name, row);
-        (kept.kind, kept.state) = (kind, state);
-        if let Some(resident) = &place.resident {
-            resident.borrow_mut().remove(name);
-        }
-        place.catalog.known().grains.insert(name.clone(), kept);
-        Ok(())
+        self.local()
+            .upgrade_all(&type_of::<G>())
+            .into_iter()
+            .map(fault)
+            .collect()
     }
 }
 
 impl Drop for Host {
     fn drop(&mut self) {
-        let known = self.caller.place.catalog.known();
-        let unexpected = known.agenda.failures.unexpected();
+        let unexpected = self.notes().failures.unexpected();
         if thread::panicking() || unexpected.is_some() {
-            eprint!(
-                "\nRecent calls (calls with the same number ran sequentially):\n{}",
-                known.journal
-            );
+            eprint!("\nRecent turns and faults:\n{}", self.local().history());
         }
-        drop(known);
         if let Some(report) = unexpected.filter(|_| !thread::panicking()) {
             panic!("{report}");
         }
     }
 }
 
-fn look_into<G: Grain, R>(instance: &dyn Any, look: impl FnOnce(&G) -> R) -> Option<R> {
-    instance.downcast_ref::<Instance<G>>()?.state().map(look)
+fn look_into<G: Grain, R>(instance: &dyn AnyInstance, look: impl FnOnce(&G) -> R) -> Option<R> {
+    (instance as &dyn Any).downcast_ref::<Instance<G>>()?.state().map(look)
 }

@@ -1,63 +1,32 @@
 //! A revision of a grain type, without its Rust type.
 
 use std::any::{Any, TypeId};
-use std::fmt;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 
-use crate::describe::{Description, Kind};
+use granary_schema::description::Contract;
+
 use crate::instance::Instance;
-use crate::rows::description::RowDescription;
-use crate::tasks::executor::{Suspended, TaskOptions};
-use crate::{Context, Fault, Grain};
+use crate::tasks::executor::{self, Suspended};
+use crate::{Context, Fault, Grain, describe};
 
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct GrainKind {
     pub(super) make: fn() -> Box<dyn AnyInstance>,
-    pub(super) stateless: bool,
+    pub(super) forget_task: fn(&mut Suspended, &str),
     pub(super) edition: u32,
-    pub(super) retry_for: Option<&'static str>,
-    /// Whether the method of this name is a `#[read]` method.
-    pub(super) is_read: fn(&str) -> bool,
     /// The version of its states.
     pub(super) version: u32,
-    pub(super) former_names: &'static [(&'static str, &'static str)],
-    pub(super) tasks: Option<TaskOptions>,
-    pub(super) handlers: &'static [&'static str],
-    #[cfg(feature = "http")]
-    pub(super) socket_hooks: &'static [(&'static str, &'static str)],
-    #[cfg(feature = "http")]
-    pub(super) has_socket_state: bool,
-    pub(super) row: Option<fn() -> RowDescription>,
-    pub(super) type_id: TypeId,
-    pub(super) describe: fn() -> Description,
 }
 
 impl GrainKind {
     pub(super) fn of<G: Grain>() -> Self {
         Self {
             make: || Box::new(Instance::<G>::new()),
-            stateless: G::STATELESS,
+            forget_task: executor::forget::<G>,
             edition: G::EDITION,
-            retry_for: G::RETRY_FOR,
-            is_read: |name| {
-                let mut methods = G::describe().methods.into_iter();
-                methods.any(|method| method.name == name && method.kind == Kind::Read)
-            },
             version: G::VERSION,
-            former_names: G::FORMER_NAMES,
-            tasks: G::TASKS,
-            handlers: G::HANDLERS,
-            #[cfg(feature = "http")]
-            socket_hooks: G::SOCKET_HOOKS,
-            #[cfg(feature = "http")]
-            has_socket_state: G::SOCKET_STATE.is_some(),
-            row: G::ROW,
-            type_id: TypeId::of::<G>(),
-            describe: G::describe,
         }
-    }
-
-    pub(super) fn is_task(self, method: &str) -> bool {
-        self.tasks.is_some_and(|tasks| tasks.methods.contains(&method))
     }
 
     /// An instance with this state, which this very revision wrote.
@@ -68,10 +37,12 @@ impl GrainKind {
     }
 }
 
-impl fmt::Debug for GrainKind {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("GrainKind").finish_non_exhaustive()
-    }
+/// Reads a type's description as a host does. Deriving its schemas is slow, so that happens once in a process.
+pub(super) fn contract_of<G: Grain>() -> Result<Contract, String> {
+    static KNOWN: Mutex<BTreeMap<TypeId, Result<Contract, String>>> = Mutex::new(BTreeMap::new());
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let read = || Contract::read(&describe::json::<G>());
+    known.entry(TypeId::of::<G>()).or_insert_with(read).clone()
 }
 
 pub(super) trait AnyInstance: Any {

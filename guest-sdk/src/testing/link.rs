@@ -6,10 +6,14 @@ use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 use std::time::SystemTime;
 
+use crate::access::Caller;
 use crate::call::Failure;
+use crate::effects::EffectError;
 use crate::{AnyError, CallError, CalleeError, Context, RawCall};
 
-use super::caller::Caller;
+use super::client::Client;
+use super::imports::Imports;
+use super::{ids, users};
 
 /// Carries calls to a host outside the test process. The `granary-testkit` crate uses one that speaks HTTP.
 pub trait Transport: fmt::Debug {
@@ -67,13 +71,18 @@ impl Drop for Attached<'_> {
 
 #[derive(Debug, Clone)]
 enum Way {
-    Here(Rc<Caller>),
+    Turn(Rc<Imports>),
+    Test(Rc<Client>),
     Elsewhere(Rc<dyn Transport>),
 }
 
 impl Link {
-    pub(super) fn to(caller: &Rc<Caller>) -> Self {
-        Self(Some(Way::Here(Rc::clone(caller))).into())
+    pub(super) fn of_turn(imports: Imports) -> Self {
+        Self(Some(Way::Turn(Rc::new(imports))).into())
+    }
+
+    pub(super) fn of_test(client: Client) -> Self {
+        Self(Some(Way::Test(Rc::new(client))).into())
     }
 
     pub(crate) fn for_task() -> Self {
@@ -91,27 +100,33 @@ impl Link {
         way.expect("a task's context is used only by that task")
     }
 
-    /// `None` if the host is elsewhere.
-    pub(super) fn caller(&self) -> Option<Rc<Caller>> {
+    /// `None` unless this is a test's own context on a test host.
+    pub(super) fn client(&self) -> Option<Rc<Client>> {
         match self.way() {
-            Way::Here(caller) => Some(caller),
-            Way::Elsewhere(_) => None,
+            Way::Test(client) => Some(client),
+            Way::Turn(_) | Way::Elsewhere(_) => None,
         }
     }
 
-    pub(crate) fn invoke(&self, request_id: &str, call: RawCall) -> Result<Vec<u8>, Failure> {
+    pub(super) fn imports(&self) -> Result<Rc<Imports>, EffectError> {
         match self.way() {
-            Way::Here(caller) => match caller.call_host(&call) {
-                Some(reply) => reply,
-                None => caller.call(request_id, call),
-            },
+            Way::Turn(imports) => Ok(imports),
+            Way::Test(_) | Way::Elsewhere(_) => Err(no_turn()),
+        }
+    }
+
+    pub(crate) fn invoke(&self, _request_id: &str, call: RawCall) -> Result<Vec<u8>, Failure> {
+        match self.way() {
+            Way::Turn(imports) => imports.invoke(call),
+            Way::Test(client) => client.invoke(call),
             Way::Elsewhere(transport) => transport.call(&call).map_err(written),
         }
     }
 
-    pub(crate) fn invoke_all(&self, request_id: &str, calls: Vec<RawCall>) -> Vec<Result<Vec<u8>, Failure>> {
+    pub(crate) fn invoke_all(&self, _request_id: &str, calls: Vec<RawCall>) -> Vec<Result<Vec<u8>, Failure>> {
         match self.way() {
-            Way::Here(caller) => caller.call_all(request_id, calls),
+            Way::Turn(imports) => imports.invoke_all(calls),
+            Way::Test(client) => client.invoke_all(calls),
             Way::Elsewhere(transport) => {
                 let replies = transport.call_all(&calls).into_iter();
                 replies.map(|reply| reply.map_err(written)).collect()
@@ -119,19 +134,45 @@ impl Link {
         }
     }
 
+    pub(crate) fn send(&self, call: RawCall, delay_ms: u64) -> Result<(), EffectError> {
+        match self.way() {
+            Way::Turn(imports) => imports.send(call, delay_ms),
+            Way::Test(client) => client.send(call, delay_ms),
+            Way::Elsewhere(_) => Err(no_turn()),
+        }
+    }
+
+    pub(crate) fn called_by(&self) -> Caller {
+        match self.way() {
+            Way::Turn(imports) => users::caller_of(&imports.host.caller()),
+            Way::Test(client) => users::caller_of(&client.identity),
+            Way::Elsewhere(_) => Caller::Service { name: None },
+        }
+    }
+
     pub(crate) fn id(&self, number: u32) -> u128 {
         match self.way() {
-            Way::Here(caller) => caller.id(number),
-            Way::Elsewhere(_) => super::ids::derive(RandomState::new().hash_one(number)),
+            Way::Turn(imports) => match imports.host.call_id() {
+                Some(call) => ids::derive((call.0, imports.grain.to_string(), number)),
+                None => imports.notebook.lock().new_id(),
+            },
+            Way::Test(client) => client.notebook.lock().new_id(),
+            Way::Elsewhere(_) => ids::derive(RandomState::new().hash_one(number)),
         }
     }
 
     pub(crate) fn now(&self) -> SystemTime {
         match self.way() {
-            Way::Here(caller) => caller.now(),
+            Way::Turn(imports) => imports.notebook.lock().now(),
+            Way::Test(client) => client.notebook.lock().now(),
             Way::Elsewhere(_) => SystemTime::now(),
         }
     }
+}
+
+pub(super) fn no_turn() -> EffectError {
+    let why = "this context belongs to no turn: call the method through `host.grain(key)`";
+    EffectError::new("effect_not_allowed", why)
 }
 
 /// A failure as it came, for a client that reads it as its own type.

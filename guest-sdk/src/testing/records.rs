@@ -1,15 +1,11 @@
 //! The records that grains log in a test.
 
 use std::cell::RefCell;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use log::Level;
 
-/// A test's records. Threads that run grains for the test share them.
-type Records = Arc<Mutex<Vec<(Level, String)>>>;
-
 thread_local! {
-    static RECORDS: RefCell<Records> = RefCell::default();
+    static RECORDS: RefCell<Vec<(Level, String)>> = RefCell::default();
 }
 
 /// Returns and clears the log records that this test's grains have written. Records are kept per thread, so parallel
@@ -22,20 +18,9 @@ thread_local! {
 /// assert_eq!(granary_sdk::testing::take_logs(), [(log::Level::Warn, "low stock".to_owned())]);
 /// ```
 pub fn take_logs() -> Vec<(Level, String)> {
-    std::mem::take(&mut of_this_thread().lock().unwrap_or_else(PoisonError::into_inner))
+    RECORDS.take()
 }
 
 pub(crate) fn write_log(level: Level, message: &str) {
-    let records = of_this_thread();
-    let mut records = records.lock().unwrap_or_else(PoisonError::into_inner);
-    records.push((level, message.to_owned()));
-}
-
-pub(super) fn of_this_thread() -> Records {
-    RECORDS.with_borrow(Arc::clone)
-}
-
-/// Has this thread write where the test's does.
-pub(super) fn share(records: Records) {
-    RECORDS.set(records);
+    RECORDS.with_borrow_mut(|records| records.push((level, message.to_owned())));
 }

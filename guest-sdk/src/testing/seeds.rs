@@ -1,4 +1,4 @@
-//! One test, many orders of its calls.
+//! One test, run with many orders of its calls, or with many faults too.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::thread;
@@ -31,6 +31,41 @@ use super::{Host, take_logs};
 /// # Panics
 /// If the test panics, or if `GRANARY_SEED` is not an unsigned integer.
 pub fn seeds(seeds: impl IntoIterator<Item = u64>, test: impl Fn(Host)) {
+    run_each(seeds, |seed| test(Host::seeded(seed)));
+}
+
+/// Like [`seeds`], but each seed also chooses faults that a real cluster has: hosts crash during and between turns,
+/// replies get lost, messages arrive twice, and [`Host::respond`] gets a request twice.
+///
+/// The test's own calls get an idempotency key and are retried, as those of a client library are. So a correct grain
+/// gives the same results as without faults. One that is not, such as one whose retry passes other arguments to its
+/// callees, fails the test for some seed. That seed is printed, with the run's last turns and faults.
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// # #[derive(Default, Serialize, Deserialize)]
+/// # pub struct Counter { value: i64 }
+/// # #[grain]
+/// # impl Counter {
+/// #     pub fn add(&mut self, n: i64) -> i64 { self.value += n; self.value }
+/// # }
+/// granary_sdk::testing::simulate(0..20, |host| {
+///     let host = host.with::<Counter>();
+///     host.outside().send::<Counter>("alice").add(1).unwrap();
+///     host.settle();
+///     assert_eq!(host.grain::<Counter>("alice").add(2), Ok(3));
+/// });
+/// ```
+///
+/// No host crashes during a task's step, because a native future cannot be rolled back, or with a `volatile` grain.
+///
+/// # Panics
+/// As [`seeds`].
+pub fn simulate(seeds: impl IntoIterator<Item = u64>, test: impl Fn(Host)) {
+    run_each(seeds, |seed| test(Host::of(Some(seed), true)));
+}
+
+fn run_each(seeds: impl IntoIterator<Item = u64>, test: impl Fn(u64)) {
     let one = std::env::var("GRANARY_SEED").ok().map(|seed| {
         let number = seed.parse::<u64>();
         number.unwrap_or_else(|_| panic!("invalid GRANARY_SEED `{seed}`: expected an unsigned integer"))
@@ -38,7 +73,7 @@ pub fn seeds(seeds: impl IntoIterator<Item = u64>, test: impl Fn(Host)) {
     let run = |seed| {
         // The run before may have left records.
         take_logs();
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| test(Host::seeded(seed)))) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| test(seed))) {
             let name = thread::current().name().unwrap_or_default().to_owned();
             eprintln!("\nFailed with seed {seed}. To reproduce: GRANARY_SEED={seed} cargo test {name}");
             resume_unwind(panic);

@@ -1,35 +1,29 @@
 //! Tasks on the test host: what a test sees of them.
-//!
-//! `table` has the tasks and their waits, `admission` starts tasks and routes signals, `steps` runs the guest through
-//! the same `#task` protocol as a real host, and `upgrades` holds grains back. A task's calls travel as messages of
-//! `effects`.
 
-mod admission;
-#[cfg(feature = "http")]
-mod exchanges;
-mod requests;
-mod steps;
-mod table;
-mod upgrades;
+mod outcomes;
 
 use std::marker::PhantomData;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use granary_core::api::{CallFailure, Code};
+use granary_core::system::{Control, Effects, SystemWork, TaskFilter, TaskRequest, TaskView, Wait, WaitKind};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::{AnyError, Call, CallError, CalleeError, Context, Grain};
+use crate::call::Failure;
+use crate::{AnyError, Call, CallError, CalleeError, Context, Grain, RawCall};
 
-use super::Host;
-use super::name::GrainName;
+use super::client::{Client, name_of};
+use super::wording::failure;
+use super::{DeliveryOutcome, Host, requests};
 
-pub(super) use steps::Memories;
-pub(super) use table::{Table, WaitId};
+pub(super) use outcomes::{Outcomes, TaskName};
 
 /// A task on the test host, as returned by [`Host::start`], which has an example. Dropping it leaves the task running.
 #[derive(Debug)]
 pub struct TaskHandle<'h, T = serde_json::Value, E = AnyError> {
     host: &'h Host,
-    number: u64,
+    pub(super) name: TaskName,
     outcome: PhantomData<fn() -> (T, E)>,
 }
 
@@ -115,11 +109,9 @@ impl Host {
         ctx: &Context,
         call: Call<T, E>,
     ) -> Result<TaskHandle<'_, T, E>, CallError<E>> {
-        let caller = ctx.link.caller().expect("the context belongs to this test host");
+        let client = ctx.link.client().expect("the context belongs to this test host");
         let call = call.into_raw(ctx).map_err(CallError::bad_arguments)?;
-        let number = Call::<u64, E>::read(caller.start_task(ctx.request_id(), call))?;
-        self.step(number);
-        Ok(self.handle(number))
+        Ok(self.handle(self.start_task(&client, call).map_err(Failure::read)?))
     }
 
     /// [Settles](Self::settle), and returns a grain's unfinished tasks, oldest first. Use it to reach the tasks that
@@ -133,8 +125,24 @@ impl Host {
     /// ```
     pub fn tasks<G: Grain>(&self, key: &str) -> Vec<TaskHandle<'_>> {
         self.settle();
-        let (grain, known) = (GrainName::new::<G>(key), self.place().catalog.known());
-        known.tasks.of(&grain).map(|(number, _)| self.handle(number)).collect()
+        let Some(grain) = name_of::<G>(key) else {
+            return Vec::new();
+        };
+        let effects = self.local().effects(&grain);
+        let tasks = effects
+            .iter()
+            .filter_map(|effects| effects.tasks())
+            .flat_map(|tasks| tasks.unfinished());
+        let mut names = Vec::from_iter(tasks.map(|(id, ..)| (grain.clone(), id)));
+        names.extend(
+            self.notes()
+                .tasks
+                .unstarted
+                .iter()
+                .filter(|(own, _)| *own == grain)
+                .cloned(),
+        );
+        names.into_iter().map(|name| self.handle(name)).collect()
     }
 
     /// Makes tasks see what they would see if their host crashed at every await:
@@ -151,15 +159,57 @@ impl Host {
     /// ```
     #[must_use]
     pub fn crash_at_every_await(self) -> Self {
-        self.place().catalog.known().tasks.crashes = true;
+        self.notes().crashes_at_awaits = true;
         self
     }
 
-    fn handle<T, E>(&self, number: u64) -> TaskHandle<'_, T, E> {
+    fn handle<T, E>(&self, name: TaskName) -> TaskHandle<'_, T, E> {
         TaskHandle {
             host: self,
-            number,
+            name,
             outcome: PhantomData,
+        }
+    }
+
+    fn start_task(&self, client: &Client, call: RawCall) -> Result<TaskName, Failure> {
+        #[derive(Deserialize)]
+        struct Started {
+            task: String,
+        }
+
+        let call = client.address(call, Code::BadArguments).map_err(failure)?;
+        let (grain, method) = (call.grain.clone(), call.method.clone());
+        let no_task = || {
+            failure(CallFailure::before(
+                Code::UnknownMethod,
+                format!("{grain} has no `#[task]` method `{method}`"),
+            ))
+        };
+        if client.describe(&call, |method| method.task) == Some(false) {
+            return Err(no_task());
+        }
+        let name = client
+            .describe(&call, |method| method.name.clone())
+            .unwrap_or_else(|| method.clone());
+        self.notes().turn(&grain).failure = None;
+        let refusal = match self.local().call(call) {
+            Ok(reply) => {
+                let id = serde_json::from_slice(&reply)
+                    .ok()
+                    .and_then(|it: Started| it.task.parse().ok());
+                return Ok((grain.clone(), id.ok_or_else(no_task)?));
+            }
+            Err(refusal) => refusal,
+        };
+        let mut notes = self.notes();
+        let turn = notes.turn(&grain);
+        match turn
+            .failure
+            .take()
+            .filter(|it| it.code == refusal.code && *turn.method == *name && !turn.is_injected)
+        {
+            Some(cause) => Ok(notes.add_unstarted(&grain, cause)),
+            None => Err(failure(refusal.for_guest(true))),
         }
     }
 }
@@ -167,7 +217,7 @@ impl Host {
 impl<T, E> TaskHandle<'_, T, E> {
     /// Returns the ID that the task sees as [`Task::id`](crate::tasks::Task::id).
     pub fn id(&self) -> String {
-        table::id(self.number)
+        self.name.1.to_string()
     }
 
     /// [Settles](Host::settle), and returns what the task waits for, in the order in which it began to. A task that
@@ -182,21 +232,83 @@ impl<T, E> TaskHandle<'_, T, E> {
     /// ```
     pub fn waits(&self) -> Vec<Waiting> {
         self.host.settle();
-        let known = self.host.place().catalog.known();
-        let waits = known.tasks.running.get(&self.number).map(|task| task.waits.values());
-        waits.into_iter().flatten().map(|wait| wait.what.clone()).collect()
+        let Some(effects) = self.host.local().effects(&self.name.0) else {
+            return Vec::new();
+        };
+        let waits = effects
+            .tasks()
+            .into_iter()
+            .flat_map(|tasks| tasks.waits_of(self.name.1));
+        let pending = waits.filter(|(_, wait)| wait.end.is_none() && !wait.is_withdrawn);
+        let mut waits = Vec::from_iter(pending.filter_map(|(_, wait)| self.describe(wait, &effects)));
+        // After an upgrade, the sleep of a restart point is the time at which the task starts again.
+        let progress = effects.tasks().and_then(|tasks| tasks.progress.get(&self.name.1));
+        let restarted = progress.filter(|it| !it.is_live && it.steps > 0 && it.end.is_none());
+        waits.extend(restarted.and_then(|it| it.due_ms).map(Waiting::sleep));
+        waits
     }
 
     /// [Cancels](crate::tasks#cancellation) the task and those that only it awaits, and [settles](Host::settle).
     pub fn cancel(&self) {
-        self.host.place().catalog.known().cancel_task(self.number);
+        let cancelled = CallFailure::before(Code::Cancelled, "the task was cancelled while it was queued");
+        if !self.host.notes().tasks.end_unstarted(&self.name, failure(cancelled)) {
+            let work = SystemWork::Tasks(self.request(Control::Cancel));
+            self.host
+                .local()
+                .system::<Vec<TaskView>>(&self.name.0, work)
+                .expect("an idle grain takes a control");
+        }
         self.host.settle();
     }
 
     /// Ends the task with the error `killed`, drops its future, and [settles](Host::settle).
     pub fn kill(&self) {
-        self.host.kill(self.number);
+        let killed = CallFailure::before(Code::Killed, "the task was killed");
+        if !self.host.notes().tasks.end_unstarted(&self.name, failure(killed)) {
+            let dropped = self.host.local().kill(&self.name.0, self.request(Control::Kill));
+            if let Err(mut cause) = dropped.expect("an idle grain takes a control") {
+                if cause.code == Code::Trap {
+                    cause
+                        .detail
+                        .insert_str(0, "a destructor of the killed task has panicked: ");
+                }
+                self.host
+                    .notes()
+                    .report_task(&self.name, DeliveryOutcome::TaskFailed, failure(cause));
+            }
+        }
         self.host.settle();
+    }
+
+    fn request(&self, control: Control) -> TaskRequest {
+        TaskRequest {
+            filter: TaskFilter {
+                id: Some(self.name.1),
+                ..TaskFilter::default()
+            },
+            control: Some(control),
+            is_brief: true,
+        }
+    }
+
+    fn describe(&self, wait: &Wait, effects: &Effects) -> Option<Waiting> {
+        Some(match wait.kind {
+            WaitKind::Sleep => Waiting::sleep(wait.number),
+            WaitKind::Signal => Waiting::Signal(wait.name.to_string()),
+            WaitKind::Condition => Waiting::Condition,
+            WaitKind::Call | WaitKind::Task => Waiting::Call(format!("{}/{}", wait.callee.as_ref()?, wait.name)),
+            WaitKind::Fetch | WaitKind::Body => {
+                Waiting::Fetch(requests::decode(&effects.fetches.get(&wait.number)?.head, &[]).url)
+            }
+            WaitKind::Url => Waiting::Url(self.host.notes().tasks.urls.get(&wait.name)?.clone()),
+            WaitKind::Respond => Waiting::Respond,
+        })
+    }
+}
+
+impl Waiting {
+    fn sleep(until_ms: u64) -> Self {
+        Self::Sleep(UNIX_EPOCH + Duration::from_millis(until_ms))
     }
 }
 
@@ -204,10 +316,8 @@ impl<T: DeserializeOwned, E: CalleeError> TaskHandle<'_, T, E> {
     /// [Settles](Host::settle), and returns the task's outcome, or `None` if it has not ended.
     pub fn result(&self) -> Option<Result<T, CallError<E>>> {
         self.host.settle();
-        let mut known = self.host.place().catalog.known();
-        let outcome = known.tasks.outcomes.get(&self.number)?.clone();
-        known.agenda.failures.see_task(self.number);
-        drop(known);
+        let outcome = self.host.notes().tasks.outcome(&self.name)?;
+        self.host.notes().failures.see_task(&self.name);
         Some(Call::read(outcome))
     }
 }

@@ -1,15 +1,13 @@
 //! The tokens that the test host issues. They are keys of a table, and no JSON Web Tokens.
 
+use granary_core::api::{CallFailure, Code};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use crate::RawCall;
 use crate::access::User;
-use crate::effects::EffectError;
 
-use super::caller::Caller;
-use super::catalog::Known;
-use super::functions::argument;
+use super::notebook::Notes;
 use super::{Host, ids};
 
 // The rules of a real host.
@@ -44,51 +42,48 @@ impl Host {
     /// Returns the user of a token that a grain has [issued](crate::access::Token), which has an example. `None` if it
     /// is no such token, if it has expired or was revoked, or if its type may no longer issue tokens.
     pub fn user_of(&self, token: &str) -> Option<User> {
-        let known = self.place().catalog.known();
-        let Issued { user, expires_ms } = known.tokens.get(token)?;
-        let is_valid = *expires_ms > known.now_ms() && user.claim("azp").is_none_or(|issuer| known.may_issue(issuer));
+        let notes = self.notes();
+        let Issued { user, expires_ms } = notes.settings.tokens.get(token)?;
+        let is_valid = *expires_ms > notes.now_ms() && user.claim("azp").is_none_or(|issuer| notes.may_issue(issuer));
         is_valid.then(|| user.clone())
     }
 }
 
-impl Caller {
-    pub(super) fn issue_token(&self, call: &RawCall) -> Result<Value, EffectError> {
-        let (issuer, order): (_, Order) = (&self.own_grain()?.grain_type, argument(call)?);
-        let mut known = self.place.catalog.known();
-        if !known.may_issue(issuer) {
+impl Notes {
+    pub(super) fn issue_token(&mut self, issuer: &str, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
+        let order: Order = argument(args)?;
+        if !self.may_issue(issuer) {
             let why = format!("`{issuer}` may not issue users' tokens: set its configuration `{PERMISSION}` to `true`");
-            return Err(EffectError::new("forbidden", why));
+            return Err(CallFailure::before(Code::Forbidden, why));
         }
         let lifetime_ms = order.lifetime_ms;
-        let user = order.into_user(issuer, known.now_ms(), known.tokens.len());
-        let user = user.map_err(|why| EffectError::new("bad_arguments", format!("cannot issue the token: {why}")))?;
-        Ok(known.add_token(user, lifetime_ms).into())
+        let user = order.into_user(issuer, self.now_ms(), self.settings.tokens.len());
+        let user =
+            user.map_err(|why| CallFailure::before(Code::BadArguments, format!("cannot issue the token: {why}")))?;
+        Ok(Value::from(self.add_token(user, lifetime_ms)).to_string().into_bytes())
     }
 
-    pub(super) fn revoke_tokens(&self, call: &RawCall) -> Result<Value, EffectError> {
-        let (kind, order): (_, Revocation) = (&self.own_grain()?.grain_type, argument(call)?);
-        let mut known = self.place.catalog.known();
-        if !known.may_issue(kind) && !known.is_set(kind, REVOKE_PERMISSION) {
+    pub(super) fn revoke_tokens(&mut self, kind: &str, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
+        let order: Revocation = argument(args)?;
+        if !self.may_issue(kind) && !self.is_set(kind, REVOKE_PERMISSION) {
             let why =
                 format!("`{kind}` may not revoke users' tokens: set its configuration `{REVOKE_PERMISSION}` to `true`");
-            return Err(EffectError::new("forbidden", why));
+            return Err(CallFailure::before(Code::Forbidden, why));
         }
-        known.revoke(&order.subject, order.session.as_deref());
-        Ok(Value::Null)
+        self.revoke(&order.subject, order.session.as_deref());
+        Ok(b"null".to_vec())
     }
-}
 
-impl Known {
     pub(super) fn add_token(&mut self, user: User, lifetime_ms: u64) -> String {
-        let token = format!("test.{:032x}", ids::derive(("token", self.tokens.len())));
+        let token = format!("test.{:032x}", ids::derive(("token", self.settings.tokens.len())));
         let expires_ms = self.now_ms() + lifetime_ms;
-        self.tokens.insert(token.clone(), Issued { user, expires_ms });
+        self.settings.tokens.insert(token.clone(), Issued { user, expires_ms });
         token
     }
 
     /// The entries stay, because their number makes each token unique.
     pub(super) fn revoke(&mut self, subject: &str, session: Option<&str>) {
-        for Issued { user, expires_ms } in self.tokens.values_mut() {
+        for Issued { user, expires_ms } in self.settings.tokens.values_mut() {
             if user.subject == subject && session.is_none_or(|id| user.claim("sid") == Some(id)) {
                 *expires_ms = 0;
             }
@@ -100,7 +95,10 @@ impl Known {
     }
 
     fn is_set(&self, grain_type: &str, permission: &str) -> bool {
-        let value = self.agenda.config.get(&(grain_type.to_owned(), permission.to_owned()));
+        let value = self
+            .settings
+            .values
+            .get(&(grain_type.to_owned(), permission.to_owned()));
         value.is_some_and(|value| value == "true")
     }
 }
@@ -129,4 +127,8 @@ impl Order {
             false => Ok(user),
         }
     }
+}
+
+fn argument<T: DeserializeOwned>(args: &[u8]) -> Result<T, CallFailure> {
+    serde_json::from_slice(args).map_err(|error| CallFailure::before(Code::BadArguments, error.to_string()))
 }

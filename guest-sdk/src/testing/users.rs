@@ -1,115 +1,67 @@
-//! End users on the test host, under the same rules as on a real one.
+//! Callers on the test host, between the SDK's form and the engine's.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
-use serde_json::Value;
+use granary_core::id::{GrainKey, GrainName, GrainType};
+use granary_core::identity::{self, Identity};
 
-use crate::access::{self, Action, User};
-use crate::call::Failure;
-use crate::{Context, Grain, RawCall};
+use crate::access::{Caller, User};
+use crate::{Context, Grain};
 
 use super::Host;
-use super::effects::Source;
-use super::link::Link;
-use super::name::GrainName;
-use super::turn::{Place, Request, failure};
-use super::undo::Tracking;
+use super::client::name_of;
+
+/// The type of the grain that [`Host::context`] poses as, to reach internal methods.
+const STAND_IN: &str = "granary-test-context";
 
 impl Host {
     /// Creates a context whose calls come from this end user. They fail with `forbidden` unless
     /// [`#[users]`](macro@crate::users), which has an example, admits the user. For a visitor, pass [`User::visitor`].
     pub fn user(&self, user: User) -> Context {
-        self.client(access::Caller::User(user))
+        self.context_of("outside", Identity::User(engine_user(&user)), None)
     }
 
     /// Returns whether this end user may subscribe to a grain's topic.
     pub fn may_subscribe<G: Grain>(&self, user: &User, key: &str, topic: &str) -> bool {
-        let action = Action::Subscribe(topic.to_owned());
-        let id = self.outside().request_id();
-        self.place()
-            .authorize(id, user, &GrainName::new::<G>(key), &action)
-            .is_ok()
-    }
-
-    pub(super) fn client(&self, called_by: access::Caller) -> Context {
-        let caller = Rc::new(super::caller::Caller::client(self.place().clone(), called_by));
-        let request_id = self.outside().request_id().to_owned();
-        Context::new("outside".to_owned(), request_id, Link::to(&caller))
-    }
-}
-
-impl Link {
-    pub(crate) fn called_by(&self) -> access::Caller {
-        let service = access::Caller::Service { name: None };
-        self.caller().map_or(service, |caller| caller.called_by.clone())
-    }
-}
-
-impl Place {
-    pub(super) fn authorize(&self, id: &str, user: &User, grain: &GrainName, action: &Action) -> Result<(), Failure> {
-        let forbidden = || {
-            let what = match action {
-                Action::Call(method) => format!("call `{method}`"),
-                Action::Subscribe(topic) => format!("subscribe to `{topic}`"),
-            };
-            failure("forbidden", &format!("this user may not {what} of `{grain}`"))
+        let may = |grain| {
+            self.local()
+                .authorize_subscription(engine_user(user), &grain, topic)
+                .is_ok()
         };
-        let description = self.catalog.description(grain).map_err(|_| forbidden())?;
-        let method = |name: &str| description.methods.iter().find(|method| method.name == name);
-        let topic = |name: &str| description.topics.iter().find(|topic| topic.name == name);
-        let handlers = self.catalog.kind(grain).map_or(&[][..], |kind| kind.handlers);
-        let rule = match action {
-            Action::Call(name)
-                if handlers.contains(&name.as_str()) && method(name).is_some_and(|it| it.users.is_none()) =>
-            {
-                return Ok(());
-            }
-            Action::Call(name) => method(name).and_then(|method| method.users),
-            Action::Subscribe(name) => topic(name).and_then(|topic| topic.users),
-        };
-        let rule = rule.filter(|rule| rule.visitors || !user.is_visitor());
-        let rule = rule.filter(|rule| rule.key.is_none_or(|claim| has_key(user, claim, &grain.key)));
-        let Some(hook) = rule.ok_or_else(forbidden)?.hook else {
-            return Ok(());
-        };
-        let takes_action = method(hook).is_some_and(|hook| !hook.params.is_empty());
-        let args = Vec::from_iter(takes_action.then_some(action));
-        let reply = self.answer(&Request {
-            id: id.to_owned(),
-            call: RawCall {
-                grain_type: grain.grain_type.clone(),
-                key: grain.key.clone(),
-                method: hook.to_owned(),
-                args: serde_json::to_vec(&args).expect("an action is a name and a string"),
-            },
-            once: None,
-            depth: 1,
-            // Not a client's call: the hook may be internal.
-            source: Source::Grain,
-            caller: access::Caller::User(user.clone()),
-            tracking: Tracking::default(),
-        })?;
-        (reply == b"true").then_some(()).ok_or_else(forbidden)
+        name_of::<G>(key).is_some_and(may)
     }
 }
 
-fn has_key(user: &User, claim: &str, key: &str) -> bool {
-    let is_key = |claim: &Value| match claim {
-        Value::String(text) => text == key,
-        Value::Number(number) => !number.is_f64() && number.to_string() == key,
-        _ => false,
-    };
-    if claim == "sub" {
-        return user.subject == key;
-    }
-    match access::find_claim(&user.claims, claim) {
-        Some(Value::Array(claims)) => claims.iter().any(is_key),
-        claim => claim.is_some_and(is_key),
-    }
+pub(super) fn stand_in() -> Identity {
+    let name = GrainType::new(STAND_IN).and_then(|kind| Ok(GrainName::new(kind, GrainKey::new("test")?)));
+    Identity::Grain(name.expect("the name is valid"))
 }
 
-impl From<GrainName> for access::Caller {
-    fn from(GrainName { grain_type, key }: GrainName) -> Self {
-        Self::Grain { grain_type, key }
+pub(super) fn engine_user(user: &User) -> Arc<identity::User> {
+    Arc::new(identity::User {
+        subject: user.subject.as_str().into(),
+        claims: serde_json::to_string(&user.claims).expect("claims are JSON").into(),
+        expires_ms: u64::MAX,
+        address: None,
+    })
+}
+
+pub(super) fn caller_of(identity: &Identity) -> Caller {
+    match identity {
+        Identity::User(user) if user.is_anonymous() => Caller::Anonymous,
+        Identity::User(user) => Caller::User(User {
+            subject: user.subject.to_string(),
+            claims: serde_json::from_str(&user.claims).expect("claims are a JSON object"),
+        }),
+        Identity::Service(name) => Caller::Service {
+            name: name.as_deref().map(str::to_owned),
+        },
+        Identity::Grain(grain) if grain.kind.as_str() == STAND_IN => Caller::Service { name: None },
+        Identity::Grain(grain) => Caller::Grain {
+            grain_type: grain.kind.as_str().to_owned(),
+            key: grain.key.as_str().to_owned(),
+        },
+        Identity::Schedule(name) => Caller::Schedule { name: name.to_string() },
+        Identity::Callback => Caller::Callback,
     }
 }

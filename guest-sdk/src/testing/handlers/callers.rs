@@ -1,12 +1,15 @@
 //! Who a handler sees as its caller: a user, a visitor, or nobody known.
 
+use std::sync::Arc;
+
+use granary_core::identity::{self, Identity};
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
 
-use crate::access::{self, Caller, User};
-use crate::describe::UserRule;
+use crate::access::{self, User};
 use crate::handlers::Request;
 use crate::testing::tokens::LIFETIME_LIMIT_MS;
+use crate::testing::users::engine_user;
 use crate::testing::{Host, ids};
 
 /// A cookie of its own, so that a visitor is the same one before a login and after a logout.
@@ -47,20 +50,20 @@ impl<'h> Callers<'h> {
     /// `None` if the handler with this rule needs another token. A new visitor's cookie goes to `added`.
     pub(super) fn for_rule(
         &mut self,
-        rule: Option<UserRule>,
+        admits_visitors: Option<bool>,
         request: &Request,
         added: &mut Vec<HeaderMap>,
-    ) -> Option<Caller> {
-        match (rule, &self.user) {
-            (_, Some(user)) => Some(Caller::User(user.clone())),
-            (None, None) => Some(Caller::Anonymous),
-            (Some(rule), None) if rule.visitors && !self.has_invalid_token => {
+    ) -> Option<Identity> {
+        match (admits_visitors, &self.user) {
+            (_, Some(user)) => Some(Identity::User(engine_user(user))),
+            (None, None) => Some(Identity::User(Arc::new(identity::User::anonymous("test")))),
+            (Some(true), None) if !self.has_invalid_token => {
                 let visitor = self.visitor.get_or_insert_with(|| {
                     let (visitor, headers) = new_visitor(self.host, request);
                     added.push(headers);
                     visitor
                 });
-                Some(Caller::User(visitor.clone()))
+                Some(Identity::User(engine_user(visitor)))
             }
             (Some(_), None) => None,
         }
@@ -68,9 +71,12 @@ impl<'h> Callers<'h> {
 }
 
 fn new_visitor(host: &Host, request: &Request) -> (User, HeaderMap) {
-    let mut known = host.place().catalog.known();
-    let visitor = User::visitor(&format!("{:032x}", ids::derive(("visitor", known.tokens.len()))));
-    let token = known.add_token(visitor.clone(), LIFETIME_LIMIT_MS);
+    let mut notes = host.notes();
+    let visitor = User::visitor(&format!(
+        "{:032x}",
+        ids::derive(("visitor", notes.settings.tokens.len()))
+    ));
+    let token = notes.add_token(visitor.clone(), LIFETIME_LIMIT_MS);
     let is_secure = request.uri().scheme_str() == Some("https");
     let (seconds, secure) = (LIFETIME_LIMIT_MS / 1000, if is_secure { "; Secure" } else { "" });
     let cookie = format!("{VISITOR_COOKIE}={token}; Path=/; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}");

@@ -77,6 +77,7 @@ impl<'h> PendingResponse<'h> {
     }
 
     pub(super) fn of_task(host: &'h Host, task: TaskHandle<'h, WireResponse>, added: Vec<HeaderMap>) -> Self {
+        host.notes().clients.responses.entry(task.name.clone()).or_default();
         let source = Source::Task(task);
         Self {
             host,
@@ -117,12 +118,11 @@ impl<'h> PendingResponse<'h> {
         }
     }
 
-    /// Leaves, as a client that closes its connection does. The task goes on, and the next part that it sends fails with
-    /// `disconnected`.
+    /// Leaves, as a client that closes its connection does. The task goes on, and the next part that it sends fails
+    /// with `disconnected`.
     pub fn disconnect(self) {
         if let Some(task) = self.task() {
-            let mut known = self.host.place().catalog.known();
-            known.served.responses.insert(task.id(), None);
+            self.host.notes().clients.responses.remove(&task.name);
         }
     }
 
@@ -149,13 +149,14 @@ impl<'h> PendingResponse<'h> {
     }
 
     fn has_head(&self) -> bool {
-        let responses = &self.host.place().catalog.known().served.responses;
-        self.task().is_some_and(|task| responses.contains_key(&task.id()))
+        let responses = &self.host.notes().clients.responses;
+        self.task()
+            .and_then(|task| responses.get(&task.name))
+            .is_some_and(Option::is_some)
     }
 
     fn streamed(&self) -> Option<Response> {
-        let known = self.host.place().catalog.known();
-        known.served.responses.get(&self.task()?.id())?.clone()
+        self.host.notes().clients.responses.get(&self.task()?.name)?.clone()
     }
 
     fn complete(&self, mut response: Response) -> Response {
@@ -165,11 +166,7 @@ impl<'h> PendingResponse<'h> {
         let mut cookies = response.headers().get_all(http::header::SET_COOKIE).iter();
         let signs_out = cookies.any(|cookie| cookie.as_bytes().starts_with(format!("{COOKIE}=;").as_bytes()));
         if let Some(user) = self.signed_in.as_ref().filter(|_| signs_out) {
-            self.host
-                .place()
-                .catalog
-                .known()
-                .revoke(&user.subject, user.claim("sid"));
+            self.host.notes().revoke(&user.subject, user.claim("sid"));
         }
         response
     }

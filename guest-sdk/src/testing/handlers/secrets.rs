@@ -5,11 +5,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use crate::call::Failure;
 use crate::effects::EffectError;
 use crate::handlers::Request;
 use crate::testing::Host;
-use crate::testing::caller::Caller;
-use crate::testing::functions::argument;
 use crate::{Bytes, Grain, RawCall, bytes};
 
 #[derive(Deserialize)]
@@ -34,7 +33,7 @@ impl Host {
     /// Sets a key for the [`secrets`](crate::secrets) and [`webhooks`](crate::webhooks) of grains of type `G`, as
     /// `granary secret set --crypto` does. Both modules have examples.
     pub fn set_secret<G: Grain>(&self, name: &str, key: impl AsRef<[u8]>) {
-        let secrets = &mut self.place().catalog.known().served.secrets;
+        let secrets = &mut self.notes().settings.secrets;
         secrets.insert((G::NAME.to_owned(), name.to_owned()), key.as_ref().to_vec());
     }
 
@@ -79,44 +78,45 @@ impl Host {
     }
 
     fn unix_seconds(&self) -> u64 {
-        self.place().catalog.known().now_ms() / 1000
+        self.notes().now_ms() / 1000
     }
 }
 
-impl Caller {
-    /// Has only what the SDK uses.
-    pub(in crate::testing) fn call_crypto(&self, call: &RawCall) -> Result<Value, EffectError> {
-        let why = "the test host can only sign and verify with HMAC, SHA-256 and a secret";
-        let unsupported = || EffectError::new("NotSupportedError", why);
-        let operation = argument::<Operation>(call).ok();
-        let operation = operation.filter(|it| it.name == "HMAC" && it.hash == "SHA-256");
-        let Operation {
-            key, data, signature, ..
-        } = operation.ok_or_else(unsupported)?;
-        let expected = Bytes(sign(&self.key(key)?, "", &data));
-        match call.method.as_str() {
-            "sign" => Ok(json!(expected)),
-            "verify" => Ok(json!(expected == signature)),
-            "digest" => Ok(json!(Bytes(Sha256::digest(&*data).to_vec()))),
-            _ => Err(unsupported()),
-        }
-    }
+/// Answers a call of `#crypto`, as far as the SDK uses it. `secret` finds a secret's value.
+pub(in crate::testing) fn call_crypto(
+    call: &RawCall,
+    secret: impl FnOnce(&str) -> Result<Vec<u8>, EffectError>,
+) -> Result<Vec<u8>, Failure> {
+    let result = compute(call, secret).map_err(Failure::from_refusal)?;
+    Ok(result.to_string().into_bytes())
+}
 
-    fn key(&self, Key { secret, scheme, data }: Key) -> Result<Vec<u8>, EffectError> {
-        let Some(secret) = secret else { return Ok(data.0) };
-        let name = (self.own_grain()?.grain_type.clone(), secret);
-        let Some(key) = self.place.catalog.known().served.secrets.get(&name).cloned() else {
-            let why = format!(
-                "the secret `{}` of `{}` is not set: call `host.set_secret`",
-                name.1, name.0
-            );
-            return Err(EffectError::new("OperationError", why));
-        };
-        Ok(match (scheme.as_deref(), key.strip_prefix(b"whsec_")) {
-            (Some("aws4"), _) => [b"AWS4", &key[..]].concat(),
-            (Some("whsec"), Some(encoded)) => bytes::decode(encoded).into_iter().next().unwrap_or(key),
-            _ => key,
-        })
+fn compute(call: &RawCall, secret: impl FnOnce(&str) -> Result<Vec<u8>, EffectError>) -> Result<Value, EffectError> {
+    let why = "the test host can only sign and verify with HMAC, SHA-256 and a secret";
+    let unsupported = || EffectError::new("NotSupportedError", why);
+    let operation = serde_json::from_slice::<Operation>(&call.args).ok();
+    let operation = operation.filter(|it| it.name == "HMAC" && it.hash == "SHA-256");
+    let Operation {
+        key, data, signature, ..
+    } = operation.ok_or_else(unsupported)?;
+    let key = match &key.secret {
+        Some(name) => in_scheme(key.scheme.as_deref(), secret(name)?),
+        None => key.data.0,
+    };
+    let expected = Bytes(sign(&key, "", &data));
+    match call.method.as_str() {
+        "sign" => Ok(json!(expected)),
+        "verify" => Ok(json!(expected == signature)),
+        "digest" => Ok(json!(Bytes(Sha256::digest(&*data).to_vec()))),
+        _ => Err(unsupported()),
+    }
+}
+
+fn in_scheme(scheme: Option<&str>, key: Vec<u8>) -> Vec<u8> {
+    match (scheme, key.strip_prefix(b"whsec_")) {
+        (Some("aws4"), _) => [b"AWS4", &key[..]].concat(),
+        (Some("whsec"), Some(encoded)) => bytes::decode(encoded).into_iter().next().unwrap_or(key),
+        _ => key,
     }
 }
 

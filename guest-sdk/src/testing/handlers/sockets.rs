@@ -1,27 +1,30 @@
-//! The test's end of a WebSocket, and the turns of the grain's hooks.
+//! The test's end of a WebSocket, which sends the grain its frames as a host's HTTP server does.
 
 use std::fmt;
 
+use granary_core::api::Code;
+use granary_core::id::{GrainName, HostId};
+use granary_core::system::{Claim, Frame, Offer, SOCKET_MESSAGE_LIMIT, SocketEvent, SocketId};
+use granary_grain::sockets::frames::check_close;
+use granary_schema::description::SocketHook;
 use http::HeaderMap;
 use http::header::SEC_WEBSOCKET_PROTOCOL;
-use serde::Serialize;
 
 use crate::access::User;
-use crate::call::Failure;
-use crate::error::PROPAGATED;
 use crate::handlers::{Request, Response};
 use crate::sockets::{self, ACCEPTED, Close, Message, SOCKET_HEADER};
-use crate::testing::effects::Source;
-use crate::testing::name::GrainName;
-use crate::testing::turn::{self, Reply};
-use crate::testing::undo::Tracking;
+use crate::testing::wording::{failure, reworded};
 use crate::testing::{DeliveryOutcome, FailedDelivery, Host};
-use crate::{CallError, Grain, RawCall};
+use crate::{CallError, FaultKind, Grain};
 
-use super::functions::{MESSAGE_BYTES, REASON_BYTES, check_close, size};
-use super::table::{Accepted, Client, close};
+use super::clients::Connection;
 use super::{PendingResponse, Target, failed, target};
 
+/// The holder of all connections.
+const CLAIM: Claim = Claim {
+    host: HostId([0; 16]),
+    nonce: 0,
+};
 /// A connection that has ended without a close frame.
 const ABNORMAL: u16 = 1006;
 
@@ -32,7 +35,8 @@ const ABNORMAL: u16 = 1006;
 #[derive(Debug)]
 pub struct SocketClient<'h> {
     host: &'h Host,
-    id: String,
+    id: SocketId,
+    id_text: String,
     headers: HeaderMap,
 }
 
@@ -50,7 +54,8 @@ impl Host {
     /// give it the header `sec-websocket-protocol`.
     ///
     /// # Errors
-    /// If the handler does not return the response of [`sockets::accept`]. A socket that it has accepted is then closed.
+    /// If the handler does not return the response of [`sockets::accept`]. A socket that it has accepted is then
+    /// closed.
     pub fn connect<G: Grain>(
         &self,
         key: &str,
@@ -74,16 +79,6 @@ impl Host {
         self.shake_hands(Some(user), target::<G>(key, handler), request.map(Into::into))
     }
 
-    /// Runs the hooks of the sockets that have closed, and returns whether there were any.
-    pub(in crate::testing) fn run_close_hooks(&self) -> bool {
-        let known = self.place().catalog.known();
-        let all = known.served.grains.values().flat_map(|owned| &owned.sockets);
-        let closed = Vec::from_iter(all.filter(|(_, it)| it.close.is_some()).map(|(id, _)| id.clone()));
-        drop(known);
-        closed.iter().for_each(|id| self.run_close_hook(id));
-        !closed.is_empty()
-    }
-
     fn shake_hands(
         &self,
         user: Option<User>,
@@ -91,111 +86,69 @@ impl Host {
         request: Request,
     ) -> Result<SocketClient<'_>, ConnectError> {
         let offered = Vec::from_iter(sockets::protocols(&request).into_iter().map(str::to_owned));
-        let mut known = self.place().catalog.known();
-        let id = format!("{:016x}", known.served.clients.len() + 1);
-        known.served.clients.insert(id.clone(), Client::default());
-        drop(known);
-        let response = self.exchange(user, target, request, Some(&id));
+        let id = SocketId(self.notes().clients.sockets.len() as u64 + 1);
+        self.notes().clients.socket(id);
+        let response = self.exchange(user, target, request, Some(&Offer { claim: CLAIM, id }.to_string()));
         let response = response.and_then(PendingResponse::wait).map_err(ConnectError::Failed);
         match response.and_then(|response| accepted_headers(response, &offered)) {
             Ok(headers) => Ok(SocketClient {
                 host: self,
                 id,
+                id_text: id.to_string(),
                 headers,
             }),
             Err(error) => {
-                self.end_socket(&id, &close(ABNORMAL, ""));
+                self.end_socket(id, ABNORMAL, "");
                 Err(error)
             }
         }
     }
 
-    fn end_socket(&self, id: &str, close: &Close) {
-        self.place().catalog.known().served.end_socket(id, close);
+    fn end_socket(&self, id: SocketId, code: u16, reason: &str) {
+        self.notes().clients.close(id, code, reason);
         self.settle();
     }
 
-    fn find_socket(&self, id: &str) -> Option<(GrainName, Accepted)> {
-        let known = self.place().catalog.known();
-        let mut grains = known.served.grains.iter();
-        grains.find_map(|(grain, owned)| Some((grain.clone(), owned.sockets.get(id)?.clone())))
-    }
-
-    /// Returns the method's name and its reply, or `None` if the grain's type has no such hook.
-    fn run_socket_hook(
-        &self,
-        (grain, socket): (&GrainName, &Accepted),
-        hook: &str,
-        args: (&str, &impl Serialize),
-    ) -> Option<(&'static str, Reply)> {
-        let hooks = self.place().catalog.kind(grain)?.socket_hooks;
-        let (_, method) = hooks.iter().find(|(own, _)| *own == hook)?;
-        let reply = self.place().answer(&turn::Request {
-            id: self.outside().request_id().to_owned(),
-            call: RawCall {
-                grain_type: grain.grain_type.clone(),
-                key: grain.key.clone(),
-                method: (*method).to_owned(),
-                args: serde_json::to_vec(&args).expect("a frame is made of strings and numbers"),
+    /// Tells a grain that a connection has ended.
+    pub(super) fn run_close_hook(&self, grain: &GrainName, socket: SocketId, Close { code, reason }: &Close) {
+        let event = SocketEvent::Close((*code).into(), reason.as_str().into());
+        self.notes().clients.has_hook_failed = false;
+        let sent = self.local().send_frame(
+            grain,
+            Frame {
+                socket,
+                number: 0,
+                event,
             },
-            once: None,
-            depth: 1,
-            // Not a client's call, because the hook is internal.
-            source: Source::Grain,
-            caller: socket.caller.clone(),
-            tracking: Tracking::default(),
-        });
-        Some((method, reply))
-    }
-
-    /// Returns how the socket is to be closed, if the message leads to that.
-    fn run_message_hook(&self, id: &str, message: &Message) -> Option<Close> {
-        let (grain, socket) = self.find_socket(id).filter(|(_, socket)| socket.close.is_none())?;
-        if size(message) > MESSAGE_BYTES {
-            return Some(close(
-                1009,
-                &format!("a message may have at most {MESSAGE_BYTES} bytes"),
-            ));
-        }
-        let Some((_, reply)) = self.run_socket_hook((&grain, &socket), "message", (id, message)) else {
-            return Some(close(1003, "this grain takes no messages"));
-        };
-        let Failure { code, message, .. } = reply.err()?;
-        Some(match code.as_str() {
-            "guest_error" if !message.starts_with(PROPAGATED) => {
-                close(1008, &message[..message.floor_char_boundary(REASON_BYTES)])
-            }
-            code => close(1011, code),
-        })
-    }
-
-    fn run_close_hook(&self, id: &str) {
-        // An earlier hook may have deleted the grain.
-        let Some((grain, socket)) = self.find_socket(id) else {
+        );
+        let current = self
+            .local()
+            .current(&grain.kind)
+            .expect("only a deployed type has grains");
+        let Some(hook) = current.contract.socket_hook(SocketHook::Close) else {
             return;
         };
-        let ran = self.run_socket_hook((&grain, &socket), "close", (id, &socket.close));
-        let mut known = self.place().catalog.known();
-        known.served.grains.entry(grain.clone()).or_default().sockets.remove(id);
+        let mut notes = self.notes();
+        let returned = notes.turn(grain).fault.take().filter(|_| notes.clients.has_hook_failed);
+        let cause = match (sent, returned) {
+            // An earlier hook may have deleted the grain.
+            (Err(cause), _) if cause.code != Code::NotFound => failure(cause),
+            (_, Some(fault)) => {
+                let code = fault.code.filter(|_| fault.kind == FaultKind::CallFailed);
+                reworded(code.as_deref().unwrap_or("guest_error"), fault.message, None)
+            }
+            _ => return,
+        };
         // No client would tell the test of it.
-        if let Some((method, Err(Failure { code, message, .. }))) = ran {
-            known.agenda.failures.push(FailedDelivery {
-                outcome: DeliveryOutcome::CloseHookFailed,
-                grain_type: grain.grain_type,
-                key: grain.key,
-                method: method.to_owned(),
-                code,
-                message,
-                attempts: 1,
-            });
-        }
+        let report = FailedDelivery::new(DeliveryOutcome::CloseHookFailed, grain, &hook.name, cause);
+        notes.failures.add(None, report);
     }
 }
 
 impl SocketClient<'_> {
     /// Returns the ID that the grain sees as [`Socket::id`](sockets::Socket::id).
     pub fn id(&self) -> &str {
-        &self.id
+        &self.id_text
     }
 
     /// Returns the subprotocol that the handler has selected.
@@ -211,10 +164,26 @@ impl SocketClient<'_> {
     /// Sends a message, and runs the grain's [`#[on_message]`](macro@crate::on_message) method. As in a browser, the
     /// message is discarded if the socket has closed.
     pub fn send(&self, message: impl Into<Message>) {
-        match self.host.run_message_hook(&self.id, &message.into()) {
-            Some(close) => self.host.end_socket(&self.id, &close),
-            None => self.host.settle(),
+        let event = match message.into() {
+            Message::Text(text) => SocketEvent::Text(text.into()),
+            Message::Binary(bytes) => SocketEvent::Binary(bytes.into()),
+        };
+        if event.size() > SOCKET_MESSAGE_LIMIT {
+            let reason = format!("a message may have at most {SOCKET_MESSAGE_LIMIT} bytes");
+            return self.host.end_socket(self.id, 1009, &reason);
         }
+        if let Some((grain, number)) = self.number_message() {
+            // If the hook fails, the grain closes the socket, which is how a client learns of it.
+            _ = self.host.local().send_frame(
+                &grain,
+                Frame {
+                    socket: self.id,
+                    number,
+                    event,
+                },
+            );
+        }
+        self.host.settle();
     }
 
     /// Takes the oldest message that has arrived, also after the socket has closed.
@@ -227,19 +196,19 @@ impl SocketClient<'_> {
         self.read(|client| client.inbox.drain(..).collect())
     }
 
-    /// Closes the socket, and runs the grain's [`#[on_close]`](macro@crate::on_close) method. If that fails, so does the
-    /// test, unless it [takes the failure](Host::take_failures).
+    /// Closes the socket, and runs the grain's [`#[on_close]`](macro@crate::on_close) method. If that fails, so does
+    /// the test, unless it [takes the failure](Host::take_failures).
     ///
     /// # Panics
     /// If a close frame cannot have this code or reason; see [`Socket::close`](sockets::Socket::close).
     pub fn close(&self, code: u16, reason: &str) {
         check_close(code, reason).unwrap_or_else(|why| panic!("cannot close the socket: {why}"));
-        self.host.end_socket(&self.id, &close(code, reason));
+        self.host.end_socket(self.id, code, reason);
     }
 
     /// Loses the connection, as after a network failure or the death of its host. The grain sees the code 1006.
     pub fn disconnect(&self) {
-        self.host.end_socket(&self.id, &close(ABNORMAL, ""));
+        self.host.end_socket(self.id, ABNORMAL, "");
     }
 
     /// Returns how the socket was closed, by either side. `None` while it is open.
@@ -247,10 +216,17 @@ impl SocketClient<'_> {
         self.read(|client| client.close.clone())
     }
 
-    fn read<T>(&self, read: impl FnOnce(&mut Client) -> T) -> T {
+    fn read<T>(&self, read: impl FnOnce(&mut Connection) -> T) -> T {
         self.host.settle();
-        let mut known = self.host.place().catalog.known();
-        read(known.served.clients.entry(self.id.clone()).or_default())
+        read(self.host.notes().clients.socket(self.id))
+    }
+
+    /// The grain and the number of the next message, unless the socket has closed.
+    fn number_message(&self) -> Option<(GrainName, u64)> {
+        let mut notes = self.host.notes();
+        let socket = notes.clients.socket(self.id);
+        socket.sent += 1;
+        Some((socket.grain.clone().filter(|_| socket.close.is_none())?, socket.sent))
     }
 }
 

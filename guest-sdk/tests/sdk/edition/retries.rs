@@ -237,7 +237,8 @@ fn retries_end_after_retry_for_or_an_hour() {
         host.advance(seconds * SECOND);
         host.dead_letters().len()
     };
-    assert_eq!([59, 11, 3529, 11].map(dead_after), [0, 1, 1, 2]);
+    // After an hour, the attempts are five minutes apart.
+    assert_eq!([59, 11, 3529, 301].map(dead_after), [0, 1, 1, 2]);
 }
 
 #[test]

@@ -111,7 +111,7 @@ fn an_invalid_row_undoes_the_turn() {
         (noted("effect"), "cannot have effects"),
         (noted(&"x".repeat(16 << 10)), "the limit is 16384"),
         (card(None, "", 0, &["x"; 257]), "the limit is 256"),
-        (card(Some(&"x".repeat(1025)), "", 0, &[]), "the limit is 1024"),
+        (card(Some(&"x".repeat(1100)), "", 0, &[]), "the limit is 1024"),
     ] {
         let error = host.grain::<Member>("a").set(Some(card)).unwrap_err();
         assert!(

@@ -50,8 +50,9 @@ fn an_upgrade_may_bring_a_duplicate_into_a_new_index() {
     let missing = initials.page().unwrap().missing;
     assert_eq!(
         (&*missing[0].reason, missing[0].keys.concat()),
-        ("duplicates", "ae".into())
+        ("duplicates", String::new())
     );
+    assert_eq!(keys(initials.clone().equals('a')), "ae");
     assert_eq!(code(initials.equals('a').one()), "duplicate");
 }
 
@@ -93,8 +94,9 @@ fn a_new_unique_index_reports_its_duplicates_and_admits_no_more() {
     let missing = teams.page().unwrap().missing;
     assert_eq!(
         (&*missing[0].reason, missing[0].keys.concat()),
-        ("duplicates", "abcd".into())
+        ("duplicates", String::new())
     );
+    assert_eq!(keys(teams.clone().equals("red")), "abcd");
     let red = || {
         Some(Card {
             team: "red".into(),

@@ -25,6 +25,11 @@ macro_rules! revision {
                 task.sleep(10 * SECOND).await.map(|()| $version)
             }
 
+            /// Unlike a read, this waits behind earlier messages.
+            pub fn version_in_order(&mut self) -> u32 {
+                $version
+            }
+
             pub fn $own(&mut self) -> u32 {
                 $version
             }
@@ -66,7 +71,7 @@ macro_rules! revision {
                 if pause > 0 {
                     task.sleep(pause * SECOND).await?;
                 }
-                task.grain::<Self>(&key).version().await
+                task.grain::<Self>(&key).version_in_order().await
             }
 
             /// Marks the wait of this name as a restart point.
@@ -191,8 +196,8 @@ fn a_call_that_would_wait_for_its_own_caller_fails() {
         };
         let tasks = [
             relay("parent", &["child", "parent"]),
-            relay("a", &["b"]),
             relay("b", &["a"]),
+            relay("a", &["b"]),
         ];
         host.upgrade::<New>();
         host.advance(2 * SECOND);

@@ -85,7 +85,8 @@ fn a_task_that_outlasts_the_retention_keeps_the_grain_until_it_ends() {
     host.start(run("a").leave()).unwrap();
     host.advance(99 * SECOND);
     assert_eq!(host.tasks::<Run>("a").len(), 1);
-    host.advance(SECOND);
+    // A host looks again each minute.
+    host.advance(21 * SECOND);
     assert_eq!(host.state("a", |run: &Run| run.is_started), None);
 }
 

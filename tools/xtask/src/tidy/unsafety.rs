@@ -31,6 +31,10 @@ const ALLOWED: &[(&str, &str)] = &[
         "guest-sdk/src/bindings",
         "the canonical ABI passes pointers, and libc and std keep memory that the SDK has to rewrite",
     ),
+    (
+        "guest-sdk/src/testing/fiber",
+        "a guest's context cannot borrow the yielder of its coroutine",
+    ),
 ];
 
 pub(super) fn check(sources: &[Source]) -> Vec<Finding> {

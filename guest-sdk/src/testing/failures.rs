@@ -1,14 +1,41 @@
-//! The failed deliveries of edition 2 types, which fail the test unless it looks at them.
+//! Dead letters and failed deliveries, as the engine reports them. Those of edition 2 fail the test unless it looks.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::testing::Host;
+use granary_core::api::Code;
+use granary_core::id::{CallId, GrainName};
+use granary_core::reply_table::Outcome;
+use granary_core::system::{self, Attempted, Retry};
 
-use super::agenda::Rank;
+use crate::call::Failure;
+
+use super::notebook::Notes;
+use super::tasks::TaskName;
+use super::wording::{failure, reworded};
+use super::{Host, write_log};
 
 /// How many failures the panic message lists.
 const LISTED: usize = 10;
+
+/// A message, scheduled run or callback that its grain could not process.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetter {
+    /// The recipient's type.
+    pub grain_type: String,
+    /// The recipient's key.
+    pub key: String,
+    /// The method that was to run.
+    pub method: String,
+    /// The arguments, as a JSON object keyed by parameter name.
+    pub args: serde_json::Value,
+    /// The code of the last failure: `trap`, `unknown_method` or `bad_arguments`. In edition 2, it can also be that of
+    /// a failed call or effect, or `partly_applied`.
+    pub code: String,
+    /// The message of the last failure.
+    pub message: String,
+}
 
 /// A message, scheduled run, callback or task of an edition 2 type that failed at least once, as returned by
 /// [`Host::take_failures`].
@@ -62,16 +89,16 @@ pub enum DeliveryOutcome {
     OwnError,
     /// A task ended with an error that neither the test nor another task has received.
     TaskFailed,
-    /// A step of a task panicked and was rolled back. A real host would retry it before it pauses the task, but a
-    /// native future does not survive a panic.
+    /// A step of a task panicked and was rolled back. The task is paused, because a native future does not survive a
+    /// panic, so no retry can succeed.
     TaskPaused,
     /// An [`#[on_close]`](macro@crate::on_close) method panicked or returned an error. Its socket is gone all the same.
     CloseHookFailed,
 }
 
 impl Host {
-    /// Returns and clears the failures of messages, schedules and callbacks of [edition 2](crate#editions) types, oldest
-    /// first. Consecutive failures of one delivery make one entry, unless the last is the method's own error.
+    /// Returns and clears the failures of messages, schedules and callbacks of [edition 2](crate#editions) types,
+    /// oldest first. Consecutive failures of one delivery make one entry, unless the last is the method's own error.
     ///
     /// **A failure that the test does not take fails the test** when the host is dropped. For dead letters, calling
     /// [`Host::dead_letters`] is enough. A failure that [`Host::fail_next`] injects into the recipient itself is not
@@ -108,17 +135,113 @@ impl Host {
     /// assert_eq!((failures[0].outcome, &*failures[0].code), (DeliveryOutcome::Retried, "overloaded"));
     /// ```
     pub fn take_failures(&self) -> Vec<FailedDelivery> {
-        let failures = std::mem::take(&mut self.place().catalog.known().agenda.failures);
+        let failures = std::mem::take(&mut self.notes().failures);
         failures.entries.into_iter().map(|entry| entry.failure).collect()
+    }
+
+    /// Returns the messages, scheduled runs and callbacks that could not be delivered, oldest first. Each
+    /// panicked five times, no longer matches its method, or in edition 2
+    /// [failed for good](crate::effects#failures-of-the-receiving-method).
+    ///
+    /// In edition 2, a dead letter fails the test unless this or [`Host::take_failures`] is called afterwards. In
+    /// edition 1 it does not, so assert that this is empty.
+    pub fn dead_letters(&self) -> Vec<DeadLetter> {
+        let mut notes = self.notes();
+        notes.failures.see_dead_letters();
+        notes.dead_letters.clone()
+    }
+}
+
+impl Notes {
+    /// Takes the end of a turn that has stood.
+    pub(super) fn note_outcome(&mut self, grain: &GrainName, outcome: &Outcome) {
+        let turn = self.turn(grain);
+        let Some(Err(error)) = turn.is_unheard.then(|| outcome.clone().into_result()) else {
+            return;
+        };
+        let report = FailedDelivery::new(DeliveryOutcome::OwnError, grain, &turn.method, failure(error));
+        let record = format!("`{}` of {grain} returned an error: {}", report.method, report.message);
+        write_log(log::Level::Warn, &record);
+        if !turn.is_of_edition_1 {
+            self.failures.add(None, report);
+        }
+    }
+
+    pub(super) fn note_retry(&mut self, grain: &GrainName, retry: &Retry) {
+        let turn = self.turn(grain);
+        if !turn.is_injected && !turn.is_of_edition_1 {
+            let report = self.report_of(DeliveryOutcome::Retried, grain, &retry.last);
+            self.failures.add(Some(Source::Delivery(retry.attempted.root)), report);
+        }
+    }
+
+    pub(super) fn note_dead_letter(
+        &mut self,
+        grain: &GrainName,
+        letter: &system::DeadLetter,
+        attempted: Option<&Attempted>,
+    ) {
+        // This one only tells operators of a paused task.
+        if letter.message.reply_to.is_some() {
+            return;
+        }
+        let report = self.report_of(DeliveryOutcome::DeadLetter, grain, letter);
+        self.dead_letters.push(DeadLetter {
+            grain_type: report.grain_type.clone(),
+            key: report.key.clone(),
+            method: report.method.clone(),
+            args: serde_json::from_slice(&letter.message.args).unwrap_or_default(),
+            code: report.code.clone(),
+            message: report.message.clone(),
+        });
+        if !self.turn(grain).is_of_edition_1 {
+            self.failures.add(attempted.map(|it| Source::Delivery(it.root)), report);
+        }
+    }
+
+    fn report_of(
+        &mut self,
+        outcome: DeliveryOutcome,
+        grain: &GrainName,
+        letter: &system::DeadLetter,
+    ) -> FailedDelivery {
+        // A test wants to know the failure that has caused the method's error.
+        let cause = self.turn(grain).fault.as_ref().and_then(|fault| fault.code.as_deref());
+        let code = cause
+            .filter(|_| *letter.code == *Code::GuestError.as_str())
+            .unwrap_or(&letter.code);
+        let failure = reworded(code, letter.detail.to_string(), None);
+        FailedDelivery::new(outcome, grain, &letter.message.method, failure)
+    }
+}
+
+impl FailedDelivery {
+    pub(super) fn new(outcome: DeliveryOutcome, grain: &GrainName, method: &str, failure: Failure) -> Self {
+        Self {
+            outcome,
+            grain_type: grain.kind.as_str().to_owned(),
+            key: grain.key.as_str().to_owned(),
+            method: method.to_owned(),
+            code: failure.code,
+            message: failure.message,
+            attempts: 1,
+        }
     }
 }
 
 /// The failures that the test has not taken.
 #[derive(Debug, Default)]
-pub(in crate::testing) struct Failures {
+pub(super) struct Failures {
     entries: Vec<Entry>,
     /// Where in `entries` each rolled-back delivery is.
-    positions: BTreeMap<Rank, usize>,
+    positions: BTreeMap<Source, usize>,
+}
+
+/// What has failed. Its failures make one entry.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    Delivery(CallId),
+    Task(TaskName),
 }
 
 #[derive(Debug)]
@@ -128,12 +251,9 @@ struct Entry {
 }
 
 impl Failures {
-    pub(super) fn add(&mut self, rank: Rank, mut failure: FailedDelivery) {
+    pub(super) fn add(&mut self, source: Option<Source>, mut failure: FailedDelivery) {
         let end = self.entries.len();
-        let position = match failure.outcome {
-            DeliveryOutcome::OwnError => end,
-            _ => *self.positions.entry(rank).or_insert(end),
-        };
+        let position = source.map_or(end, |source| *self.positions.entry(source).or_insert(end));
         match self.entries.get_mut(position) {
             Some(entry) => {
                 failure.attempts += entry.failure.attempts;
@@ -146,35 +266,22 @@ impl Failures {
         }
     }
 
-    pub(in crate::testing) fn add_task(&mut self, number: u64, failure: FailedDelivery) {
-        self.add(task_rank(number), failure);
-    }
-
-    /// Adds a failure that no later one is merged with.
-    #[cfg(feature = "http")]
-    pub(in crate::testing) fn push(&mut self, failure: FailedDelivery) {
-        self.entries.push(Entry {
-            failure,
-            is_seen: false,
-        });
-    }
-
     /// Notes that the test has read a task's result. A panic needs [`Host::take_failures`] all the same.
-    pub(in crate::testing) fn see_task(&mut self, number: u64) {
-        if let Some(position) = self.positions.get(&task_rank(number)) {
+    pub(super) fn see_task(&mut self, task: &TaskName) {
+        if let Some(position) = self.positions.get(&Source::Task(task.clone())) {
             let entry = &mut self.entries[*position];
             entry.is_seen = entry.failure.outcome == DeliveryOutcome::TaskFailed;
         }
     }
 
-    pub(super) fn see_dead_letters(&mut self) {
+    fn see_dead_letters(&mut self) {
         for entry in &mut self.entries {
             entry.is_seen |= entry.failure.outcome == DeliveryOutcome::DeadLetter;
         }
     }
 
     /// The panic message for the failures that the test has not looked at, if there are any.
-    pub(in crate::testing) fn unexpected(&self) -> Option<String> {
+    pub(super) fn unexpected(&self) -> Option<String> {
         let mut unseen = self.entries.iter().filter(|entry| !entry.is_seen);
         let listed = unseen.by_ref().take(LISTED);
         let mut list: String = listed.map(|entry| format!("  {}\n", entry.failure)).collect();
@@ -196,11 +303,6 @@ impl Failures {
             )
         })
     }
-}
-
-/// A rank that no delivery has.
-fn task_rank(number: u64) -> Rank {
-    (u64::MAX, number)
 }
 
 impl fmt::Display for FailedDelivery {
