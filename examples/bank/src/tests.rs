@@ -1,6 +1,6 @@
 //! Tests on the SDK's test host, including that no injected failure loses or creates money.
 
-use granary_sdk::testing::{DeliveryOutcome, Fail, Host, seeds};
+use granary_sdk::testing::{DeliveryOutcome, Fail, Host, seeds, simulate};
 
 use super::*;
 
@@ -113,5 +113,17 @@ fn the_total_is_exact_whatever_fails() {
         });
         assert_eq!(accounts.iter().map(|(balance, _)| balance).sum::<u64>(), 300);
         assert_eq!(accounts.map(|(_, in_doubt)| in_doubt), [0; 3]);
+    });
+}
+
+#[test]
+fn each_transfer_arrives_once_although_hosts_crash() {
+    simulate(0..100, |host| {
+        let host = bank(host, &[("alice", 100), ("bob", 100)]);
+        let transfer = |from: &str, to: &str, amount| host.prepare::<Account>(from).transfer(to.into(), amount);
+        let replies = (host.outside()).all([transfer("alice", "bob", 30), transfer("bob", "alice", 5)]);
+        assert_eq!(replies, [Ok(70), Ok(95)]);
+        host.advance(Duration::from_secs(5));
+        assert_eq!([account(&host, "alice"), account(&host, "bob")], [(75, 0), (125, 0)]);
     });
 }

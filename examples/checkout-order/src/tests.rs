@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use granary_sdk::effects::Response;
 use granary_sdk::serde_json::{self, Value};
-use granary_sdk::testing::{Fail, Host, seeds};
+use granary_sdk::testing::{Fail, Host, seeds, simulate};
 
 use super::*;
 
@@ -198,6 +198,23 @@ fn competing_orders_never_oversell_whatever_fails() {
         assert!(charges <= 2);
         assert_eq!(host.state("book", Stock::available), Some(5 - 2 * charges));
         assert_eq!(host.dead_letters(), []);
+    });
+}
+
+#[test]
+fn an_order_is_charged_under_one_key_although_hosts_crash() {
+    simulate(0..100, |host| {
+        let host = shop(host);
+        host.grain::<Order>("o1").place("book".into(), 2).unwrap();
+        host.settle();
+        assert_eq!(host.grain::<Order>("o1").pay("visa".into()), Ok(Status::Charging));
+        let mut keys = BTreeSet::new();
+        host.respond(|request| {
+            keys.insert(idempotency_key(request));
+            Ok(Response::new(201, ""))
+        });
+        host.advance(HOLD);
+        assert_eq!((outcome(&host), keys.len()), ((Status::Paid, 3), 1));
     });
 }
 

@@ -14,6 +14,7 @@ mod handlers;
 mod mistakes;
 mod overlaps;
 mod rows;
+mod simulation;
 mod states;
 mod tasks;
 mod upgrades;
