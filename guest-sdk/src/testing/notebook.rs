@@ -24,6 +24,8 @@ use super::{DeadLetter, ids};
 /// When a test begins: 2026-01-01T00:00:00Z.
 const BEGINNING: Duration = Duration::from_secs(1_767_225_600);
 
+type TopicAndEvent = (Arc<str>, Arc<str>);
+
 /// The engine writes here under its own lock, so nobody may use it while holding this one.
 #[derive(Debug)]
 pub(super) struct Notebook {
@@ -44,7 +46,7 @@ pub(super) struct Notes {
     pub(super) failures: Failures,
     pub(super) dead_letters: Vec<DeadLetter>,
     /// The topics and events that the test has not taken.
-    pub(super) events: BTreeMap<GrainName, Vec<(Arc<str>, Arc<str>)>>,
+    pub(super) events: BTreeMap<GrainName, Vec<TopicAndEvent>>,
     pub(super) requests: Requests,
     pub(super) tasks: Outcomes,
     #[cfg(feature = "http")]
