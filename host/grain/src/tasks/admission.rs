@@ -113,7 +113,12 @@ async fn queue(
         return Ok(None);
     }
     let (name, args, revision) = call_of(request);
-    let meant = env.numbered(revision).await?;
+    // Looking an older revision up can wait for a compilation, which every frame of a socket would then do.
+    let other = match revision == running.revision {
+        true => None,
+        false => Some(env.numbered(revision).await?),
+    };
+    let meant = other.as_deref().unwrap_or(running);
     let method = meant.contract.method(name).map(|(_, method)| method);
     let Some((method, options)) = method.filter(|method| method.task).zip(meant.contract.tasks) else {
         return Ok(None);
