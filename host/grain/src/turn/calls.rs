@@ -103,12 +103,12 @@ impl Calls {
     ) -> Option<Once> {
         self.children.as_ref()?;
         let fingerprint = fingerprint();
-        let seed = self.in_phase(fingerprint);
+        let (seed, caller) = (self.in_phase(fingerprint), caller.id());
         Some(Once {
             call: self.children.as_mut()?.begin(callee.id(), seed),
             fingerprint,
             // The calling grain counts as a client, for the bound on one client's cached replies.
-            client: u64::from_le_bytes(std::array::from_fn(|at| caller.id().0[at])),
+            client: u64::from_le_bytes(std::array::from_fn(|at| caller.0[at])),
             legacy: None,
             alias: None,
             exact: None,
