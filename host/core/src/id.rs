@@ -219,6 +219,18 @@ bytes_id!(
     16
 );
 
+impl CallId {
+    /// The unique ID with this number among those that the call's turn asks for. A request may be repeated on a host of another
+    /// release, so this derivation must never change.
+    pub fn unique_id(self, number: u32) -> [u8; 16] {
+        let mut id = [0; 16];
+        let mut hash = blake3::Hasher::new_derive_key("granary 2026 unique id of a turn");
+        hash.update(&self.0).update(&number.to_le_bytes());
+        hash.finalize_xof().fill(&mut id);
+        id
+    }
+}
+
 impl GrainId {
     /// Names one call of a type without state, so that a circle of waits can be found through it. `number` is unique on
     /// the host.
@@ -378,6 +390,12 @@ mod tests {
         assert_eq!(different.len(), calls.len());
         assert_ne!(id(&first.sent_to(a), a, 1, 0), id(&first.sent_to(b), a, 1, 0));
         assert_ne!(CallRoot::new("ck", "").call_id(), first.call_id());
+    }
+
+    #[test]
+    fn unique_ids_are_the_same_in_every_release() {
+        let id = CallId(CallId([7; 16]).unique_id(1));
+        assert_eq!(id.to_string(), "281c2182cb70fdbaaa9b5cb8ede54d7e");
     }
 
     #[test]

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use serde_json::json;
+
 use crate::codec::{DecodeError, Reader};
 use crate::id::GrainName;
 use crate::system::Encoding;
@@ -90,6 +92,23 @@ impl Identity {
             Identity::User(user) => Some(user),
             _ => None,
         }
+    }
+
+    /// What `wit/caller.wit` tells a guest.
+    pub fn to_json(&self) -> String {
+        match self {
+            Identity::User(user) if user.is_anonymous() => json!({"kind": "anonymous"}),
+            Identity::User(user) => {
+                // The claims are JSON already, and keep their numbers' digits this way.
+                let (subject, claims) = (json!(&*user.subject), &user.claims);
+                return format!(r#"{{"kind":"user","subject":{subject},"claims":{claims}}}"#);
+            }
+            Identity::Service(name) => json!({"kind": "service", "name": name.as_deref()}),
+            Identity::Grain(grain) => json!({"kind": "grain", "type": grain.kind.as_str(), "key": grain.key.as_str()}),
+            Identity::Schedule(name) => json!({"kind": "schedule", "name": &**name}),
+            Identity::Callback => json!({"kind": "callback"}),
+        }
+        .to_string()
     }
 
     /// Bytes that a request or message holds for its caller.
