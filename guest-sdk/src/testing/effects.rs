@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use granary_core::message::Work;
-use granary_core::system::Tasks;
 use granary_grain::schedules;
 use granary_grain::staged::TurnEffects;
 
@@ -46,7 +44,8 @@ impl Host {
     pub fn settle(&self) {
         for _ in 0..ROUNDS {
             self.local().settle();
-            let has_more = self.upgrade_released();
+            // A grain whose state fails to load stays on its revision, as after `Host::upgrade`.
+            let has_more = !self.local().upgrade_released().is_empty();
             #[cfg(feature = "http")]
             let has_more = self.serve_clients() || has_more;
             if !has_more {
@@ -101,23 +100,5 @@ impl Host {
         self.notes().elapsed = elapsed;
         let wall_ms = self.notes().now_ms();
         self.local().jump_to(wall_ms);
-    }
-
-    /// Upgrades the grains that no task holds back any more, and returns whether there were any. The engine would wait
-    /// for their next turns.
-    fn upgrade_released(&self) -> bool {
-        let mut released = self.notes().held_back.clone();
-        released.retain(|grain| {
-            !self
-                .local()
-                .effects(grain)
-                .is_some_and(|it| it.tasks().is_some_and(Tasks::is_pinned))
-        });
-        for grain in &released {
-            self.notes().held_back.remove(grain);
-            // A grain whose state fails to load stays on its revision, as after `Host::upgrade`.
-            _ = self.local().request(grain, Work::Upgrade);
-        }
-        !released.is_empty()
     }
 }

@@ -71,6 +71,8 @@ impl Host {
         let local = Local::new(Options {
             seed,
             has_faults,
+            has_timeouts: true,
+            has_cron: true,
             wall_ms,
             configs: Arc::new(AllTypes(Arc::clone(&notebook))),
             observer: notebook.clone(),
@@ -250,9 +252,6 @@ impl Host {
                 .fault
                 .take()
                 .filter(|_| failure.code == Code::UpgradeFailed);
-            notes
-                .held_back
-                .extend((failure.code == Code::HeldBack).then_some(grain));
             let fault = own.unwrap_or_else(|| Fault {
                 code: Some(failure.code.as_str().to_owned()),
                 ..Fault::state(reword(failure.code.as_str(), failure.detail))

@@ -1,6 +1,6 @@
 //! What a test has set up, and what it has yet to learn of the engine's events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -41,8 +41,6 @@ pub(super) struct Notes {
     pub(super) settings: Settings,
     /// Set by [`Host::crash_at_every_await`](super::Host::crash_at_every_await).
     pub(super) crashes_at_awaits: bool,
-    /// The grains that a task keeps on an old revision.
-    pub(super) held_back: BTreeSet<GrainName>,
     pub(super) failures: Failures,
     pub(super) dead_letters: Vec<DeadLetter>,
     /// The topics and events that the test has not taken.

@@ -206,7 +206,7 @@ impl World {
         self.deactivate(grain);
     }
 
-    fn deactivate(&mut self, grain: &GrainName) {
+    pub(crate) fn deactivate(&mut self, grain: &GrainName) {
         let slot = self.slot(grain);
         (slot.activation, slot.running, slot.doomed) = (None, None, None);
         (slot.instance, slot.activations) = (slot.instance + 1, slot.activations + 1);

@@ -120,8 +120,8 @@ impl Local {
 
     /// Answers a lookup in a type's indexes. Both are JSON. With a `user`, the index's rule applies.
     pub fn find(&self, kind: &GrainType, lookup: &[u8], user: Option<&User>) -> Result<Vec<u8>, CallFailure> {
-        let world = self.shared.lock();
-        world.tables.find(&*world.current(kind)?, lookup, user)
+        let current = self.current(kind)?;
+        self.shared.lock().tables.find(&current, lookup, user)
     }
 }
 
@@ -168,7 +168,7 @@ impl Shared {
         let mut world = self.lock();
         let own = world
             .faults
-            .are_random
+            .need_retries()
             .then(|| format!("simulated-{}", world.next_number()));
         let scope = call
             .identity

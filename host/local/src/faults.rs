@@ -34,11 +34,24 @@ pub enum Fail {
 pub(crate) struct Faults {
     /// Whether the seed chooses faults.
     pub(crate) are_random: bool,
+    pub(crate) crashes_at_steps: bool,
     pub(crate) next: BTreeMap<GrainName, Fail>,
     spent: u32,
 }
 
 impl Faults {
+    pub(crate) fn new(are_random: bool) -> Faults {
+        Faults {
+            are_random,
+            ..Faults::default()
+        }
+    }
+
+    /// Whether any request may meet a crash, so that callers have to retry as a client library does.
+    pub(crate) fn need_retries(&self) -> bool {
+        self.are_random || self.crashes_at_steps
+    }
+
     /// The failure that a test has asked for, if this request is a call. A delivery gets its failure when its turn begins,
     /// because most requests about effects run none.
     pub(crate) fn take_for(&mut self, envelope: &Envelope) -> Option<Fail> {

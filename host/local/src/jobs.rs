@@ -10,7 +10,7 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::{Answer, TurnFailure, TurnHost};
 use granary_core::id::{GrainId, GrainName, GrainType, RequestId, Revision};
-use granary_core::message::{Caller, Reply, Request, Work};
+use granary_core::message::{Caller, MemoryWork, Reply, Request, Work};
 use granary_core::system::{Aftermath, Row, Verdict};
 use granary_grain::activation::{Activation, Input, UpgradeEnd, Upgraded};
 use granary_grain::deployed::Deployed;
@@ -57,8 +57,11 @@ impl Guests {
         revision: Revision,
         memory: Option<&Memory>,
     ) -> Result<Box<dyn Instance>, CallFailure> {
-        let program = self.programs.borrow()[&(grain.kind.clone(), revision)].clone();
-        program.start(grain, memory)
+        self.program(grain, revision).start(grain, memory)
+    }
+
+    fn program(&self, grain: &GrainName, revision: Revision) -> Rc<dyn Program> {
+        self.programs.borrow()[&(grain.kind.clone(), revision)].clone()
     }
 
     /// The grain's instance, or a new one with its memory.
@@ -111,7 +114,11 @@ impl Guests {
                 activation_of(&mut world, grain).start_of_turn(),
             );
             start.effects.has_exact_expiries = true;
-            let fail = world.failure_of(grain, &running, &request, start.effects.step.is_some());
+            let is_step = start.effects.step.is_some();
+            let fail = match self.program(grain, running.revision).can_undo_steps() {
+                true if is_step || is_task(&running, &request) => world.failure_of_step(grain, &request),
+                _ => world.failure_of(grain, &running, &request, is_step),
+            };
             (running, start, fail)
         };
         let (is_delivery, token) = (request.caller == Caller::Effect, request.token);
@@ -214,6 +221,7 @@ impl Guests {
             UpgradePlan::Delete => UpgradeEnd::TypeDeleted,
             UpgradePlan::HoldBack(failure) => {
                 obstacle = Some(Obstacle::HeldBack(failure.detail.clone()));
+                self.shared.lock().held_back.insert(grain.clone());
                 UpgradeEnd::HeldBack(failure)
             }
             UpgradePlan::Renumber | UpgradePlan::Restart => UpgradeEnd::Unwritten(Upgraded::to(&to)),
@@ -245,15 +253,50 @@ impl Guests {
     async fn convert(&self, grain: &GrainName, from: &Deployed, to: &Deployed) -> Result<Option<Row>, CallFailure> {
         let env = Surroundings::of(&self.shared, grain, grain.id(), None);
         let state = self.take_instance(grain, from.revision)?.save(log_only(&env)).await?;
+        let version = from.contract.description.version;
+        self.load_state(grain, to, (version, state), true).await
+    }
+
+    /// Replaces the grain's state by the one in a request from [`Local::replace`](crate::Local::replace).
+    pub(crate) async fn replace(&self, grain: &GrainName, request: Request) {
+        let (version, state) = replacement(&request.work).expect("only `replace` makes requests for a memory");
+        let to = self.shared.lock().current(&grain.kind);
+        let to = to.expect("only a deployed type has grains");
+        let loaded = self.load_state(grain, &to, (version, state.to_vec()), false).await;
+        let mut world = self.shared.lock();
+        let end = match loaded {
+            Ok(row) => {
+                let upgraded = Upgraded::to(&to);
+                let slot = world.slot(grain);
+                (slot.running, slot.instance, slot.obstacle) = (Some(to), slot.instance + 1, None);
+                activation_of(&mut world, grain).stage_row(row);
+                UpgradeEnd::Replaced {
+                    upgraded,
+                    switches_module: false,
+                }
+            }
+            Err(failure) => UpgradeEnd::Unchanged(Err(failure)),
+        };
+        world.step(grain, Input::Upgraded(end));
+    }
+
+    /// Keeps a new memory with this state, and returns its row.
+    async fn load_state(
+        &self,
+        grain: &GrainName,
+        to: &Deployed,
+        (version, state): (u32, Vec<u8>),
+        is_upgrade: bool,
+    ) -> Result<Option<Row>, CallFailure> {
+        let env = Surroundings::of(&self.shared, grain, grain.id(), None);
         let mut guest = Turning {
             instance: self.start(grain, to.revision, None)?,
             memory: None,
             traps: false,
         };
-        let version = from.contract.description.version;
         guest.instance.load(log_only(&env), version, state).await?;
         let memory = guest.instance.snapshot()?;
-        let row = of_new_memory(&env, &to.contract, &mut guest, true).await?;
+        let row = of_new_memory(&env, &to.contract, &mut guest, is_upgrade).await?;
         self.keep(grain, memory);
         Ok(row)
     }
@@ -264,7 +307,7 @@ impl World {
     fn failure_of(&mut self, grain: &GrainName, running: &Deployed, request: &Request, is_step: bool) -> Option<Fail> {
         let doomed = self.slot(grain).doomed.take_if(|(token, _)| *token == request.token);
         // A native guest cannot take back a step, because its future cannot be copied.
-        let may_step = is_step || running.contract.tasks.is_some() && is_task(running, request);
+        let may_step = is_step || is_task(running, request);
         match doomed {
             Some((_, fail)) => Some(fail),
             None if is_step => None,
@@ -273,6 +316,25 @@ impl World {
             }
             None if may_step || !self.is_durable(grain) => None,
             None => self.random_crash(),
+        }
+    }
+
+    /// The same for a step that can be undone.
+    fn failure_of_step(&mut self, grain: &GrainName, request: &Request) -> Option<Fail> {
+        let (crashes_always, slot) = (self.faults.crashes_at_steps, self.slot(grain));
+        if let Some((_, fail)) = slot.doomed.take_if(|(token, _)| *token == request.token) {
+            return Some(fail);
+        }
+        slot.has_step_crashed = crashes_always && !slot.has_step_crashed;
+        if slot.has_step_crashed {
+            return Some(Fail::Crash {
+                after_calls: usize::MAX,
+            });
+        }
+        // The other failures happen on the way to a grain, which a step does not take.
+        match self.faults.next.get(grain) {
+            Some(Fail::Trap | Fail::Crash { .. }) => self.faults.next.remove(grain),
+            _ => self.random_crash(),
         }
     }
 }
@@ -290,7 +352,16 @@ fn is_task(running: &Deployed, request: &Request) -> bool {
     let Work::Call { method, .. } = &request.work else {
         return false;
     };
-    running.contract.method(method).is_none_or(|(_, method)| method.task)
+    running.contract.tasks.is_some() && running.contract.method(method).is_none_or(|(_, method)| method.task)
+}
+
+fn replacement(work: &Work) -> Option<(u32, &[u8])> {
+    let Work::Memory(work) = work else { return None };
+    let MemoryWork::Replace { image, .. } = &**work else {
+        return None;
+    };
+    let (version, state) = image.split_first_chunk()?;
+    Some((u32::from_le_bytes(*version), state))
 }
 
 fn activation_of<'a>(world: &'a mut World, grain: &GrainName) -> &'a mut Activation {

@@ -1,43 +1,28 @@
 //! A run: its types, its clock, and how its work gets done.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainName, GrainType, ModuleHash, Revision};
-use granary_core::message::Work;
+use granary_core::api::CallFailure;
+use granary_core::id::{GrainName, GrainType, ModuleHash, Revision};
 use granary_core::system::Effects;
 use granary_grain::deployed::Deployed;
 use granary_schema::description::Contract;
 
-use crate::events::{Event, Observer};
+use crate::events::Event;
 use crate::executor::Executor;
 use crate::faults::Fail;
 use crate::jobs::Guests;
-use crate::outgoing::Outgoing;
-use crate::program::{Configs, Instance, Program};
+use crate::options::Options;
+use crate::program::{Instance, Program};
+use crate::schedules::SUSPENDED_MS;
 use crate::world::{Background, Job, Shared, World};
 
 /// Rounds of new work after which grains are taken to keep each other busy for ever.
 const ROUNDS: usize = 100_000;
 /// Deliveries that a seed lets run at a time.
 const AT_ONCE: u64 = 4;
-
-/// How a run begins.
-pub struct Options {
-    /// Interleaves concurrent work. Without one, each call and delivery ends before the next one begins.
-    pub seed: Option<u64>,
-    /// Whether the seed also crashes hosts, loses replies and repeats batches of messages.
-    pub has_faults: bool,
-    /// The time in Unix milliseconds.
-    pub wall_ms: u64,
-    /// The types' configuration.
-    pub configs: Arc<dyn Configs>,
-    /// Is told of each event.
-    pub observer: Arc<dyn Observer>,
-}
 
 /// Grains in memory and in virtual time. A clone is another handle to the same ones.
 #[derive(Clone)]
@@ -50,8 +35,7 @@ pub struct Local {
 impl Local {
     /// A run without types.
     pub fn new(options: Options) -> Local {
-        let shared = Shared::new(options.wall_ms, options.seed, options.configs, options.observer);
-        shared.lock().faults.are_random = options.has_faults;
+        let shared = Shared::new(options);
         Local {
             guests: Rc::new(Guests::new(shared.clone())),
             executor: Rc::default(),
@@ -90,24 +74,6 @@ impl Local {
         }
         world.types.entry(kind.clone()).or_default().push(deployed.clone());
         deployed.revision
-    }
-
-    /// Upgrades all grains of a type, and returns why some stay on their revision.
-    pub fn upgrade_all(&self, kind: &GrainType) -> BTreeMap<GrainKey, CallFailure> {
-        let failure = |grain: GrainName| {
-            let told = self.request(&grain, Work::Upgrade).err()?;
-            let mut world = self.shared.lock();
-            let cause = world
-                .slot(&grain)
-                .activation
-                .as_ref()
-                .and_then(|it| it.refusal().cloned());
-            Some((
-                grain.key,
-                cause.filter(|_| told.code == Code::UpgradeFailed).unwrap_or(told),
-            ))
-        };
-        self.grains(kind).into_iter().filter_map(failure).collect()
     }
 
     /// A type's current revision.
@@ -164,14 +130,15 @@ impl Local {
         self.shared.lock().crash(grain);
     }
 
-    /// The HTTP requests that wait for their server, oldest first. Only settling adds to them.
-    pub fn requests(&self) -> Vec<Outgoing> {
-        self.shared.lock().requests.clone()
+    /// Makes the next lookup of a type's rows find too few replicas.
+    pub fn fail_next_lookup(&self, kind: &GrainType) {
+        self.shared.lock().tables.fail_next_lookup(kind);
     }
 
-    /// Gives a request its result, which is the JSON that its callback takes. That runs when the run settles.
-    pub fn respond(&self, request: &Outgoing, result: &str) {
-        self.shared.lock().respond(request, result);
+    /// From now on, each step of a task first runs on a host that crashes before the commit, if its program
+    /// [can undo steps](Program::can_undo_steps).
+    pub fn crash_at_every_step(&self) {
+        self.shared.lock().faults.crashes_at_steps = true;
     }
 
     /// The time in Unix milliseconds.
@@ -198,7 +165,8 @@ impl Local {
     /// When the next work is due, in Unix milliseconds.
     pub fn next_due_ms(&self) -> Option<u64> {
         let world = self.shared.lock();
-        world.background.first_key_value().map(|((at_ms, _), _)| *at_ms)
+        let next = world.background.first_key_value().map(|((at_ms, _), _)| *at_ms);
+        next.filter(|at_ms| *at_ms < SUSPENDED_MS)
     }
 
     /// The last turns and faults, one on each line.
@@ -214,29 +182,35 @@ impl Local {
     pub fn settle(&self) {
         self.shared.lock().faults.renew();
         let mut rounds = 0;
-        loop {
-            let round = self.shared.lock().next_round();
-            if round.is_empty() {
-                return;
-            }
-            let mut is_new = false;
-            for entries in round {
-                for (grain, work) in Vec::from_iter(entries.iter().filter_map(|entry| self.shared.lock().take(*entry)))
-                {
-                    is_new |= matches!(work, Background::Wake);
-                    let shared = self.shared.clone();
-                    self.spawn(None, async move { shared.work(grain, work).await });
-                }
-                self.run_all();
-            }
+        while let Some(has_woken) = self.round() {
             // Working off a long queue is not a loop.
-            rounds += usize::from(std::mem::take(&mut self.shared.lock().has_sent) || is_new);
+            rounds += usize::from(std::mem::take(&mut self.shared.lock().has_sent) || has_woken);
             assert!(
                 rounds < ROUNDS,
                 "messages are still pending after {ROUNDS} rounds of delivery: check for grains that send in a loop, and for \
                  tasks that loop without a sleep"
             );
         }
+    }
+
+    /// Runs work that is due now, but not what that causes. Returns whether there was any.
+    pub fn run_due(&self) -> bool {
+        self.round().is_some()
+    }
+
+    /// Returns whether it has woken a grain, or `None` if nothing is due.
+    fn round(&self) -> Option<bool> {
+        let round = Some(self.shared.lock().next_round()).filter(|round| !round.is_empty())?;
+        let mut has_woken = false;
+        for entries in round {
+            for (grain, work) in Vec::from_iter(entries.iter().filter_map(|entry| self.shared.lock().take(*entry))) {
+                has_woken |= matches!(work, Background::Wake);
+                let shared = self.shared.clone();
+                self.spawn(None, async move { shared.work(grain, work).await });
+            }
+            self.run_all();
+        }
+        Some(has_woken)
     }
 
     /// Moves the clock to `wall_ms`, and settles at each time on the way at which something is due.
@@ -308,6 +282,9 @@ impl Local {
             let (guests, owner) = (self.guests.clone(), Some(grain.clone()));
             match job {
                 Job::Load => guests.load(&grain),
+                Job::Run(request) if request.is_for_memory() => {
+                    self.spawn(owner, async move { guests.replace(&grain, request).await });
+                }
                 Job::Run(request) => self.spawn(owner, async move { guests.turn(&grain, request).await }),
                 Job::RunAlone(request) => self.spawn(owner, async move { guests.turn_alone(&grain, request).await }),
                 Job::Upgrade => self.spawn(owner, async move { guests.upgrade(&grain).await }),
@@ -343,6 +320,10 @@ impl World {
     }
 
     fn set_clock(&mut self, wall_ms: u64) {
+        self.faults.renew();
+        if !self.has_cron {
+            self.suspend_cron(wall_ms);
+        }
         let nanos = wall_ms.saturating_sub(self.wall_ms).saturating_mul(1_000_000);
         (self.time, self.wall_ms) = (self.time.plus_nanos(nanos), wall_ms.max(self.wall_ms));
     }

@@ -20,6 +20,11 @@ pub type Running<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 pub trait Program {
     /// An instance with a memory that this program has made, or else that of a new grain.
     fn start(&self, grain: &GrainName, memory: Option<&Memory>) -> Result<Box<dyn Instance>, CallFailure>;
+
+    /// Whether its memories include the tasks' functions. Otherwise no fault is injected into a step.
+    fn can_undo_steps(&self) -> bool {
+        false
+    }
 }
 
 /// A program with one grain's memory.

@@ -2,18 +2,23 @@
 
 use std::sync::Arc;
 
+use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
-use granary_core::system::{Claim, ClaimFetch, Claimed, CompleteFetch, FetchId, PendingFetch, SystemWork};
+use granary_core::system::{
+    Claim, ClaimFetch, Claimed, CompleteFetch, FetchId, Part, PartReceipt, PendingFetch, SystemWork,
+};
 use granary_grain::messages::lanes::backoff_ms;
 use granary_grain::requests::callback_with;
 use serde::Deserialize;
 
+use crate::local::Local;
 use crate::outgoing::Outgoing;
 use crate::routing::HOST;
 use crate::world::{Background, Lane, Shared, World};
 
 /// As `docs/reference/outgoing-http.md` says.
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
+const CLAIM: Claim = Claim { host: HOST, nonce: 1 };
 const TIMED_OUT: &str = r#"{"Err":{"code":"timeout","message":"the test did not respond in time"}}"#;
 
 #[derive(Deserialize)]
@@ -21,10 +26,32 @@ struct Head {
     timeout_ms: Option<u64>,
 }
 
+impl Local {
+    /// The HTTP requests that wait for their server, oldest first. Only settling adds to them.
+    pub fn requests(&self) -> Vec<Outgoing> {
+        self.shared.lock().requests.clone()
+    }
+
+    /// Gives a request its result, which is the JSON that its callback takes. That runs when the run settles.
+    pub fn respond(&self, request: &Outgoing, result: &str) {
+        self.shared.lock().respond(request, result);
+    }
+
+    /// Offers a task the part with this `index` of its response. [`Local::respond`] follows the last one.
+    pub fn respond_in_part(&self, request: &Outgoing, index: u32, value: &str) -> Result<PartReceipt, CallFailure> {
+        let part = Part {
+            id: request.id,
+            claim: CLAIM,
+            index,
+            value: value.as_bytes().into(),
+        };
+        self.system(&request.grain, SystemWork::Part(part))
+    }
+}
+
 impl Shared {
     /// Takes charge of the requests that a wake-up has listed.
     pub(crate) async fn claim(&self, grain: &GrainName, fetches: Vec<PendingFetch>) {
-        let claim = Claim { host: HOST, nonce: 1 };
         for PendingFetch { id, .. } in fetches {
             if self.lock().slot(grain).claimed.contains(&id) {
                 continue;
@@ -32,7 +59,7 @@ impl Shared {
             self.lock().slot(grain).claimed.push(id);
             let request = ClaimFetch {
                 id,
-                claim,
+                claim: CLAIM,
                 replaces: None,
             };
             let claimed = self.system(grain, SystemWork::ClaimFetch(request)).await;
@@ -48,11 +75,13 @@ impl Shared {
                 id,
                 fetch,
             };
-            world.later(
-                grain,
-                timeout_ms,
-                Background::Complete(outgoing.clone(), TIMED_OUT.into(), 0),
-            );
+            if world.has_timeouts {
+                world.later(
+                    grain,
+                    timeout_ms,
+                    Background::Complete(outgoing.clone(), TIMED_OUT.into(), 0),
+                );
+            }
             world.requests.push(outgoing);
         }
     }
@@ -78,7 +107,7 @@ impl Shared {
 
 impl World {
     /// Gives a request its result in place of its timeout, unless it has one or was cancelled.
-    pub(crate) fn respond(&mut self, request: &Outgoing, result: &str) {
+    fn respond(&mut self, request: &Outgoing, result: &str) {
         let is_it = |other: &Outgoing| (&other.grain, other.id) == (&request.grain, request.id);
         if let Some(at) = self.requests.iter().position(is_it) {
             self.requests.remove(at);

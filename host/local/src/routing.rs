@@ -29,7 +29,7 @@ impl Shared {
     /// Makes a request. After a fault of the seed, it is made again if that is safe, as a host or a client would.
     pub(crate) async fn serve(&self, mut envelope: Envelope) -> Reply {
         loop {
-            let again = (self.lock().faults.are_random && envelope.is_repeatable()).then(|| envelope.clone());
+            let again = (self.lock().faults.need_retries() && envelope.is_repeatable()).then(|| envelope.clone());
             let fail = self.lock().faults.take_for(&envelope);
             let is_random = fail.is_none();
             let reply = match again {

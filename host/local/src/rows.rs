@@ -37,10 +37,21 @@ impl Tables {
     }
 
     /// Answers a lookup that names its `index`, as a guest's does. Both are JSON.
-    pub(crate) fn find(&self, current: &Deployed, lookup: &[u8], user: Option<&User>) -> Result<Vec<u8>, CallFailure> {
+    pub(crate) fn find(
+        &mut self,
+        current: &Deployed,
+        lookup: &[u8],
+        user: Option<&User>,
+    ) -> Result<Vec<u8>, CallFailure> {
         let (index, lookup) = parse_guest_lookup(lookup)?;
-        let page = self.of(&current.kind).find(current, &index, &lookup, user)?;
-        Ok(serde_json::to_vec(&page).expect("a page is made of texts and JSON"))
+        let table = self.0.entry(current.kind.clone()).or_default();
+        let page = table.find(current, &index, &lookup, user);
+        table.lacks_hosts = false;
+        Ok(serde_json::to_vec(&page?).expect("a page is made of texts and JSON"))
+    }
+
+    pub(crate) fn fail_next_lookup(&mut self, kind: &GrainType) {
+        self.0.entry(kind.clone()).or_default().lacks_hosts = true;
     }
 
     fn of(&self, kind: &GrainType) -> &Table {

@@ -20,6 +20,7 @@ use granary_grain::messages::releases::Release;
 
 use crate::events::{Event, History, Observer};
 use crate::faults::{Fail, Faults};
+use crate::options::Options;
 use crate::outgoing::Outgoing;
 use crate::program::Configs;
 use crate::rows::Tables;
@@ -35,10 +36,14 @@ pub(crate) struct World {
     pub(crate) rng: Rng,
     /// Whether concurrent work is interleaved. Otherwise each call and delivery ends before the next one begins.
     pub(crate) is_seeded: bool,
+    pub(crate) has_timeouts: bool,
+    pub(crate) has_cron: bool,
     pub(crate) faults: Faults,
     /// Each type's revisions, oldest first.
     pub(crate) types: BTreeMap<GrainType, Vec<Arc<Deployed>>>,
     pub(crate) grains: BTreeMap<GrainName, Slot>,
+    /// The grains that a task has kept on an earlier revision.
+    pub(crate) held_back: BTreeSet<GrainName>,
     pub(crate) tables: Tables,
     pub(crate) lsn: Lsn,
     pub(crate) waiters: BTreeMap<Token, Waiter>,
@@ -80,6 +85,8 @@ pub(crate) struct Slot {
     pub(crate) claimed: Vec<FetchId>,
     /// What is to go wrong in the next turn of a request.
     pub(crate) doomed: Option<(Token, Fail)>,
+    /// Whether its last step has crashed because every step does, so that the next one gets through.
+    pub(crate) has_step_crashed: bool,
 }
 
 impl Slot {
@@ -145,20 +152,18 @@ pub(crate) enum Background {
 }
 
 impl Shared {
-    pub(crate) fn new(
-        wall_ms: u64,
-        seed: Option<u64>,
-        configs: Arc<dyn Configs>,
-        observer: Arc<dyn Observer>,
-    ) -> Shared {
+    pub(crate) fn new(options: Options) -> Shared {
         Shared(Arc::new(Mutex::new(World {
             time: Time(0),
-            wall_ms,
-            rng: Rng::new(seed.unwrap_or(0)),
-            is_seeded: seed.is_some(),
-            faults: Faults::default(),
+            wall_ms: options.wall_ms,
+            rng: Rng::new(options.seed.unwrap_or(0)),
+            is_seeded: options.seed.is_some(),
+            has_timeouts: options.has_timeouts,
+            has_cron: options.has_cron,
+            faults: Faults::new(options.has_faults),
             types: BTreeMap::new(),
             grains: BTreeMap::new(),
+            held_back: BTreeSet::new(),
             tables: Tables::default(),
             lsn: Lsn(0),
             waiters: BTreeMap::new(),
@@ -168,9 +173,9 @@ impl Shared {
             background: BTreeMap::new(),
             has_sent: false,
             requests: Vec::new(),
-            configs,
+            configs: options.configs,
             history: History::default(),
-            observer,
+            observer: options.observer,
             last_number: 0,
         })))
     }

@@ -60,14 +60,17 @@ impl Entries {
         }
     }
 
-    pub(super) fn page(&self, kind: &GrainType, plan: &Plan) -> Result<Page, CallFailure> {
-        let gaps = self.gaps();
+    pub(super) fn page(&self, kind: &GrainType, plan: &Plan, lacks_hosts: bool) -> Result<Page, CallFailure> {
+        let gaps = Gaps {
+            lacks_hosts,
+            ..self.gaps()
+        };
         let mut missing = plan.missing(kind, &gaps)?;
         if missing.is_empty() && self.duplicates > 0 {
             missing.push(plan.audience().duplicates(kind));
         }
         let mut filling = Filling::new(plan.limit);
-        let mut round = Some((plan.rest.clone(), plan.limit));
+        let mut round = (!lacks_hosts).then(|| (plan.rest.clone(), plan.limit));
         while let Some((range, limit)) = round {
             let (rows, bound) = self.scan(&range, limit.min(filling.room));
             plan.fill(&mut filling, rows, bound);

@@ -19,8 +19,8 @@ pub(crate) struct Finder(pub(crate) Shared);
 impl RowFinder for Finder {
     fn find(self: Arc<Self>, kind: GrainType, lookup: Vec<u8>, _: Duration) -> Finding<Vec<u8>> {
         Box::pin(async move {
-            let world = self.0.lock();
-            world.tables.find(&*world.current(&kind)?, &lookup, None)
+            let current = self.0.lock().current(&kind)?;
+            self.0.lock().tables.find(&current, &lookup, None)
         })
     }
 

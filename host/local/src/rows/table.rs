@@ -24,6 +24,8 @@ pub(super) struct Table {
     /// What each grain has announced, and the same by value.
     wanted: BTreeMap<GrainKey, Vec<UniqueValue>>,
     wanting: BTreeMap<UniqueValue, BTreeSet<GrainKey>>,
+    /// Whether no replica responds to a lookup.
+    pub(super) lacks_hosts: bool,
 }
 
 /// What an index says about a claim.
@@ -71,7 +73,7 @@ impl Table {
     ) -> Result<Page, CallFailure> {
         let plan = Plan::new(current, name, lookup, user)?;
         let entries = self.indexes.get(&plan.index.id);
-        (entries.expect("every deploy defines its indexes")).page(&current.kind, &plan)
+        (entries.expect("every deploy defines its indexes")).page(&current.kind, &plan, self.lacks_hosts)
     }
 
     /// Looks for the other grains that have or want a value.
