@@ -249,6 +249,8 @@ enum Verb {
 
 /// The word by which a host starts itself to compile a module. No verb for people.
 const COMPILE_CHILD: &str = "compile-child";
+/// The word by which the TypeScript SDK's test host starts the grain engine.
+const TEST_ENGINE: &str = "test-engine";
 
 /// How a host is reached.
 #[derive(Args, Clone, Debug)]
@@ -352,6 +354,9 @@ fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|word| word == COMPILE_CHILD) {
         signals::unblock();
         return granary_host::wasm::compile_child();
+    }
+    if std::env::args_os().nth(1).is_some_and(|word| word == TEST_ENGINE) {
+        granary_bridge::serve();
     }
     let command_line = parse(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let done = match command_line.verb {

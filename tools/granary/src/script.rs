@@ -13,6 +13,8 @@ use crate::{Failure, embedded};
 
 /// The SDK's directory in a project.
 pub(crate) const SDK: &str = ".granary/sdk";
+/// The file with this binary's path, from which the SDK's test host starts the grain engine.
+const BINARY: &str = ".granary/binary";
 /// Where the archive and the Debian package have the engine, relative to the binary's directory.
 const PACKAGED: [&str; 2] = ["engine", "../share/granary/engine"];
 
@@ -41,6 +43,9 @@ pub(crate) fn build(folder: &Path, settings: &Script) -> Result<Vec<PathBuf>, Fa
     let sdk = folder.join(SDK);
     refresh(&sdk).map_err(|error| Failure::Refused(format!("cannot write {}: {error}", sdk.display())))?;
     let binary = env::current_exe().unwrap_or_default();
+    let noted = folder.join(BINARY);
+    let written = fs::write(&noted, binary.as_os_str().as_encoded_bytes());
+    written.map_err(|error| Failure::Refused(format!("cannot write {}: {error}", noted.display())))?;
     let mut node = Command::new("node");
     node.arg(sdk.join("build.mjs")).arg(script);
     node.args(PACKAGED.map(|directory| binary.with_file_name(directory)));

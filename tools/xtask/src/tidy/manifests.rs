@@ -78,6 +78,7 @@ const ENGINE: &[&str] = &["granary-core", "granary-grain", "granary-local", "gra
 const HOST: &[&str] = &[
     "granary-api",
     "granary-base",
+    "granary-bridge",
     "granary-cluster",
     "granary-crypto",
     "granary-host",
