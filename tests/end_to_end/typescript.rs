@@ -58,6 +58,7 @@ fn check_sdk(part: &str) {
     link_packages(copy.path(), "sdk", &["package.json", "package-lock.json"]);
     let builds = built::granary().with_file_name("typescript-builds");
     let mut tests = Command::new(copy.path().join("test/run"));
+    tests.env("GRANARY", built::granary());
     succeed(tests.arg(part).env("GRANARY_TEST_BUILDS", builds));
 }
 

@@ -38,7 +38,12 @@ test('a transient failure is undone and retried in order, without repeating a ca
 test('a caller learns whether an error has rolled its callee back', async () => {
   const { host, till } = start();
   await till.queue('a', ['watch refused', 'watch own']);
-  assert.deepEqual(await till.steps(), ['watch refused', 'no: refused', 'watch own', 'yes: own']);
+  assert.deepEqual(await till.steps(), [
+    'watch refused',
+    'no: its call of `refuse` of `gate/main` failed: refused',
+    'watch own',
+    'yes: own',
+  ]);
   await till.run('watch refused');
   assert.match((await till.steps()).at(-1) ?? '', /^yes: .*refused$/);
   assert.deepEqual(await host.grain<Till>('till', 'inner').steps(), ['own', 'refused']);

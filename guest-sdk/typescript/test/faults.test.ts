@@ -41,7 +41,10 @@ test('a message pays once, whichever callee fails for a moment and however', asy
 test('a final code makes a dead letter, and an unexpected failure fails the test', async () => {
   const { host, till } = await start();
   host.failNext('gate', 'main', 'forbidden');
-  await assert.rejects(till.queue('a', ['pay']), /became a dead letter: forbidden: failure injected by the test/);
+  await assert.rejects(
+    till.queue('a', ['pay']),
+    /became a dead letter: forbidden: .*`gate\/main` failed: failure injected by the test/,
+  );
   assert.throws(() => host.failNext('gate', 'main', { crashAfterCalls: -1 }), RangeError);
 });
 

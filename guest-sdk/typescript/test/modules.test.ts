@@ -109,8 +109,8 @@ test('pending work reaches a method under its former names', async () => {
       ctx.schedule(Trip, 'timer', { after: 20 }).expire('schedule');
       ctx.fetch(Trip, 'https://example.org').paid();
     }
-    expire(_: string) {}
-    @callback paid(_: FetchResult) {}`);
+    expire(by: string) { void by; }
+    @callback paid(result: FetchResult) { void result; }`);
   const renamed = trip(`
     @formerly('expire', 'end') @internal @formerly('stop') cancel(by: string) { this.log.push(by); }
     @callback @formerly('paid') charged(result: FetchResult) { this.log.push(result.text()); }`);

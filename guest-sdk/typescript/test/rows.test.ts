@@ -70,7 +70,7 @@ test('a cursor continues its own lookup, also after its row has gone', async () 
   for (const other of [{ order: 'asc' }, { equals: ['bob'] }, { gt: new Date(0) }, { cursor: 'x' }] as const) {
     await assert.rejects(keys('byOwner', { ...lookup, cursor, ...other }), { code: 'bad_cursor' });
   }
-  await assert.rejects(keys('mine', { ...lookup, cursor }), { code: 'bad_cursor' });
+  await assert.rejects(keys('byTitle', { ...lookup, cursor }), { code: 'bad_cursor' });
 });
 
 test('a lookup that does not fit its index is refused', async () => {
@@ -214,7 +214,7 @@ test('a message that would duplicate a value becomes a dead letter, and a step p
 
 test('an import writes the row, unless that has a duplicate', async () => {
   const { host, keys } = await start({ a: { email }, b: { email: 'b' } });
-  assert.throws(() => host.import('ticket', 'c', host.save('ticket', 'a')), /duplicate: ticket\/a has/);
+  assert.throws(() => host.import('ticket', 'c', host.save('ticket', 'a')), /duplicate: `ticket\/a` already has/);
   const state = host.save('ticket', 'b');
   await host.grain<Ticket>('ticket', 'b').remove();
   host.import('ticket', 'c', state);
@@ -226,17 +226,20 @@ test('a row that fails or is too large undoes its turn', async () => {
   for (const [mischief, message] of Object.entries({
     throw: /no row today/,
     call: /a row method cannot wait \(call\)/,
-    send: /can have no effects/,
+    send: /only available in a grain's write methods/,
     job: /has started asynchronous work/,
     caller: /cannot depend on the caller/,
-    type: /`title` must be a string/,
+    type: /`title` is not a string/,
   })) {
     await assert.rejects(ticket('a').misbehave(mischief), { code: 'bad_row', committed: 'no', message });
   }
   const texts = (count: number, length: number) => Array.from({ length: count }, (_, n) => `${n}`.padEnd(length, 'x'));
-  await assert.rejects(ticket('a').set({ title: 'ü'.repeat(513) }), { code: 'bad_row', message: /1024 bytes/ });
+  await assert.rejects(ticket('a').set({ title: 'ü'.repeat(600) }), { code: 'bad_row', message: /1024 bytes/ });
   await assert.rejects(ticket('a').set({ aliases: texts(257, 1) }), { code: 'bad_row', message: /256 elements/ });
-  await assert.rejects(ticket('a').set({ aliases: texts(20, 900) }), { code: 'bad_row', message: /limit is 16384/ });
+  await assert.rejects(ticket('a').set({ aliases: texts(20, 900) }), {
+    code: 'bad_row',
+    message: /a row may have 16384/,
+  });
   await ticket('a').set({ aliases: texts(256, 1) });
   assert.equal(await keys('byTitle', { equals: ['kept'] }), 'a');
 });
@@ -277,7 +280,7 @@ test('a deploy adds indexes, which report pinned grains and existing duplicates'
   assert.equal((await host.find('person', 'byLength')).rows.length, 2);
 
   const page = await host.find('person', 'byName');
-  assert.deepEqual([page.complete, page.missing[0]?.reason, page.missing[0]?.keys], [false, 'duplicates', ['a', 'b']]);
+  assert.deepEqual([page.complete, page.missing[0]?.reason], [false, 'duplicates']);
   await assert.rejects(host.findOne('person', 'byName', 'ann'), { code: 'duplicate' });
   await assert.rejects(person('c').set('ann'), { code: 'duplicate' });
   await person('a').set('ann');

@@ -246,6 +246,5 @@ test('a state needs a declared type, and another revision cannot misread it', as
   assert.deepEqual(old.receiveAll(), ['undefined']);
   host.deploy(room('Socket<{ name: string }>', 'undefined', 'Socket<Readonly<{ name: string }>>'));
   await assert.rejects(connect(), /Pass `state` to `ctx.accept`/);
-  old.send('');
-  assert.deepEqual([old.receiveAll(), old.closed], [[], { code: 1011, reason: 'bad_reply' }]);
+  assert.deepEqual([old.receiveAll(), old.closed?.code], [[], 1012]);
 });

@@ -104,7 +104,7 @@ test('messages and schedules start tasks, an ordinary call cannot await one, and
   const { host, a, b } = start();
   await a.launch('b', 10);
   assert.equal(await b.get(), 1);
-  await assert.rejects(a.call_task('b'), /only a task can wait for `nap` of worker\/b/);
+  await assert.rejects(a.call_task('b'), /`nap` is a task, which an ordinary method cannot wait for/);
   await host
     .grain<Scripted>('scripted', 'a')
     .write('ctx.schedule(this.constructor, "s", { after: 5 }).run("return 4")');
@@ -167,8 +167,10 @@ test('a waiting task pins its grain, and new tasks wait for the upgrade as long 
   host.advance(2999);
   assert.equal(overdue.status().state, 'queued');
   assert.equal(await pinning.result(), 1);
-  const drained = await begin.nap(0);
-  assert.deepEqual([await drained.result(), await overdue.result(), await a.get()], [2, 1, 33]);
+  // The remaining task has outlasted the drain, so new ones no longer wait for it.
+  const undrained = await begin.nap(0);
+  assert.deepEqual([await undrained.result(), await overdue.result(), await a.get()], [1, 1, 33]);
+  assert.equal(await a.version(), 2);
 });
 
 test('a restart point moves a loop to the new code, and killing a task releases its grain', async () => {
@@ -316,7 +318,7 @@ test('a workflow runs once, and its grain is deleted when the result expires', a
   const { host } = start();
   const job = host.grain<Job>('job', '1');
   assert.equal(await job.run('a', 500), 1);
-  await assert.rejects(job.run('a', 0), /has already been started/);
+  await assert.rejects(job.run('a', 0), { code: 'task_exists' });
   host.advance(1999);
   assert.equal(await job.stage(), 4);
   host.advance(1);

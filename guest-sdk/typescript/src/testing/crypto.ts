@@ -1,7 +1,7 @@
 // The host's side of docs/reference/crypto-protocol.md on Node.js, for the test host and for top-level code.
 
 import * as crypto from 'node:crypto';
-import type { Failure } from './world.ts';
+import type { Failure } from './messages.ts';
 
 const PBKDF2_LIMIT = 2_000_000;
 const CURVES: Record<string, string | Uint8Array> = {

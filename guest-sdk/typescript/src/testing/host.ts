@@ -1,9 +1,9 @@
-// Unit tests for grains. The modules that `granary build` wrote run in this process, in virtual time.
+// Unit tests for grains. The modules that `granary build` wrote run in this process, on a real host's engine, in virtual time.
 
 import fs from 'node:fs';
 import path from 'node:path';
 import type { Class } from '../classes.ts';
-import { type Caller, type Client, forwarding, requireString, type User } from '../context.ts';
+import { type Client, forwarding, requireString, type User } from '../context.ts';
 import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
 import type { WireRequest } from '../handler-protocol.ts';
@@ -12,22 +12,25 @@ import { encodeLookup, type Found, type IndexValue, type Lookup, onlyRow, type P
 import { writeArguments } from '../output.ts';
 import { rowDecoder } from '../row-schema.ts';
 import { decoder, type Schema } from '../schema.ts';
-import { newVisitor } from './access.ts';
-import { CallRecord, nameOf } from './attempt.ts';
-import type { Delivery, FailedDelivery } from './deliveries.ts';
-import type { InjectedFault } from './faults.ts';
+import { Calls } from './calls.ts';
+import type { FailedDelivery } from './failures.ts';
+import { encodeFault, type InjectedFault } from './faults.ts';
 import { type Answer, encodeRequest, finalAnswer, responseOf } from './handlers.ts';
 import { parseExactly } from './json.ts';
-import { type BodyWriter, type PendingRequest, pendingRequest } from './requests.ts';
+import { type Failure, type GrainName, nameOf } from './messages.ts';
+import type { BodyWriter, PendingRequest } from './requests.ts';
 import { connect, HandshakeError, type TestSocket } from './socket-client.ts';
 import type { Task, TaskStatus } from './task.ts';
 import { signWebhook, type TestWebhook, type WebhookScheme } from './webhooks.ts';
-import { type Call, type Failure, type Grain, type Revision, World } from './world.ts';
+import { World } from './world.ts';
 
 export type { BodyWriter, FailedDelivery, InjectedFault, PendingRequest, TaskStatus, TestSocket, TestWebhook };
 export { HandshakeError };
 
 type GrainType<T = object> = Class<T> | string;
+
+/** What a call has given. */
+type Outcome = { value: unknown } | { task: Task };
 
 export interface ClientOptions {
   /** Calls as this end user, or as a visitor from `host.visitor`. */
@@ -70,14 +73,40 @@ export type Starter<T> = {
     : never;
 };
 
+/** How `simulate` gives a host its seed, which is no part of the API. */
+let nextSeed: bigint | undefined;
+
 export class TestHost {
-  #world = new World();
-  /** The last call with each idempotency key. */
-  #keyed = new Map<string, { call: Call; record: CallRecord }>();
+  #world: World;
+  #calls: Calls;
 
   /** `modules` is a directory that `granary build` wrote. */
   constructor(modules = '.granary/modules') {
+    this.#world = new World(nextSeed);
+    nextSeed = undefined;
+    this.#calls = new Calls(this.#world);
     this.deploy(modules);
+  }
+
+  /**
+   * Runs a test once for each seed from 0 to `seeds - 1`, on a new host. Each seed chooses an order for concurrent calls
+   * and messages, and faults that a cluster has: hosts crash, replies get lost and messages arrive twice. The test's calls
+   * are retried under an idempotency key, as a client library does, so correct grains give the same results in every run.
+   *
+   * A failure names its seed and the last turns and faults. `GRANARY_SEED` selects one seed.
+   */
+  static async simulate(seeds: number, test: (host: TestHost) => unknown, modules?: string): Promise<void> {
+    for (const seed of seedsBelow(requireCount(seeds, 'the number of seeds'))) {
+      nextSeed = seed;
+      const host = new TestHost(modules);
+      try {
+        await test(host);
+      } catch (cause) {
+        const history = `Recent turns and faults:\n${host.#world.command('history')}`;
+        const advice = `Failed with seed ${seed}. To reproduce: GRANARY_SEED=${seed} npm test`;
+        throw new Error(`${cause instanceof Error ? cause.message : cause}\n\n${history}\n${advice}`, { cause });
+      }
+    }
   }
 
   /** The virtual time in milliseconds. It starts at 2030-01-01 UTC. */
@@ -100,7 +129,7 @@ export class TestHost {
   grain<T>(type: GrainType<T>, key: string, options: ClientOptions = {}): Client<T> {
     requireString(key, "a grain's key");
     return forwarding(async (method, values) => {
-      if (!this.#isHandler(type, key, method)) return this.#result(type, key, method, values, options);
+      if (!this.#isHandler(type, method)) return this.#result(type, key, method, values, options);
       return responseOf(await this.#serve(type, key, method, await encodeRequest(values[0]), options));
     });
   }
@@ -112,7 +141,7 @@ export class TestHost {
   connect<T>(type: GrainType<T>, key: string, { protocols = [], ...options }: ConnectOptions = {}): Connector<T> {
     requireString(key, "a grain's key");
     return forwarding(async (method, [given = 'https://app.test/']) => {
-      if (!this.#isHandler(type, key, method)) throw new TypeError(`\`${method}\` is not an HTTP handler`);
+      if (!this.#isHandler(type, method)) throw new TypeError(`\`${method}\` is not an HTTP handler`);
       const request = await encodeRequest(
         typeof given === 'string' ? new Request(given.replace(/^ws/, 'http')) : given,
       );
@@ -128,9 +157,10 @@ export class TestHost {
     options: Omit<ClientOptions, 'idempotencyKey'> = {},
   ): Promise<Page<Row>> {
     const name = typeName(type as GrainType);
-    const reply = this.#world.rows.find(name, encodeLookup(index, lookup), this.#userOf(options, undefined));
-    const page = decodeReply(undefined, reply) as Page<Row>;
-    const { methods, rowMethod } = (this.#world.revisions.get(name) as Revision).signatures;
+    const user = this.#world.access.callerOf({}, this.#userOf(options, undefined));
+    const { value, failure } = this.#world.attempt({ find: [name, encodeLookup(index, lookup), user] });
+    const page = decodeReply(undefined, failure ?? (value as string)) as Page<Row>;
+    const { methods, rowMethod } = this.#world.current(name).signatures;
     const decodeRow = rowDecoder(methods.find((method) => method.name === rowMethod)?.result ?? {});
     return { ...page, rows: page.rows.map(({ key, row }) => ({ key, row: decodeRow(row) as Row })) };
   }
@@ -146,12 +176,12 @@ export class TestHost {
 
   /** Makes the next lookup of a type's rows `incomplete`, as if too few replicas had responded. With `partial` it has no rows. */
   failNextLookup(type: GrainType): void {
-    this.#world.rows.unreachable.add(typeName(type));
+    this.#world.command({ failNextLookup: typeName(type) });
   }
 
   /** A new visitor, for the option `user`. */
   visitor(): User {
-    return newVisitor();
+    return this.#world.access.newVisitor();
   }
 
   /**
@@ -165,7 +195,7 @@ export class TestHost {
   /** Posts to a URL from `ctx.url`, and runs its task. Returns whether the URL was still valid. */
   async post(url: string, init: Pick<RequestInit, 'body' | 'headers'> = {}): Promise<boolean> {
     const request = await encodeRequest(new Request(url, { ...init, method: 'POST' }));
-    const wasValid = this.#world.tasks.useUrl(new URL(url).pathname, JSON.stringify(request));
+    const wasValid = this.#world.command<boolean>({ useUrl: [new URL(url).pathname, JSON.stringify(request)] });
     this.advance(0);
     return wasValid;
   }
@@ -174,12 +204,12 @@ export class TestHost {
   start<T>(type: GrainType<T>, key: string, options: ClientOptions = {}): Starter<T> {
     requireString(key, "a grain's key");
     return forwarding(async (method, values) => {
-      if (!this.#world.method({ type: this.#find(type, key).type, key, method })?.task) {
+      if (!this.#method(type, method)?.task) {
         throw new TypeError(`\`${method}\` is not a task method: call it through \`host.grain\``);
       }
-      const isHandler = this.#isHandler(type, key, method);
+      const isHandler = this.#isHandler(type, method);
       const args = isHandler ? [await encodeRequest(values[0])] : values;
-      const { task } = this.#request(type, key, method, args, options) as { task: Task };
+      const { task } = await this.#request(type, key, method, args, options, (outcome) => outcome as { task: Task });
       // A type with tasks is not stateless, so it cannot forward.
       const respond = async () => responseOf(await this.#answerOf(task));
       return isHandler ? { ...this.#handle(task), result: respond } : this.#handle(task);
@@ -196,7 +226,9 @@ export class TestHost {
    * instance. `requests` lists a task's requests twice, with the same idempotency key, and the first answer counts.
    */
   crashAtEveryAwait(): void {
-    this.#world.tasks.crashesAtEveryAwait = true;
+    this.#world.command('crashAtEveryStep');
+    this.#world.requests.areRepeated = true;
+    this.#world.turns.hidesCrashes = true;
   }
 
   /** Moves the clock, and runs the schedules and messages that become due. Cron schedules need `runSchedule`. */
@@ -209,18 +241,18 @@ export class TestHost {
    * runs a failing one throws.
    */
   expectFailures(): void {
-    this.#world.deliveries.areFailuresExpected = true;
+    this.#world.failures.areExpected = true;
   }
 
   /** Takes the tasks, and the messages, schedules and callbacks of edition 2, that have failed since the last call. */
   takeFailures(): FailedDelivery[] {
-    return this.#world.deliveries.takeFailures();
+    return this.#world.failures.take();
   }
 
   /** Makes the next call or delivery to a grain fail. The grains that its method calls keep their changes. */
   failNext(type: GrainType, key: string, fault: InjectedFault): void {
     if (typeof fault !== 'string') requireCount(fault.crashAfterCalls, '`crashAfterCalls`');
-    this.#find(type, key).fault = fault;
+    this.#world.command({ failNext: [this.#find(type, key), encodeFault(fault)] });
   }
 
   /**
@@ -228,12 +260,12 @@ export class TestHost {
    * as an endless loop. The default is 10,000, or 100,000 in edition 1.
    */
   limitLoops(turns: number): void {
-    this.#world.loops.limit = requireCount(turns, 'the limit');
+    this.#world.turns.loops.limit = requireCount(turns, 'the limit');
   }
 
   /** Runs a schedule now. */
   runSchedule(type: GrainType, key: string, name: string): void {
-    this.#world.runSchedule(this.#find(type, key), name);
+    this.#world.command({ runSchedule: [this.#find(type, key), name] });
     this.advance(0);
   }
 
@@ -250,26 +282,20 @@ export class TestHost {
   /** Takes the events published to a topic since the last call. */
   takeEvents(type: GrainType, key: string, topic: string): unknown[] {
     requireString(topic, "a topic's name");
-    const { effects, revision } = this.#find(type, key);
-    const taken = effects.events.filter((event) => event.topic === topic);
-    effects.events = effects.events.filter((event) => event.topic !== topic);
-    const schema = revision.signatures.topics.find(({ name }) => name === topic)?.event;
+    const grain = this.#find(type, key);
+    const events = this.#world.events.get(grain.join('/')) ?? [];
+    const taken = events.filter((event) => event.topic === topic);
+    this.#world.events.set(
+      grain.join('/'),
+      events.filter((event) => event.topic !== topic),
+    );
+    const schema = this.#world.current(grain[0]).signatures.topics.find(({ name }) => name === topic)?.event;
     return taken.map(({ json }) => decode(schema, json));
   }
 
   /** The unanswered HTTP requests of all grains. */
   requests(): PendingRequest[] {
-    const andRun = (deliver: (json: string) => void) => (outcome: unknown) => {
-      deliver(stringify(outcome));
-      this.advance(0);
-    };
-    const ofTasks = this.#world.tasks.requests().map(({ request, key, end, task }) =>
-      pendingRequest(request, key, andRun(end), () => {
-        const body = this.#world.tasks.bodies.open(task);
-        return { number: body.number, isClosed: () => body.isClosed, push: andRun((json) => body.push(json)) };
-      }),
-    );
-    return [...[...this.#world.grains.values()].flatMap((grain) => this.#requestsOf(grain)), ...ofTasks];
+    return this.#world.requests.pending();
   }
 
   /** Runs the `@onJoin` method. */
@@ -300,35 +326,34 @@ export class TestHost {
   /** Deploys the modules of a directory, and upgrades the grains that no task pins. Throws if one fails. */
   deploy(modules: string): void {
     if (!fs.existsSync(modules)) throw new Error(`${modules} does not exist: run \`granary build\` first`);
-    for (const file of fs.readdirSync(modules).filter((name) => name.endsWith('.wasm'))) {
-      const module = new WebAssembly.Module(fs.readFileSync(path.join(modules, file)));
-      const description = this.#world.instantiate(module).describe();
-      const signatures = JSON.parse(fs.readFileSync(path.join(modules, `${description.name}.json`), 'utf8'));
-      const revision = { module, description, signatures };
-      this.#world.revisions.set(description.name, revision);
-      for (const grain of [...this.#world.grains.values()].filter(({ type }) => type === description.name)) {
-        this.#world.tasks.upgradeOrPin(grain);
-      }
-    }
+    const signaturesOf = (type: string) => JSON.parse(fs.readFileSync(path.join(modules, `${type}.json`), 'utf8'));
+    const files = fs.readdirSync(modules).filter((name) => name.endsWith('.wasm'));
+    const read = (file: string) => new WebAssembly.Module(fs.readFileSync(path.join(modules, file)));
+    const types = files.map((file) => this.#world.deploy(read(file), signaturesOf));
+    for (const type of types) this.#world.upgrade(type);
     if (this.#world.tasks.hasUnstarted()) this.advance(0);
   }
 
-  #find(type: GrainType<unknown>, key: string): Grain {
-    return this.#world.grain(typeName(type as GrainType), requireString(key, "a grain's key"));
+  #find(type: GrainType<unknown>, key: string): GrainName {
+    const { name } = this.#world.current(typeName(type as GrainType)).description;
+    return [name, requireString(key, "a grain's key")];
   }
 
-  #load(grain: Grain, requestId: string, state: string | object, version: number | undefined): void {
+  #method(type: GrainType<unknown>, name: string): ReturnType<World['method']>['method'] {
+    return this.#world.method(typeName(type as GrainType), name).method;
+  }
+
+  #load(grain: GrainName, requestId: string, state: string | object, version: number | undefined): void {
     this.#world.load(grain, requestId, typeof state === 'string' ? state : stringify(state), version);
-    this.#world.tasks.killAll(grain, "the grain's state was replaced");
   }
 
-  #isHandler(type: GrainType<unknown>, key: string, method: string): boolean {
-    return this.#world.method({ type: this.#find(type, key).type, key, method })?.http === true;
+  #isHandler(type: GrainType<unknown>, method: string): boolean {
+    return this.#method(type, method)?.http === true;
   }
 
   #result(type: GrainType<unknown>, key: string, method: string, values: unknown[], options: ClientOptions): unknown {
-    const outcome = this.#request(type, key, method, values, options);
-    return 'task' in outcome ? this.#handle(outcome.task).result() : outcome.value;
+    const finish = (outcome: Outcome) => ('task' in outcome ? this.#handle(outcome.task).result() : outcome.value);
+    return this.#request(type, key, method, values, options, finish);
   }
 
   async #serve(
@@ -340,11 +365,12 @@ export class TestHost {
   ): Promise<Answer> {
     let user = this.#userOf(options, request);
     const call = async (to: GrainType<unknown>, key: string, name: string): Promise<Answer> => {
-      const rule = this.#world.method({ type: this.#find(to, key).type, key, method: name })?.users;
+      const rule = this.#method(to, name)?.users;
       const admitted = !user && rule?.visitors ? this.#world.access.admitVisitor(request) : undefined;
       user ??= admitted?.user;
-      const outcome = this.#request(to, key, name, [request], { ...options, user });
-      const answer = 'task' in outcome ? await this.#answerOf(outcome.task) : (outcome.value as Answer);
+      const finish = (outcome: Outcome) =>
+        'task' in outcome ? this.#answerOf(outcome.task) : (outcome.value as Answer);
+      const answer = await this.#request(to, key, name, [request], { ...options, user }, finish);
       this.#world.access.noteSignOut(request, answer.headers);
       return admitted ? { ...answer, headers: [...answer.headers, ['set-cookie', admitted.cookie]] } : answer;
     };
@@ -366,34 +392,40 @@ export class TestHost {
     throw new CallError('unauthenticated', 'the token is invalid or has expired');
   }
 
-  #request(
+  /** Without a seed, this runs `finish` before it returns. */
+  #request<T>(
     type: GrainType<unknown>,
     key: string,
     given: string,
     values: unknown[],
     options: ClientOptions,
-  ): { value: unknown } | { task: Task } {
-    const { access } = this.#world;
-    const user = this.#userOf(options, this.#isHandler(type, key, given) ? (values[0] as WireRequest) : undefined);
-    const { revision, type: name } = this.#find(type, key);
-    const { name: method = given, task: isTask } = this.#world.method({ type: name, key, method: given }) ?? {};
+    finish: (outcome: Outcome) => T,
+  ): T | Promise<T> {
+    const grain = this.#find(type, key);
+    const { revision, method: found } = this.#world.method(grain[0], given);
+    const { name: method = given, task: isTask, http, users: rule } = found ?? {};
+    const user = this.#world.access.callerOf(
+      found ?? {},
+      this.#userOf(options, http ? (values[0] as WireRequest) : undefined),
+    );
+    if (user === 'anonymous' && rule) throw new CallError('unauthenticated', `\`${method}\` requires a user`);
     const signature = revision.signatures.methods.find((other) => other.name === method);
     const names = () => signature?.params.map((param) => param.name);
     const args = writeArguments(values, method, revision.description.edition ?? 1, names);
-    const call = { type: name, key, method, args };
-    const caller = access.callerOf(call, user);
-    const result =
-      access.authorize(call, caller) ?? this.#world.forCaller(call, this.#call(call, caller, options.idempotencyKey));
-    const task = isTask && typeof result === 'string' ? this.#world.tasks.started(result) : undefined;
-    if (task) task.hasHandle = true;
-    this.advance(0);
-    return task ? { task } : { value: decodeReply(signature?.result, result) };
+    const take = (result: string | Failure) => {
+      const task = isTask && typeof result === 'string' ? this.#world.tasks.started(result) : undefined;
+      if (task) task.hasHandle = true;
+      this.advance(0);
+      return finish(task ? { task } : { value: decodeReply(signature?.result, result) });
+    };
+    const idempotencyKey = found?.kind === 'write' ? options.idempotencyKey : undefined;
+    const made = this.#calls.make({ grain, method, args, user, key: idempotencyKey });
+    return made instanceof Promise ? made.then(take) : take(made);
   }
 
   #handle(task: Task): TestTask {
-    const { tasks } = this.#world;
-    const act = (action: () => void) => () => {
-      action();
+    const act = (control: Parameters<Task['control']>[0]) => () => {
+      task.control(control);
       this.advance(0);
     };
     return {
@@ -410,57 +442,28 @@ export class TestHost {
             'Start it with `host.start`, and send its signals or answer its requests before you await the result.',
         );
       },
-      cancel: act(() => tasks.cancel(task)),
-      kill: act(() => tasks.killAndPoll(task)),
-      retry: act(() => task.resume()),
+      cancel: act('cancel'),
+      kill: act('kill'),
+      retry: act('retry'),
     };
-  }
-
-  #requestsOf(grain: Grain): PendingRequest[] {
-    return [...grain.effects.fetches].flatMap(([id, fetch]) => {
-      if (fetch.isAnswered) return [];
-      const source = {
-        take: () => grain.effects.fetches.delete(id),
-        restore: () => void grain.effects.fetches.set(id, { ...fetch, isAnswered: true }),
-      };
-      return pendingRequest(fetch, `${id}`, (outcome) => {
-        const pending = grain.effects.fetches.get(id);
-        if (!pending || pending.isAnswered) return;
-        const args = stringify([...(parseExactly(fetch.args) as unknown[]), outcome]);
-        const call = { type: grain.type, key: grain.key, method: fetch.callback, args };
-        this.#deliver(call, { kind: 'callback' }, source);
-      });
-    });
-  }
-
-  #call(call: Call, caller: Caller, idempotencyKey: string | undefined): string | Failure {
-    if (idempotencyKey === undefined || this.#world.method(call)?.kind !== 'write')
-      return this.#world.run(call, caller);
-    const scope = stringify([call.type, call.key, caller.kind === 'user' && caller.subject, idempotencyKey]);
-    const { call: earlier, record } = this.#keyed.get(scope) ?? { call, record: new CallRecord(false) };
-    if (
-      record.stored !== undefined &&
-      (this.#world.method(earlier)?.name !== call.method || earlier.args !== call.args)
-    ) {
-      const message = 'the idempotency key was already used with a different method or arguments';
-      return { code: 'idempotency_mismatch', message };
-    }
-    this.#keyed.set(scope, { call, record });
-    return this.#world.run(call, caller, record);
-  }
-
-  #deliver(call: Call, caller: Caller, source?: Delivery['source']): void {
-    this.#world.deliveries.deliver({ call, caller, source });
-    this.advance(0);
   }
 
   #presence(type: GrainType, key: string, user: string, change: string): void {
     requireString(user, "a user's ID");
     const grain = this.#find(type, key);
-    const method = grain.revision.description.methods.find(({ presence }) => presence === change)?.name;
-    if (method)
-      this.#deliver({ type: grain.type, key, method, args: stringify([user]) }, { kind: 'service', name: null });
+    const { methods } = this.#world.current(grain[0]).description;
+    const method = methods.find(({ presence }) => presence === change)?.name;
+    if (!method) return;
+    this.#world.command({ post: { grain, method, args: stringify([user]) } });
+    this.advance(0);
   }
+}
+
+function seedsBelow(count: number): bigint[] {
+  const chosen = process.env.GRANARY_SEED;
+  if (!chosen) return Array.from({ length: count }, (_, seed) => BigInt(seed));
+  if (/^\d+$/.test(chosen) && BigInt(chosen) < 2n ** 64n) return [BigInt(chosen)];
+  throw new RangeError(`invalid GRANARY_SEED \`${chosen}\`: expected an unsigned integer`);
 }
 
 function decodeReply(schema: Schema | undefined, reply: string | Failure): unknown {

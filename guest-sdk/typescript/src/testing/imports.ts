@@ -1,18 +1,46 @@
-// The test host's side of the imports in `wit/`.
+// The canonical ABI of the imports in `wit/`. The engine answers them, except for cryptography.
 
-import { randomBytes } from 'node:crypto';
-import { ROWS } from '../lookups.ts';
-import { type CallRecord, nameOf } from './attempt.ts';
 import { operate } from './crypto.ts';
-import { Crash } from './faults.ts';
-import { answerHostCall } from './host-functions.ts';
 import type { Instance } from './instance.ts';
-import type { Call, Failure, Turn, World } from './world.ts';
+import type { Call, Failure } from './messages.ts';
 
 const CRYPTO = '#crypto';
-const HOST = '#host';
-const SHORTEST_INTERVAL_MS = 100;
 const REPLY_BYTES = 32;
+
+export interface Settings {
+  /** By type and name. */
+  readonly secrets: Map<string, Record<string, string | Uint8Array>>;
+  random(length: number): Uint8Array;
+}
+
+/** The turn in which a guest runs. */
+export interface Imports {
+  type: string;
+  ask(request: unknown): unknown;
+  /** Does work whose result may differ if it is repeated. */
+  once<T>(work: () => T): T;
+}
+
+/** For an instance that belongs to no grain. */
+const NO_TURN: Imports = {
+  type: '',
+  once: (work) => work(),
+  ask(request) {
+    const refusal = { code: 'forbidden', message: 'this instance belongs to no grain' };
+    const [[name, value]] = Object.entries(typeof request === 'string' ? { [request]: null } : (request as object)) as [
+      [string, unknown],
+    ];
+    const answers: Record<string, unknown> = {
+      caller: '{"kind":"service","name":null}',
+      schedules: '[]',
+      cursor: '',
+      id: null,
+      config: null,
+    };
+    if (name === 'invoke_all') return (value as Call[]).map(() => refusal);
+    return name in answers ? answers[name] : refusal;
+  },
+};
 
 /** Reads an import's arguments in order. */
 class Arguments {
@@ -21,9 +49,12 @@ class Arguments {
     readonly instance: Instance,
   ) {}
 
-  /** Also converts the bigints of 64-bit arguments. */
+  /** WebAssembly's integers arrive with a sign. One that a number cannot hold is beyond every limit of the engine. */
   number(): number {
-    return Number(this.values.shift());
+    const value = this.values.shift() as number | bigint;
+    return typeof value === 'bigint'
+      ? Math.min(Number(BigInt.asUintN(64, value)), Number.MAX_SAFE_INTEGER)
+      : value >>> 0;
   }
 
   text(): string {
@@ -40,53 +71,51 @@ class Arguments {
   }
 }
 
-export function answerImport(name: string, values: number[], instance: Instance, world: World, turn?: Turn): void {
-  const out = values.at(-1) ?? 0;
+export function answerImport(name: string, values: number[], instance: Instance, host: Settings, turn = NO_TURN): void {
+  const out = Number(values.at(-1));
   const args = new Arguments(values, instance);
   switch (name) {
-    case 'calls.invoke':
-      writeReply(instance, out, invokeOne(args.call(), world, turn));
+    case 'calls.invoke': {
+      const call = args.call();
+      const compute = () => operate(call.method, call.args, host.secrets.get(turn.type));
+      const reply = call.type === CRYPTO ? turn.once(compute) : turn.ask({ invoke: call });
+      writeReply(instance, out, reply as string | Failure);
       break;
+    }
     case 'calls.invoke-all': {
       const [at, count] = [args.number(), args.number()];
       const parts = new Arguments([...new Uint32Array(instance.bytes.buffer, at, count * 8)], instance);
+      const answers = turn.ask({ invoke_all: Array.from({ length: count }, () => parts.call()) }) as (
+        | string
+        | Failure
+      )[];
       const [replies] = instance.put(new Uint8Array(count * REPLY_BYTES));
-      const calls = Array.from({ length: count }, () => parts.call());
-      for (const [index, reply] of invoke(calls, world, turn).entries())
-        writeReply(instance, replies + index * REPLY_BYTES, reply);
+      for (const [index, reply] of answers.entries()) writeReply(instance, replies + index * REPLY_BYTES, reply);
       new Uint32Array(instance.bytes.buffer, out, 2).set([replies, count]);
       break;
     }
-    case 'ids.get':
-      instance.bytes.set(turn?.attempt?.record.id(args.number(), turn.attempt.isActivating) ?? randomBytes(16), out);
+    case 'ids.get': {
+      const id = turn.ask({ id: args.number() }) as string | null;
+      instance.bytes.set(id ? Buffer.from(id, 'base64') : turn.once(() => host.random(16)), out);
       break;
+    }
     case 'caller.get':
-      instance.setList(out, JSON.stringify(turn?.caller ?? { kind: 'service', name: null }));
+      instance.setList(out, turn.ask('caller') as string);
       break;
     case 'config.get': {
-      const value = world.configuration.get(turn?.grain.type ?? '')?.[args.text()];
+      const value = turn.ask({ config: args.text() });
       instance.bytes[out] = Number(typeof value === 'string');
       if (typeof value === 'string') instance.setList(out + 4, value);
       break;
     }
     case 'events.cursor':
-      instance.setList(out, `${turn?.effects.cursors.get(args.text()) ?? 0}`);
+      instance.setList(out, turn.ask({ cursor: args.text() }) as string);
       break;
-    case 'effects.schedules': {
-      const listed = [...(turn?.effects.schedules ?? [])].map(([name, { args, retriedRun, cause, ...rest }]) => ({
-        name,
-        ...rest,
-      }));
-      instance.setList(out, JSON.stringify(listed.sort((a, b) => (a.name < b.name ? -1 : 1))));
+    case 'effects.schedules':
+      instance.setList(out, turn.ask('schedules') as string);
       break;
-    }
-    default: {
-      const isAllowed = turn && (turn.mayHaveEffects || name === 'events.publish-ephemeral');
-      const refusal = { code: 'effect_not_allowed', message: 'this turn commits nothing, so it can have no effects' };
-      const outcome = isAllowed ? effect(name, args, world, turn) : refusal;
-      turn?.attempt?.observe([outcome]);
-      writeOutcome(instance, out, name === 'http.fetch' ? 8 : 4, outcome);
-    }
+    default:
+      writeOutcome(instance, out, name === 'http.fetch' ? 8 : 4, turn.ask(effect(name, args)) as boolean | Failure);
   }
 }
 
@@ -102,74 +131,27 @@ export function answerInBuild(name: string, values: number[], instance: Instance
   return true;
 }
 
-function invokeOne(call: Call, world: World, turn?: Turn): string | Failure {
-  if (call.type === CRYPTO) return operate(call.method, call.args, world.secrets.get(turn?.grain.type ?? ''));
-  if (call.type === HOST) return answerHostCall(call.method, call.args, world, turn);
-  return invoke([call], world, turn)[0] as string | Failure;
-}
-
-function invoke(calls: Call[], world: World, turn?: Turn): (string | Failure)[] {
-  if (!turn) return calls.map(() => ({ code: 'forbidden', message: 'an upgrade cannot call other grains' }));
-  const { type, key } = turn.grain;
-  const run = (call: Call, record?: CallRecord) => {
-    if (turn.callsBeforeCrash-- <= 0) throw new Crash();
-    if (call.type === ROWS) return world.rows.answer(call, turn);
-    const { task, kind } = world.method(call) ?? {};
-    if (task || (turn.isStep && kind === 'write')) {
-      const message = `only a task can wait for ${nameOf(call)} here: use \`@task\`, or \`ctx.send\``;
-      return { code: 'effect_not_allowed', message };
-    }
-    return world.forCaller(call, world.run(call, { kind: 'grain', type, key }, record));
-  };
-  const isWrite = (call: Call) => world.method(call)?.kind === 'write';
-  return turn.attempt?.invoke(calls, isWrite, run) ?? calls.map((call) => run(call));
-}
-
-function effect(name: string, args: Arguments, world: World, turn: Turn): boolean | bigint | Failure {
-  const { type, key, revision } = turn.grain;
-  const { schedules, fetches, events, cursors } = turn.effects;
-  const cause = world.loops.current;
-  const refuse = (call: Call) =>
-    world.misaddressed(call) ??
-    (world.method(call)?.kind === 'read' ? { code: 'effect_not_allowed', message: 'the method is a read' } : undefined);
+function effect(name: string, args: Arguments): unknown {
   switch (name) {
-    case 'effects.send': {
-      const call = args.call();
-      const due = world.now + args.number();
-      return refuse(call) ?? turn.messages.push({ call, caller: { kind: 'grain', type, key }, due, cause }) > 0;
-    }
+    case 'effects.send':
+      return { send: [args.call(), args.number()] };
     case 'effects.schedule': {
       const [schedule, kind, ms, cron, zone] = [args.text(), args.number(), args.number(), args.text(), args.text()];
-      const call = { type, key, method: args.text(), args: args.text() };
-      if (kind === 2 && ms < SHORTEST_INTERVAL_MS)
-        return { code: 'bad_schedule', message: 'the interval is too short' };
-      const timing = [{}, { next_ms: ms }, { every_ms: ms }, { cron, zone }][kind];
-      const entry = { method: call.method, args: call.args, next_ms: world.now + ms, cause, ...timing };
-      return refuse(call) ?? Boolean(schedules.set(schedule, entry));
+      const timing = [{ after: ms }, { at: ms }, { every: ms }, { cron: [cron, zone] }][kind];
+      return { schedule: { name: schedule, timing, method: args.text(), args: args.text() } };
     }
     case 'effects.cancel':
-      return schedules.delete(args.text());
+      return { cancel: args.text() };
     case 'effects.delete-self':
-      turn.deletes = true;
-      return true;
+      return 'delete_self';
     case 'http.fetch': {
-      const fetch = { head: JSON.parse(args.text()), body: args.bytes(), callback: args.text(), args: args.text() };
-      fetches.set(world.nextFetchId, fetch);
-      return world.nextFetchId++;
+      const [head, body] = [args.text(), Buffer.from(args.bytes()).toString('base64')];
+      return { fetch: { head, body, callback: args.text(), args: args.text() } };
     }
-    case 'http.cancel': {
-      const number = args.number();
-      world.tasks.bodies.find(number)?.close();
-      return fetches.delete(BigInt(number));
-    }
-    default: {
-      const topic = args.text();
-      if (!revision.description.topics?.some(({ name }) => name === topic)) {
-        return { code: 'unknown_topic', message: 'the topic is not a static field of this type' };
-      }
-      if (name === 'events.publish') cursors.set(topic, (cursors.get(topic) ?? 0) + 1);
-      return events.push({ topic, json: args.text() }) > 0;
-    }
+    case 'http.cancel':
+      return { cancel_fetch: args.number() };
+    default:
+      return { publish: { topic: args.text(), json: args.text(), is_ephemeral: name === 'events.publish-ephemeral' } };
   }
 }
 
@@ -182,10 +164,10 @@ function writeReply(instance: Instance, at: number, reply: string | Failure): vo
   instance.setList(at + 24, reply.error ?? '');
 }
 
-function writeOutcome(instance: Instance, at: number, payload: number, outcome: boolean | bigint | Failure): void {
+function writeOutcome(instance: Instance, at: number, payload: number, outcome: boolean | number | Failure): void {
   instance.bytes[at] = Number(typeof outcome === 'object');
   if (typeof outcome === 'boolean') instance.bytes[at + payload] = Number(outcome);
-  else if (typeof outcome === 'bigint') instance.view.setBigUint64(at + payload, outcome, true);
+  else if (typeof outcome === 'number') instance.view.setBigUint64(at + payload, BigInt(outcome), true);
   else {
     instance.setList(at + payload, outcome.code);
     instance.setList(at + payload + 8, outcome.message);

@@ -1,7 +1,6 @@
 // Detects messages and schedules that cause each other forever, while virtual time stands still.
 
-import { nameOf } from './attempt.ts';
-import type { Call } from './world.ts';
+import { type Call, nameOf } from './messages.ts';
 
 const LIMIT = 10_000;
 /** Tests of edition 1 may rely on exchanges of this length. It also bounds all deliveries of one `advance`. */
@@ -11,7 +10,7 @@ const LONGEST_CYCLE = 100;
 const SHOWN_OF_CHAIN = 4;
 
 /** A delivery, and the chain of those that led to it at the same virtual time. */
-export interface Link {
+interface Link {
   name: string;
   at: number;
   length: number;
@@ -21,8 +20,10 @@ export interface Link {
 export class Loops {
   /** Set by the test. */
   limit: number | undefined;
-  /** The delivery that is running, which causes the messages and schedules that commit meanwhile. */
-  current: Link | undefined;
+  /** The delivery that has last begun, which causes the messages and schedules from then on. */
+  #current: Link | undefined;
+  /** By method of a grain, the last delivery that has sent or scheduled it. By task, its last step. */
+  #causes = new Map<string, Link | undefined>();
   #deliveries = 0;
   #now = 0;
   /** How often each method of a grain has led to itself at that time. A loop that multiplies has only short chains. */
@@ -31,27 +32,32 @@ export class Loops {
   /** Starts to count again, after an action of the test. */
   reset(): void {
     this.#deliveries = 0;
+    this.#current = undefined;
     this.#returns.clear();
+    this.#causes.clear();
   }
 
-  /** Runs a delivery, or throws if it continues a loop. */
-  run<T>(call: Call, from: Link | undefined, now: number, edition: number, deliver: () => T): T {
+  noteSent(call: Omit<Call, 'args'>): void {
+    this.#causes.set(nameOf(call), this.#current);
+  }
+
+  /** Counts a delivery or a step of `task`. Returns the error if it continues a loop. */
+  count(call: Omit<Call, 'args'>, task: string | undefined, now: number, edition: number): string | undefined {
     if (now !== this.#now) this.#returns.clear();
     this.#now = now;
+    const name = nameOf(call);
+    const from = this.#causes.get(task ?? name) ?? this.#causes.get(name);
     const cause = from?.at === now ? from : undefined;
-    const link = { name: nameOf(call), at: now, length: (cause?.length ?? 0) + 1, cause };
-    const returns = (this.#returns.get(link.name) ?? 0) + Number(cycleLength(link) > 0);
-    if (returns > 0) this.#returns.set(link.name, returns);
+    const link = { name, at: now, length: (cause?.length ?? 0) + 1, cause };
+    const returns = (this.#returns.get(name) ?? 0) + Number(cycleLength(link) > 0);
+    if (returns > 0) this.#returns.set(name, returns);
     const limit = this.limit ?? (edition > 1 ? LIMIT : DELIVERY_LIMIT);
-    if (Math.max(link.length, returns) > limit) throw stopped(`form a loop of over ${limit} turns`, link);
+    if (Math.max(link.length, returns) > limit) return stopped(`form a loop of over ${limit} turns`, link);
     const most = Math.max(DELIVERY_LIMIT, this.limit ?? 0);
-    if (++this.#deliveries > most) throw stopped(`are still due after ${most} turns`, link);
-    this.current = link;
-    try {
-      return deliver();
-    } finally {
-      this.current = undefined;
-    }
+    if (++this.#deliveries > most) return stopped(`are still due after ${most} turns`, link);
+    this.#current = link;
+    if (task) this.#causes.set(task, link);
+    return undefined;
   }
 }
 
@@ -64,7 +70,7 @@ function cycleLength(link: Link): number {
   return 0;
 }
 
-function stopped(what: string, link: Link): Error {
+function stopped(what: string, link: Link): string {
   const cycle = cycleLength(link);
   const names: string[] = [];
   let earlier: Link | undefined = link;
@@ -72,8 +78,8 @@ function stopped(what: string, link: Link): Error {
     names.unshift(earlier.name);
   }
   if (earlier && !cycle) names.unshift('...');
-  return new Error(
+  return (
     `messages or schedules ${what}: ${names.join(' → ')}\n` +
-      'If they end later, raise the limit with `host.limitLoops(turns)`.',
+    'If they end later, raise the limit with `host.limitLoops(turns)`.'
   );
 }

@@ -2,18 +2,12 @@
 
 import { CallError } from '../errors.ts';
 import type { WireResponse } from '../handler-protocol.ts';
-import { nameOf } from './attempt.ts';
 import type { Answer } from './handlers.ts';
-import type { Task, Wait } from './task.ts';
-import type { Failure } from './world.ts';
+import { type Note, nameOf } from './messages.ts';
+import type { Task } from './task.ts';
 
-/** How long a part waits to be taken. */
-export const PART_TIMEOUT_MS = 60_000;
-export const DISCONNECTED: Failure = {
-  code: 'disconnected',
-  message: 'the client has left, or has stopped reading the response',
-};
-const PART_LIMIT = 512 << 10;
+type Part = Note & { is: 'part' };
+
 /** Stands for a connection's buffers, which take parts that the test has not read yet. */
 const BUFFER_BYTES = 64 << 10;
 /** A silent task keeps sending empty parts, so a read that only the test could end would move the clock forever. */
@@ -23,8 +17,8 @@ export class StreamedResponse {
   readonly #task: Task;
   #head: WireResponse | undefined;
   #chunks: Uint8Array[] = [];
-  /** The wait whose part has filled the buffer. */
-  #held: Wait | undefined;
+  /** The part that has filled the buffer. */
+  #held: Part | undefined;
   #hasLeft = false;
 
   constructor(task: Task) {
@@ -44,21 +38,24 @@ export class StreamedResponse {
     return { ...(this.#head as WireResponse), stream: new ReadableStream(source, { highWaterMark: 0 }) };
   }
 
-  take(wait: Wait & { kind: 'respond' }): void {
-    if (this.#hasLeft || this.#hasTimedOut()) this.#task.endWait(wait, DISCONNECTED);
-    else if (Buffer.byteLength(wait.part) > PART_LIMIT) {
-      this.#task.endWait(wait, { code: 'too_large', message: `a part of a response may have ${PART_LIMIT} bytes` });
-    } else {
-      const part: WireResponse = JSON.parse(wait.part);
-      this.#head ??= { ...part, body: '' };
-      if (part.body) this.#chunks.push(bytesOf(part.body));
-      if (this.#chunks.reduce((size, { length }) => size + length, 0) > BUFFER_BYTES) this.#held = wait;
-      else this.#task.endWait(wait, 'null');
+  take(part: Part): void {
+    if (this.#hasLeft || this.#hasTimedOut()) {
+      this.#acknowledge(part, true);
+      return;
     }
+    const response: WireResponse = JSON.parse(part.part);
+    this.#head ??= { ...response, body: '' };
+    if (response.body) this.#chunks.push(bytesOf(response.body));
+    if (this.#chunks.reduce((size, { length }) => size + length, 0) > BUFFER_BYTES) this.#held = part;
+    else this.#acknowledge(part, false);
+  }
+
+  #acknowledge({ grain, task, number }: Part, hasLeft: boolean): void {
+    this.#task.world.command({ pull: [grain, task, number, hasLeft] });
   }
 
   #hasTimedOut(): boolean {
-    return this.#held !== undefined && this.#task.world.now >= this.#held.since + PART_TIMEOUT_MS;
+    return this.#held !== undefined && this.#task.world.now >= this.#held.until;
   }
 
   #pull(controller: ReadableStreamDefaultController<Uint8Array>): void {
@@ -83,8 +80,8 @@ export class StreamedResponse {
 
   #awaitPart(): void {
     const task = this.#task;
-    if (this.#hasTimedOut()) throw new CallError(DISCONNECTED.code, 'the test has not read the response for 60 s');
-    this.#release('null');
+    if (this.#hasTimedOut()) throw new CallError('disconnected', 'the test has not read the response for 60 s');
+    this.#release(false);
     const { world } = task;
     const end = world.now + SILENCE_LIMIT_MS;
     world.runWhile(() => this.#chunks.length === 0 && task.outcome === undefined && !task.isPaused && world.now < end);
@@ -93,12 +90,12 @@ export class StreamedResponse {
   #leave(): void {
     const { world } = this.#task;
     this.#hasLeft = true;
-    this.#release(DISCONNECTED);
+    this.#release(true);
     world.runUntil(world.now);
   }
 
-  #release(result: string | Failure): void {
-    if (this.#held) this.#task.endWait(this.#held, result);
+  #release(hasLeft: boolean): void {
+    if (this.#held) this.#acknowledge(this.#held, hasLeft);
     this.#held = undefined;
   }
 }

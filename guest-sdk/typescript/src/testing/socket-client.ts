@@ -46,17 +46,13 @@ export async function connect(
 ): Promise<TestSocket> {
   if (request.method !== 'GET') throw new TypeError("a WebSocket's handshake is a GET request");
   const connection = world.sockets.offer();
-  const headers = new Headers([...request.headers, ['upgrade', 'websocket'], [SOCKET_HEADER, connection.id]]);
+  const headers = new Headers([...request.headers, ['upgrade', 'websocket'], [SOCKET_HEADER, connection.offer]]);
   for (const protocol of protocols) headers.append('sec-websocket-protocol', protocol);
   try {
     const answer = await serve({ ...request, headers: [...headers] });
     const isAccepted = answer.headers.some(([name, value]) => name === SOCKET_HEADER && value === 'accepted');
     const response = responseOf(answer);
-    if (!isAccepted && response.ok && connection.grain) {
-      const reason = 'the handler has returned another response';
-      world.logs.push('a handler has accepted a WebSocket but returned another response, so the socket is closed');
-      world.sockets.close(connection, { ...LOST, reason });
-    }
+    if (!isAccepted && response.ok) world.sockets.close(connection, { ...LOST, reason: connection.unanswered });
     if (!isAccepted || answer.status !== 200 || !connection.grain) throw new HandshakeError(response);
     const protocol = response.headers.get('sec-websocket-protocol') ?? '';
     const offered = headers.get('sec-websocket-protocol')?.split(',') ?? [];

@@ -1,0 +1,170 @@
+// One test host's exchange with the engine: sends a command, and runs the guests that it needs until its reply comes.
+
+import { Engine } from './engine.ts';
+import { Guest, type Revision, type Surroundings } from './guest.ts';
+import { type Fault, Trap } from './instance.ts';
+import { withAbsoluteLines } from './lines.ts';
+import type { Failure, Message, Note, Order } from './messages.ts';
+
+/** The most guests on the stack. It is above the longest chain of calls, so only concurrent ones are unwound for it. */
+const DEPTH_LIMIT = 24;
+
+/** The test host's part in a command. */
+export interface Listener extends Omit<Surroundings, 'askEngine'> {
+  /** In the order of their deploys. */
+  readonly modules: Revision[];
+  note(note: Note): void;
+  answer(question: Message & { is: 'ask' }): unknown;
+  /** Sees each function before it runs, and may end it without running it. */
+  beforeRun(guest: Guest, order: Order): Ending | undefined;
+  beforeImport(request: unknown, guest: Guest): void;
+  afterFault(guest: Guest, fault: Fault): void;
+}
+
+export type Ending = { value: string } | { fault: Fault } | { trap: string };
+
+/** Takes a guest off the stack. */
+class Unwind extends Error {}
+
+let sessions = 0;
+const collected = new FinalizationRegistry<[Engine, number]>(([engine, number]) => engine.send({ close: number }));
+
+export class Session {
+  /** Set by the command `show`. */
+  shown: Guest | undefined;
+  readonly #engine = Engine.get();
+  readonly #number = ++sessions;
+  readonly #guests = new Map<number, Guest>();
+  readonly #memories = new Map<number, Uint8Array>();
+  /** By length, buffers that hold no memory any more. Allocating one takes longer than most turns. */
+  readonly #spares = new Map<number, Uint8Array>();
+  readonly #surroundings: Surroundings;
+  /** A message that a guest lower on the stack has to handle. */
+  #unread: Message | undefined;
+  #depth = 0;
+
+  constructor(
+    readonly host: Listener,
+    seed: bigint | undefined,
+  ) {
+    this.#engine.send({ open: [this.#number, { now: host.now, seed: seed?.toString() }] });
+    collected.register(this, [this.#engine, this.#number]);
+    const askEngine = (guest: Guest, request: unknown) => {
+      host.beforeImport(request, guest);
+      this.#engine.send({ import: request });
+      return (this.#serve(guest) as { answer: unknown }).answer;
+    };
+    this.#surroundings = {
+      get now() {
+        return host.now;
+      },
+      get loadId() {
+        return host.loadId;
+      },
+      secrets: host.secrets,
+      random: (length) => host.random(length),
+      log: (message, revision) => host.log(message, revision),
+      askEngine,
+    };
+  }
+
+  command(command: unknown): { value?: unknown; failure?: Failure } {
+    // A test may pass a lone surrogate, which the engine's strings cannot hold.
+    this.#engine.send({ command: [this.#number, command] }, (_, it) =>
+      typeof it === 'string' ? it.toWellFormed() : it,
+    );
+    try {
+      return this.#serve(undefined) as Message & { is: 'reply' };
+    } catch (error) {
+      this.#engine.stop();
+      throw error;
+    }
+  }
+
+  /** Handles messages until the one that `waiter` needs, or else the command's reply. */
+  #serve(waiter: Guest | undefined): Message {
+    for (;;) {
+      const message = this.#unread ?? this.#engine.receive();
+      this.#unread = undefined;
+      const guest = ('instance' in message ? this.#guests.get(message.instance) : undefined) as Guest;
+      switch (message.is) {
+        case 'reply':
+          return waiter ? this.#unwind(message) : message;
+        case 'resume':
+          if (guest === waiter) return message;
+          if (guest.isOnStack || this.#depth >= DEPTH_LIMIT) this.#unwind(message);
+          this.#run(guest, () => guest.resume(message.answer));
+          break;
+        case 'call':
+        case 'save':
+        case 'load': {
+          if (this.#depth >= DEPTH_LIMIT) this.#unwind(message);
+          const skipped = this.host.beforeRun(guest, message);
+          if (skipped) this.#engine.send(skipped);
+          else this.#run(guest, () => guest.begin(message));
+          break;
+        }
+        default:
+          this.#take(message, guest);
+      }
+    }
+  }
+
+  #unwind(message: Message): never {
+    this.#unread = message;
+    throw new Unwind();
+  }
+
+  #run(guest: Guest, run: () => string | Fault): void {
+    this.#depth++;
+    try {
+      const result = run();
+      if (typeof result !== 'string') this.host.afterFault(guest, result);
+      this.#engine.send(typeof result === 'string' ? { value: result } : { fault: result });
+    } catch (error) {
+      if (error instanceof Unwind) return;
+      if (!(error instanceof Trap)) throw error;
+      this.#engine.send({ trap: withAbsoluteLines(error.message, guest.revision.signatures.firstLines) });
+    } finally {
+      this.#depth--;
+    }
+  }
+
+  /** A message that runs no guest. */
+  #take(message: Message, guest: Guest): void {
+    switch (message.is) {
+      case 'note':
+        this.host.note(message.note);
+        break;
+      case 'ask':
+        this.#engine.send(this.host.answer(message) ?? null);
+        break;
+      case 'start': {
+        const [revision, memory] = [this.host.modules[message.module], this.#memories.get(message.memory ?? 0)];
+        this.#guests.set(message.instance, new Guest(this.#surroundings, revision as Revision, message.key, memory));
+        break;
+      }
+      case 'snapshot': {
+        const { bytes } = guest;
+        const copy = this.#spares.get(bytes.length) ?? new Uint8Array(bytes.length);
+        this.#spares.delete(bytes.length);
+        copy.set(bytes);
+        guest.startFrom(copy);
+        this.#memories.set(message.memory, copy);
+        break;
+      }
+      case 'show':
+        this.shown = guest;
+        break;
+      case 'drop':
+        this.#guests.delete(message.instance);
+        break;
+      case 'free': {
+        // It may belong to a host that has been collected.
+        const memory = this.#memories.get(message.memory);
+        if (memory) this.#spares.set(memory.length, memory);
+        this.#memories.delete(message.memory);
+      }
+    }
+  }
+}

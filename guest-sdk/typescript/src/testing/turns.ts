@@ -1,0 +1,109 @@
+// Follows the grains' turns, to tell the test of loops and of deliveries that fail.
+
+import { ownError } from './failures.ts';
+import type { Guest } from './guest.ts';
+import type { Fault } from './instance.ts';
+import { Loops } from './loops.ts';
+import type { Call, Failure, GrainName, Note, Order } from './messages.ts';
+import type { Ending } from './session.ts';
+import type { World } from './world.ts';
+
+const STEP = '#task';
+
+/** A grain's latest turn. */
+interface Turn {
+  method: string;
+  /** Whether it is a delivery that has yet to be counted. */
+  isDelivery: boolean;
+  /** Whether its type is of edition 2. */
+  undoesFailures: boolean;
+  /** The number of log records before it. */
+  logged: number;
+  /** Whether the test has made it trap. */
+  isInjected?: boolean;
+  /** The code of the failed call or effect that its method has passed on. */
+  cause?: string | undefined;
+  /** Why it was undone. */
+  failure?: Failure;
+}
+
+export class Turns {
+  readonly loops = new Loops();
+  /** Set if every step runs twice, which its log records should not show. */
+  hidesCrashes = false;
+  #latest = new Map<string, Turn>();
+
+  constructor(readonly world: World) {}
+
+  /** Why a grain's latest turn was undone. */
+  failureOf(grain: GrainName): Failure | undefined {
+    return this.#latest.get(grain.join('/'))?.failure;
+  }
+
+  note(note: Note): void {
+    const { failures, logs } = this.world;
+    const [type, key] = note.grain;
+    if (note.is === 'began') this.#latest.set(`${type}/${key}`, { ...note, logged: logs.length });
+    const turn = this.#latest.get(`${type}/${key}`);
+    if (note.is === 'retry' || note.is === 'deadLetter') this.#report(note, turn);
+    if (!turn) return;
+    const call = { type, key, method: turn.method };
+    if (note.is === 'injected') turn.isInjected = true;
+    if (note.is === 'undone') turn.failure = note.failure;
+    if (note.is === 'crashed' && this.hidesCrashes) logs.splice(turn.logged);
+    if (note.is !== 'unheard') return;
+    if (turn.undoesFailures) failures.report(call, withCause(note.failure, turn), 'own_error');
+    else logs.push(ownError(call, note.failure));
+  }
+
+  #report(note: Note & { is: 'retry' | 'deadLetter' }, turn: Turn | undefined): void {
+    const { failures } = this.world;
+    const {
+      grain: [type, key],
+      method,
+      attempts,
+      delivery,
+    } = note;
+    const isFinal = note.is === 'deadLetter';
+    // A test of edition 1 cannot expect a failure.
+    if ((this.world.current(type).description.edition ?? 1) === 1)
+      failures.fail(`${type}/${key} ${method}: ${note.failure.message}`);
+    else if (isFinal || !turn?.isInjected) {
+      const outcome = isFinal ? 'dead_letter' : 'retried';
+      failures.report({ type, key, method }, withCause(note.failure, turn), outcome, {
+        source: delivery ?? undefined,
+        attempts,
+      });
+    }
+  }
+
+  /** Stops a loop by leaving out the delivery that would continue it. A step cannot be left out, so it traps. */
+  beforeRun({ revision: { description }, key }: Guest, order: Order): Ending | undefined {
+    const turn = this.#latest.get(`${description.name}/${key}`);
+    // The empty name only has a new grain run `activate`.
+    if (!turn?.isDelivery || order.is !== 'call' || order.method === '') return undefined;
+    turn.isDelivery = false;
+    const task: string | undefined = order.method === STEP ? JSON.parse(order.args)[0].task : undefined;
+    const call = { type: description.name, key, method: turn.method };
+    const error = this.loops.count(call, task, this.world.now, description.edition ?? 1);
+    if (!error) return undefined;
+    this.world.failures.fail(error);
+    return task ? { trap: error } : { value: 'null' };
+  }
+
+  beforeImport(request: unknown, { revision, key }: Guest): void {
+    const { send, schedule } = request as { send?: [Call]; schedule?: { method: string } };
+    if (send) this.loops.noteSent(send[0]);
+    if (schedule) this.loops.noteSent({ type: revision.description.name, key, method: schedule.method });
+  }
+
+  afterFault({ revision, key }: Guest, { code }: Fault): void {
+    const turn = this.#latest.get(`${revision.description.name}/${key}`);
+    if (turn) turn.cause = code;
+  }
+}
+
+/** A test wants to know the failure that has caused its method's error. */
+function withCause({ code, message }: Failure, turn: Turn | undefined): Failure {
+  return { code: (code === 'guest_error' && turn?.cause) || code, message };
+}
