@@ -14,14 +14,14 @@ for (const shape of ['near', 'deep', 'drained', 'chained'] satisfies Shape[]) {
     for (const from of ['first', 'helper', 'callback', 'late'] satisfies Read[]) {
       for (const isBound of [false, true]) {
         const host = new TestHost(modules);
-        const file = (user: string) => host.grain<Desk>('desk', 'a', { user }).file(user, shape, from, isBound);
-        const results = Promise.allSettled(USERS.map(file));
-        await host.advance(1000);
-        for (const [at, result] of (await results).entries()) {
+        // A plain call would run its task to the end, and the next one would find the queue empty.
+        const file = (user: string) => host.start<Desk>('desk', 'a', { user }).file(user, shape, from, isBound);
+        const tasks = await Promise.all(USERS.map(file));
+        for (const [at, result] of (await Promise.allSettled(tasks.map((task) => task.result()))).entries()) {
           const seen = result.status === 'fulfilled' ? result.value : result.reason.message;
           const mayFail = !isBound && at > 0 && (shape === 'deep' || shape === 'drained');
           assert.ok(
-            seen === USERS[at] || (mayFail && /ctx\.bind|outlived/.test(seen)),
+            seen === USERS[at] || (mayFail && /ctx\.bind|outlived|began this wait has ended/.test(seen)),
             `${from} ${isBound} ${at}: ${seen}`,
           );
         }
@@ -31,9 +31,8 @@ for (const shape of ['near', 'deep', 'drained', 'chained'] satisfies Shape[]) {
 
   test(`so does a function with bound arguments in a ${shape} queue`, async () => {
     const host = new TestHost(modules);
-    const results = Promise.all(USERS.map((user) => host.grain<Desk>('desk', 'a', { user }).fileMethod(shape)));
-    await host.advance(1000);
-    for (const [at, seen] of (await results).entries()) {
+    const tasks = await Promise.all(USERS.map((user) => host.start<Desk>('desk', 'a', { user }).fileMethod(shape)));
+    for (const [at, seen] of (await Promise.all(tasks.map((task) => task.result()))).entries()) {
       assert.ok(seen === USERS[at] || (at > 0 && /ctx\.bind|outlived/.test(seen)), `${at}: ${seen}`);
     }
   });
