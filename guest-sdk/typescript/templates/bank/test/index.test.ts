@@ -23,3 +23,13 @@ test('a standing order repeats until it is cancelled', async () => {
   host.advance(180_000);
   assert.equal(await host.grain(Account, 'bob').balance(), 30);
 });
+
+test('no crash, lost reply or repeated message changes the total', async () => {
+  await TestHost.simulate(20, async (host) => {
+    const [alice, bob] = [host.grain(Account, 'alice'), host.grain(Account, 'bob')];
+    await Promise.all([alice.deposit(100), bob.deposit(100)]);
+    await Promise.all([alice.transfer('bob', 30), bob.transfer('alice', 10), alice.transfer('bob', 5)]);
+    host.advance(60_000);
+    assert.deepEqual([await alice.balance(), await bob.balance(), await alice.inDoubt()], [75, 125, 0]);
+  });
+});

@@ -39,3 +39,19 @@ test('so does a cancelled one', async () => {
   assert.equal(await order.stage(), 'abandoned');
   assert.equal(await stock.available(), 10);
 });
+
+test('each order takes its stock once, whatever crashes or arrives twice', async () => {
+  await TestHost.simulate(20, async (host) => {
+    await host.grain(Stock, 'tea').add(10);
+    const [paid, abandoned] = await Promise.all([
+      host.start(Order, '1').checkout('tea', 3),
+      host.start(Order, '2').checkout('tea', 4),
+    ]);
+    await host.grain(Order, '1').card('visa');
+    for (const request of host.requests()) request.respond({ json: { id: 'ch_1' } });
+    await host.grain(Order, '1').ship();
+    assert.equal(await paid.result(), 'ch_1');
+    await assert.rejects(abandoned.result(), { code: 'deadline' });
+    assert.equal(await host.grain(Stock, 'tea').available(), 7);
+  });
+});

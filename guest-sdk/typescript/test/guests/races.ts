@@ -1,0 +1,72 @@
+// Grains whose results depend on the order of their calls, or on what a retry does.
+
+import { ctx, grain, read, task } from 'granary-sdk';
+
+@grain
+export class Cell {
+  value = 0;
+  entries: string[] = [];
+
+  @read
+  get(): number {
+    return this.value;
+  }
+
+  @read
+  all(): string[] {
+    return this.entries;
+  }
+
+  set(value: number): void {
+    this.value = value;
+  }
+
+  add(amount: number): number {
+    this.value += amount;
+    return this.value;
+  }
+
+  append(entry: string): number {
+    return this.entries.push(entry);
+  }
+
+  /** Loses an update that comes between its two calls. */
+  async addBadly(key: string): Promise<void> {
+    const sum = ctx.grain(Cell, key);
+    await sum.set((await sum.get()) + 1);
+  }
+
+  /** Its retry reads another length, and so makes another call. */
+  async appendBadly(key: string): Promise<void> {
+    const journal = ctx.grain(Cell, key);
+    await journal.append(`entry ${(await journal.all()).length}`);
+  }
+
+  /** Waits for several calls, with random values and log records in between that must not change or repeat. */
+  async weave(key: string): Promise<boolean> {
+    const drawn = crypto.randomUUID();
+    const seen: string[] = [drawn];
+    console.log(`${ctx.key} begins`);
+    for (let count = 0; count < 3; count++) {
+      this.value++;
+      await ctx.grain(Cell, key).add(1);
+      seen.push(await ctx.grain(Cell, key).echo(drawn));
+    }
+    return seen.every((it) => it === drawn);
+  }
+
+  @read
+  echo(text: string): string {
+    return text;
+  }
+
+  @task
+  async count(key: string, steps: number): Promise<number> {
+    for (let step = 0; step < steps; step++) {
+      this.value++;
+      await ctx.grain(Cell, key).add(1);
+      await ctx.sleep(10);
+    }
+    return this.value;
+  }
+}

@@ -1,0 +1,67 @@
+// `TestHost.simulate`, and the engine's process.
+
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { test } from 'node:test';
+import { TestHost } from 'granary-sdk/testing';
+import type { Cell } from './guests/races.ts';
+import { build, source } from './project.ts';
+
+// These tests are about all seeds, and this variable would select one.
+delete process.env.GRANARY_SEED;
+
+const modules = build({ 'races.ts': source('test/guests/races.ts') }, '2');
+const cell = (host: TestHost, key: string) => host.grain<Cell>('cell', key);
+const simulate = (seeds: number, run: (host: TestHost) => unknown) => TestHost.simulate(seeds, run, modules);
+
+async function addTwice(host: TestHost) {
+  await Promise.all([cell(host, 'a').addBadly('sum'), cell(host, 'b').addBadly('sum')]);
+  assert.equal(await cell(host, 'sum').get(), 2);
+}
+
+test('a race passes on a plain host, and fails a seed that GRANARY_SEED repeats', async (t) => {
+  await addTwice(new TestHost(modules));
+  const failure = () => simulate(50, addTwice).then(assert.fail as () => never, (error: Error) => error.message);
+  const first = await failure();
+  assert.match(first, /Recent turns and faults:\n {2}cell\/. addBadly \["sum"\]/);
+  process.env.GRANARY_SEED = /GRANARY_SEED=(\d+) npm test$/.exec(first)?.[1] ?? 'missing';
+  t.after(() => delete process.env.GRANARY_SEED);
+  assert.equal(await failure(), first);
+});
+
+test('a retry that makes another call is found, and the history has its crash', async () => {
+  const appendOnce = async (host: TestHost) => {
+    await cell(host, 'a').appendBadly('journal');
+    assert.equal((await cell(host, 'journal').all()).length, 1);
+  };
+  await assert.rejects(simulate(200, appendOnce), /! the host of cell\/a crashes/);
+});
+
+test('guests that wait at the same time each continue where they were', async () => {
+  const keys = Array.from({ length: 30 }, (_, index) => `${index}`);
+  await simulate(3, async (host) => {
+    const results = await Promise.all(keys.map((key) => cell(host, key).weave('sum')));
+    const values = await Promise.all(keys.map((key) => cell(host, key).get()));
+    assert.deepEqual([new Set(results), new Set(values)], [new Set([true]), new Set([3])]);
+    assert.equal(await cell(host, 'sum').get(), 3 * keys.length);
+    // Each crash repeats one record, and there are at most 64. A replay would repeat it after most calls.
+    assert.ok(host.logs.length <= keys.length + 64, `${host.logs.length} records`);
+  });
+});
+
+test("a task's steps and calls take effect once", async () => {
+  await simulate(20, async (host) => {
+    assert.deepEqual([await cell(host, 'a').count('sum', 5), await cell(host, 'sum').get()], [5, 5]);
+  });
+});
+
+test('a missing binary is named', () => {
+  const code = `import { TestHost } from './src/testing/host.ts'; new TestHost(${JSON.stringify(modules)});`;
+  const { status, stderr } = spawnSync(process.execPath, ['--import', 'tsx', '--input-type=module', '--eval', code], {
+    cwd: new URL('..', import.meta.url),
+    env: { ...process.env, GRANARY: '/absent/granary' },
+    encoding: 'utf8',
+  });
+  assert.match(stderr, /`\/absent\/granary test-engine`, has ended or could not start/);
+  assert.equal(status, 1);
+});
