@@ -65,3 +65,75 @@ test('a missing binary is named', () => {
   assert.match(stderr, /`\/absent\/granary test-engine`, has ended or could not start/);
   assert.equal(status, 1);
 });
+
+test('a task can be killed whatever crashes, and that uses up no injected fault', async () => {
+  const kill = async (host: TestHost) => {
+    const task = await host.start<Cell>('cell', 'a').count('sum', 5);
+    host.failNext('cell', 'a', 'overloaded');
+    task.kill();
+    await assert.rejects(task.result(), { code: 'killed' });
+    await assert.rejects(cell(host, 'a').add(1), { code: 'overloaded' });
+  };
+  const host = new TestHost(modules);
+  host.crashAtEveryAwait();
+  await kill(host);
+  await simulate(20, kill);
+});
+
+test('crashes at every await keep the log, and change no other call', async () => {
+  await simulate(10, async (host) => {
+    host.crashAtEveryAwait();
+    await cell(host, 'a').weave('sum');
+    await cell(host, 'a').count('sum', 3);
+    assert.equal(host.logs[0], 'a begins');
+  });
+  const host = new TestHost(modules);
+  host.crashAtEveryAwait();
+  host.failNext('cell', 'sum', 'reply_lost');
+  await cell(host, 'a').addAgainAfterFailure('sum');
+  assert.equal(await cell(host, 'sum').get(), 2);
+  host.failNext('cell', 'a', 'reply_lost');
+  await assert.rejects(cell(host, 'a').count('sum', 1), { code: 'deadline' });
+  assert.equal(await host.tasks('cell', 'a')[0]?.result(), 1);
+});
+
+test('a task that cannot end leaves the clock alone', async () => {
+  const host = new TestHost(modules);
+  await cell(host, 'a').count('sum', 1);
+  const before = host.now;
+  await assert.rejects(cell(host, 'a').waitWithCron(), /cannot end by itself/);
+  assert.equal(host.now, before);
+});
+
+test('bad arguments are refused, and the host goes on', async () => {
+  const host = new TestHost(modules);
+  assert.throws(() => host.failNext('cell', 'a', 'overlaoded'), /`overlaoded` is neither a fault nor an error code/);
+  assert.throws(() => host.load('cell', 'a', {}, -1), RangeError);
+  assert.throws(() => host.advance(Number.NaN), RangeError);
+  assert.throws(() => host.runSchedule('cell', 'a', 7 as never), /bad_arguments/);
+  assert.equal(await cell(host, 'a').add(1), 1);
+});
+
+test('the clock takes fractions and centuries', async () => {
+  const host = new TestHost(modules);
+  const before = host.now;
+  for (let frame = 0; frame < 60; frame++) host.advance(1000 / 60);
+  assert.equal(host.now - before, 1000);
+  host.advance(500 * 365 * 86_400_000);
+  assert.equal(await cell(host, 'a').count('sum', 1), 1);
+});
+
+test('a failed task that nobody looks at fails its seed, whose history shows the time', async () => {
+  const ignore = async (host: TestHost) => {
+    await host.start<Cell>('cell', 'a').failLater();
+    host.advance(10);
+  };
+  await assert.rejects(simulate(1, ignore), /no test looked at its result.*\(10 ms later\).*GRANARY_SEED=0/s);
+});
+
+test('closing a run with many grains does not block the next large command', async () => {
+  const host = new TestHost(modules);
+  // The engine drops an instance for each, and a line for each would fill a pipe.
+  await simulate(1, (other) => Promise.all(Array.from({ length: 2500 }, (_, key) => cell(other, `${key}`).get())));
+  assert.equal((await cell(host, 'a').echo('x'.repeat(200_000))).length, 200_000);
+});

@@ -119,7 +119,10 @@ impl Command {
                 let page = local.find(&read_type(&kind)?, lookup.as_bytes(), user.map(Into::into).as_ref())?;
                 Ok(text(&page).into())
             }
-            Command::FailNext(grain, fault) => grain.check().map(|it| local.fail_next(&it, fault.into())).map(done),
+            Command::FailNext(grain, fault) => {
+                local.fail_next(&grain.check()?, fault.check()?);
+                Ok(Value::Null)
+            }
             Command::FailNextLookup(kind) => read_type(&kind).map(|it| local.fail_next_lookup(&it)).map(done),
             Command::CrashAtEveryStep => {
                 local.crash_at_every_step();
@@ -156,11 +159,14 @@ fn show(instance: &dyn Instance) {
     pipe::send(&json!({ "is": "show", "instance": instance.map(|it| it.0) }));
 }
 
-/// Without `until`, the clock moves to the next work if there is any.
+/// Without `until`, the clock moves only if that lets a guest run.
 fn step(local: &Local, until: Option<u64>) -> Value {
     let released = local.upgrade_released();
     let has_run = !released.is_empty() || local.run_due();
-    let next = local.next_due_ms().into_iter().chain(until).min();
+    let due = local
+        .next_due_ms()
+        .filter(|_| !has_run && (until.is_some() || local.has_future_work()));
+    let next = due.into_iter().chain(until).min();
     let next = next.filter(|next| !has_run && *next > local.wall_ms());
     next.into_iter().for_each(|next| local.jump_to(next));
     let failures = released

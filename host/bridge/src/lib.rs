@@ -4,14 +4,14 @@
 //! side runs at a time:
 //!
 //! ```text
-//! test   {"command":[1,{"call":{"grain":["counter","a"],"method":"add",...}}]}
+//! test   {"command":[1,{"call":[{"grain":["counter","a"],"method":"add",...}]}]}
 //! engine {"is":"start","instance":7,...}
 //! engine {"is":"call","instance":7,"method":"add",...}
 //! test   {"import":{"id":0}}
 //! engine {"is":"resume","instance":7,"answer":...}
 //! test   {"value":"5"}
 //! engine {"is":"snapshot","instance":7,"memory":8}
-//! engine {"is":"reply","value":"5"}
+//! engine {"is":"reply","value":["5"]}
 //! ```
 //!
 //! `granary build` writes the SDK that matches its binary, so no release has to understand another's messages.
@@ -28,8 +28,9 @@ mod values;
 
 use std::collections::BTreeMap;
 
+use granary_core::api::{CallFailure, Code};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use self::commands::{Command, Opening};
 use self::values::failure_json;
@@ -38,7 +39,8 @@ use self::values::failure_json;
 #[serde(rename_all = "snake_case")]
 enum Request {
     Open(u64, Opening),
-    Command(u64, Command),
+    /// A [`Command`]. It has the test's own values, whose types nobody may have checked.
+    Command(u64, Value),
     Close(u64),
 }
 
@@ -53,9 +55,15 @@ pub fn serve() -> ! {
             }
             Request::Close(number) => {
                 runs.remove(&number);
+                // The test has forgotten these instances. It is also still writing, so both sides could block on a full pipe.
+                pipe::discard_unsent();
                 continue;
             }
-            Request::Command(number, command) => command.run(&runs[&number]),
+            Request::Command(number, command) => Command::deserialize(command)
+                .map_err(|error| {
+                    CallFailure::before(Code::BadArguments, format!("the test host cannot use this: {error}"))
+                })
+                .and_then(|command| command.run(&runs[&number])),
         };
         pipe::send(&match result {
             Ok(value) => json!({ "is": "reply", "value": value }),

@@ -8,7 +8,7 @@ use granary_core::system::{
 };
 use granary_grain::report::Report;
 use granary_grain::turn::TurnEnd;
-use granary_local::{Event, INJECTED_TRAP, Observer};
+use granary_local::{CRASHING_STEP, Event, INJECTED_TRAP, Observer};
 use serde_json::{Value, json};
 
 use crate::pipe;
@@ -40,6 +40,7 @@ impl Observer for Notes {
             Event::Committed(change, effects) => of_commit(change, effects).into_iter().for_each(note),
             Event::Published(publication) => of_publication(publication).for_each(note),
             Event::Fault(INJECTED_TRAP) => note(json!({ "is": "injected" })),
+            Event::Fault(CRASHING_STEP) => note(json!({ "is": "crashing" })),
             Event::Crashed => note(json!({ "is": "crashed" })),
             Event::Ended(_) | Event::Logged(..) | Event::Fault(_) => {}
         }

@@ -20,6 +20,10 @@ pub(crate) fn send(message: &Value) {
     });
 }
 
+pub(crate) fn discard_unsent() {
+    UNSENT.take();
+}
+
 /// Waits for the test's next message. This may be in the middle of a turn, so the process ends here if there is none.
 pub(crate) fn receive<T: DeserializeOwned>() -> T {
     let mut line = String::new();

@@ -13,7 +13,7 @@ use granary_grain::tasks::stateless;
 
 use crate::events::Event;
 use crate::routing::NEVER;
-use crate::world::{Background, Lane, Shared};
+use crate::world::{Background, Lane, Shared, Slot};
 
 /// The pause after a wake-up that has failed.
 const RETRY_MS: u64 = 1000;
@@ -44,7 +44,8 @@ impl Shared {
     }
 
     async fn wake(&self, grain: &GrainName) {
-        let seq = self.lock().slot(grain).stored.seq;
+        let progress = |slot: &Slot| (slot.stored.seq, slot.activations);
+        let before = progress(self.lock().slot(grain));
         let awake = self.system(grain, SystemWork::Wake).await;
         let Awake {
             wait_ms,
@@ -56,7 +57,7 @@ impl Shared {
             let mut world = self.lock();
             let (wall_ms, slot) = (world.wall_ms, world.slot(grain));
             let due_ms = (slot.stored.system.effects.as_ref()).and_then(|it| it.agenda().next_due_ms);
-            let has_tried = slot.hurried.remove(&Lane::Wake) || slot.stored.seq != seq;
+            let has_tried = slot.hurried.remove(&Lane::Wake) || progress(slot) != before;
             // A commit has set the next time itself. Without one, what is still due could not run.
             let at_ms = match due_ms {
                 Some(due_ms) if due_ms <= wall_ms && !has_tried => Some(wall_ms + wait_ms.unwrap_or(RETRY_MS).max(1)),

@@ -66,7 +66,7 @@ impl Local {
         let work = messages::functions::post(&receiver, &call.grain, &call.identity, message, trace, delay_ms)?;
         let fingerprint = || messages::functions::fingerprint(&receiver.contract, message, delay_ms);
         let envelope = Envelope {
-            once: self.shared.once(&call, fingerprint),
+            once: self.shared.once(&call, false, fingerprint),
             ..routing::envelope(call.id, call.grain, work, NEVER)
         };
         self.block_on(|shared| async move { shared.serve(envelope).await.result.map(drop) })
@@ -141,7 +141,13 @@ impl Shared {
             _ => Principal::Client,
         };
         let target = current.target(principal, &call.method)?;
-        let once = self.once(&call, || current.contract.fingerprint(&target.method, &call.args));
+        let is_task = current
+            .contract
+            .method(&target.method)
+            .is_some_and(|(_, method)| method.task);
+        let once = self.once(&call, is_task, || {
+            current.contract.fingerprint(&target.method, &call.args)
+        });
         Ok(Envelope {
             once,
             identity: call.identity,
@@ -164,12 +170,10 @@ impl Shared {
         }
     }
 
-    fn once(&self, call: &Call, fingerprint: impl FnOnce() -> [u8; 16]) -> Option<Once> {
+    fn once(&self, call: &Call, is_task: bool, fingerprint: impl FnOnce() -> [u8; 16]) -> Option<Once> {
         let mut world = self.lock();
-        let own = world
-            .faults
-            .need_retries()
-            .then(|| format!("simulated-{}", world.next_number()));
+        let may_crash = world.faults.are_random || is_task && world.faults.crashes_at_steps;
+        let own = may_crash.then(|| format!("simulated-{}", world.next_number()));
         let scope = call
             .identity
             .user()

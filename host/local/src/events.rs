@@ -49,6 +49,8 @@ pub trait Observer: Send + Sync {
 pub(crate) struct History {
     lines: VecDeque<Line>,
     dropped: usize,
+    /// The time that has passed since the last line.
+    passed_ms: u64,
 }
 
 #[derive(Debug)]
@@ -57,9 +59,15 @@ struct Line {
     text: String,
     /// Whether this is the beginning of a turn, and nothing has followed yet.
     is_open: bool,
+    /// The time that has passed before it.
+    after_ms: u64,
 }
 
 impl History {
+    pub(crate) fn note_time(&mut self, passed_ms: u64) {
+        self.passed_ms = self.passed_ms.saturating_add(passed_ms);
+    }
+
     pub(crate) fn note(&mut self, grain: &GrainName, event: Event<'_>) {
         let text = match event {
             Event::Began(_, request) => {
@@ -89,7 +97,13 @@ impl History {
             self.dropped += 1;
         }
         let (grain, is_open) = (grain.clone(), matches!(event, Event::Began(..)));
-        self.lines.push_back(Line { grain, text, is_open });
+        let after_ms = std::mem::take(&mut self.passed_ms);
+        self.lines.push_back(Line {
+            grain,
+            text,
+            is_open,
+            after_ms,
+        });
     }
 }
 
@@ -98,8 +112,13 @@ impl fmt::Display for History {
         if self.dropped > 0 {
             writeln!(f, "  ({} earlier events)", self.dropped)?;
         }
-        let mut lines = self.lines.iter();
-        lines.try_for_each(|line| writeln!(f, "  {}{}", line.text, if line.is_open { " ..." } else { "" }))
+        for line in &self.lines {
+            if line.after_ms > 0 {
+                writeln!(f, "  ({} ms later)", line.after_ms)?;
+            }
+            writeln!(f, "  {}{}", line.text, if line.is_open { " ..." } else { "" })?;
+        }
+        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
 use granary_core::message::{Envelope, Work};
+use granary_core::system::TASK_METHOD;
 
 /// One in so many chances for a random fault is taken.
 const ODDS: u64 = 8;
@@ -13,6 +14,8 @@ const BUDGET: u32 = 64;
 
 /// The [`Event::Fault`](crate::Event::Fault) that follows the beginning of a turn with [`Fail::Trap`].
 pub const INJECTED_TRAP: &str = "its turn is going to trap";
+/// The one that precedes a step which is going to crash because [every step does](crate::Local::crash_at_every_step).
+pub const CRASHING_STEP: &str = "its step is going to crash";
 
 /// A failure for a grain's next call or delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +58,7 @@ impl Faults {
     /// The failure that a test has asked for, if this request is a call. A delivery gets its failure when its turn begins,
     /// because most requests about effects run none.
     pub(crate) fn take_for(&mut self, envelope: &Envelope) -> Option<Fail> {
-        let is_call = matches!(envelope.work, Work::Call { .. });
+        let is_call = matches!(&envelope.work, Work::Call { method, .. } if **method != *TASK_METHOD);
         is_call.then(|| self.next.remove(&envelope.grain)).flatten()
     }
 

@@ -11,7 +11,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::guest::{Answer, TurnFailure, TurnHost};
 use granary_core::id::{GrainId, GrainName, GrainType, RequestId, Revision};
 use granary_core::message::{Caller, MemoryWork, Reply, Request, Work};
-use granary_core::system::{Aftermath, Row, Verdict};
+use granary_core::system::{Aftermath, Row, TASK_METHOD, Verdict};
 use granary_grain::activation::{Activation, Input, UpgradeEnd, Upgraded};
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::{Environment, Guest, Obstacle};
@@ -23,7 +23,7 @@ use granary_grain::upgrades::{self, UpgradePlan};
 
 use crate::environment::Surroundings;
 use crate::events::Event;
-use crate::faults::{Fail, INJECTED_TRAP};
+use crate::faults::{CRASHING_STEP, Fail, INJECTED_TRAP};
 use crate::program::{Instance, Memory, Program};
 use crate::routing::HOST;
 use crate::world::{Shared, World};
@@ -116,6 +116,8 @@ impl Guests {
             start.effects.has_exact_expiries = true;
             let is_step = start.effects.step.is_some();
             let fail = match self.program(grain, running.revision).can_undo_steps() {
+                // This frees killed tasks, and nobody would repeat it.
+                _ if matches!(&request.work, Work::Call { method, .. } if **method == *TASK_METHOD) => None,
                 true if is_step || is_task(&running, &request) => world.failure_of_step(grain, &request),
                 _ => world.failure_of(grain, &running, &request, is_step),
             };
@@ -327,6 +329,7 @@ impl World {
         }
         slot.has_step_crashed = crashes_always && !slot.has_step_crashed;
         if slot.has_step_crashed {
+            self.note(grain, Event::Fault(CRASHING_STEP));
             return Some(Fail::Crash {
                 after_calls: usize::MAX,
             });

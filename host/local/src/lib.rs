@@ -27,7 +27,7 @@ mod world;
 
 pub use self::clients::Call;
 pub use self::events::{Event, Observer};
-pub use self::faults::{Fail, INJECTED_TRAP};
+pub use self::faults::{CRASHING_STEP, Fail, INJECTED_TRAP};
 pub use self::local::Local;
 pub use self::options::Options;
 pub use self::outgoing::Outgoing;

@@ -16,13 +16,15 @@ use crate::faults::Fail;
 use crate::jobs::Guests;
 use crate::options::Options;
 use crate::program::{Instance, Program};
-use crate::schedules::SUSPENDED_MS;
+use crate::schedules::{SUSPENDED_MS, runs_without_cron};
 use crate::world::{Background, Job, Shared, World};
 
 /// Rounds of new work after which grains are taken to keep each other busy for ever.
 const ROUNDS: usize = 100_000;
 /// Deliveries that a seed lets run at a time.
 const AT_ONCE: u64 = 4;
+/// How far the monotonic clock moves at a time. Nothing is measured for that long, and after 292 years all deadlines would be past.
+const LONGEST_STEP_MS: u64 = 400 * 86_400_000;
 
 /// Grains in memory and in virtual time. A clone is another handle to the same ones.
 #[derive(Clone)]
@@ -167,6 +169,26 @@ impl Local {
         let world = self.shared.lock();
         let next = world.background.first_key_value().map(|((at_ms, _), _)| *at_ms);
         next.filter(|at_ms| *at_ms < SUSPENDED_MS)
+    }
+
+    /// Whether moving the clock would let a guest run. Otherwise all that can become due is upkeep, such as the expiry of a result.
+    pub fn has_future_work(&self) -> bool {
+        let world = self.shared.lock();
+        let runs_guest = |effects: &Arc<Effects>| {
+            let mut schedules = effects.schedules.values();
+            !effects.delayed.is_empty()
+                || effects.tasks().is_some_and(|tasks| !tasks.by_due.is_empty())
+                || schedules.any(|schedule| world.has_cron || runs_without_cron(schedule))
+        };
+        world.background.values().any(|(grain, work)| match work {
+            Background::Wake => world.grains[grain]
+                .stored
+                .system
+                .effects
+                .as_ref()
+                .is_some_and(runs_guest),
+            _ => true,
+        })
     }
 
     /// The last turns and faults, one on each line.
@@ -324,7 +346,9 @@ impl World {
         if !self.has_cron {
             self.suspend_cron(wall_ms);
         }
-        let nanos = wall_ms.saturating_sub(self.wall_ms).saturating_mul(1_000_000);
+        let step_ms = wall_ms.saturating_sub(self.wall_ms);
+        self.history.note_time(step_ms);
+        let nanos = step_ms.min(LONGEST_STEP_MS) * 1_000_000;
         (self.time, self.wall_ms) = (self.time.plus_nanos(nanos), wall_ms.max(self.wall_ms));
     }
 }

@@ -183,6 +183,8 @@ impl World {
             lane: lane_of(&request.work),
         };
         self.waiters.insert(token, waiter);
+        // The test wants this call to commit, so its step is not to crash first.
+        self.slot(&grain).has_step_crashed |= fail == Some(Fail::ReplyLost);
         if let Some(fail) = fail.filter(|fail| *fail != Fail::ReplyLost) {
             self.slot(&grain).doomed = Some((token, fail));
         }

@@ -18,7 +18,7 @@ impl Local {
             .effects(grain)
             .and_then(|effects| effects.schedules.get(name).cloned());
         let schedule = schedule.ok_or_else(|| format!("{grain} has no schedule `{name}`"))?;
-        if schedule.retry_ms.is_some_and(|retry_ms| retry_ms != SUSPENDED_MS) {
+        if awaits_retry(&schedule) {
             return Err(format!(
                 "the schedule `{name}` of {grain} awaits a retry: use `advance`"
             ));
@@ -57,4 +57,13 @@ impl World {
         self.set_wake(grain, next_due_ms);
         self.deactivate(grain);
     }
+}
+
+/// Whether the clock runs a schedule although it suspends cron schedules: it is none, or a failed run waits for its retry.
+pub(crate) fn runs_without_cron(schedule: &Schedule) -> bool {
+    !matches!(schedule.repeat, Repeat::Cron { .. }) || awaits_retry(schedule)
+}
+
+fn awaits_retry(schedule: &Schedule) -> bool {
+    schedule.retry_ms.is_some_and(|retry_ms| retry_ms != SUSPENDED_MS)
 }

@@ -1,4 +1,4 @@
-// Who is calling on the test host: users, visitors and issued tokens. The engine decides whom a method admits.
+// Who is calling on the test host: users, visitors and issued tokens. The engine checks a user against a method's rule.
 
 import type { User } from '../context.ts';
 import { TOKEN_COOKIE, type WireRequest } from '../handler-protocol.ts';

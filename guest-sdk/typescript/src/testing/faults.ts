@@ -13,5 +13,5 @@ export type InjectedFault = 'trap' | 'reply_lost' | (string & {}) | { crashAfter
 export function encodeFault(fault: InjectedFault): unknown {
   if (typeof fault !== 'string') return fault;
   if (fault === 'trap') return fault;
-  return fault === 'reply_lost' ? 'replyLost' : { refused: [fault, 'failure injected by the test'] };
+  return fault === 'reply_lost' ? 'replyLost' : { refused: fault };
 }

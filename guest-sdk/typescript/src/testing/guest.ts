@@ -6,14 +6,15 @@
 
 import type { Signatures } from '../schema.ts';
 import { answerImport, type Imports, type Settings } from './imports.ts';
-import { type Description, type Fault, Instance } from './instance.ts';
+import type { Description, Environment, Fault, Instance } from './instance.ts';
 import type { Order } from './messages.ts';
+import type { Module } from './modules.ts';
 
 /** Reads take no snapshot, so after this many the memory is copied, to keep a replay short. */
 const RUN_LIMIT = 32;
 
 export interface Revision {
-  module: WebAssembly.Module;
+  module: Module;
   description: Description;
   signatures: Signatures;
   /** Counts its type's deploys from 1. */
@@ -25,7 +26,7 @@ export interface Surroundings extends Settings {
   readonly now: number;
   /** The ID of the request that `load` sees. */
   readonly loadId: string;
-  log(message: string, revision: Revision): void;
+  log(message: string, guest: Guest): void;
   /** Has the engine answer an import. Throws if the guest has to leave the stack. */
   askEngine(guest: Guest, request: unknown): unknown;
 }
@@ -64,6 +65,12 @@ export class Guest {
     this.#runs = [];
   }
 
+  /** Gives up its instance, unless that is running. It gets another one when it needs it. */
+  release(): void {
+    if (this.#instance) this.revision.module.giveBack(this.#instance);
+    this.#instance = undefined;
+  }
+
   begin(order: Order): string | Fault {
     if (this.#runs.length >= RUN_LIMIT) this.startFrom(this.bytes.slice());
     const run = { order, now: this.host.now, loadId: this.host.loadId, answers: [], hasEnded: false };
@@ -87,13 +94,13 @@ export class Guest {
       ask: (request) => this.#recorded(() => host.askEngine(this, request)),
       once: (work) => this.#recorded(work),
     };
-    const instance = new Instance(revision.module, {
+    const environment: Environment = {
       now: () => this.#current?.now ?? host.now,
       random: (length) => this.#recorded(() => host.random(length)),
-      log: (_, message) => void (this.#isRepeating() || host.log(message, revision)),
+      log: (_, message) => void (this.#isRepeating() || host.log(message, this)),
       imported: (name, values, instance) => answerImport(name, values, instance, host, imports),
-    });
-    if (this.memory) instance.restore(this.memory);
+    };
+    const instance = revision.module.take(environment, this.memory);
     for (const run of runs) this.#run(instance, run);
     this.#instance = instance;
     return instance;

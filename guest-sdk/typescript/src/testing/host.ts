@@ -19,6 +19,7 @@ import { type Answer, encodeRequest, finalAnswer, responseOf } from './handlers.
 import { parseExactly } from './json.ts';
 import { type Failure, type GrainName, nameOf } from './messages.ts';
 import type { BodyWriter, PendingRequest } from './requests.ts';
+import { seedFailure, seedsBelow } from './seeds.ts';
 import { connect, HandshakeError, type TestSocket } from './socket-client.ts';
 import type { Task, TaskStatus } from './task.ts';
 import { signWebhook, type TestWebhook, type WebhookScheme } from './webhooks.ts';
@@ -79,6 +80,8 @@ let nextSeed: bigint | undefined;
 export class TestHost {
   #world: World;
   #calls: Calls;
+  /** The part of a millisecond that `advance` has left over. */
+  #fraction = 0;
 
   /** `modules` is a directory that `granary build` wrote. */
   constructor(modules = '.granary/modules') {
@@ -101,10 +104,11 @@ export class TestHost {
       const host = new TestHost(modules);
       try {
         await test(host);
+        host.#world.tasks.throwIfUnseen();
       } catch (cause) {
-        const history = `Recent turns and faults:\n${host.#world.command('history')}`;
-        const advice = `Failed with seed ${seed}. To reproduce: GRANARY_SEED=${seed} npm test`;
-        throw new Error(`${cause instanceof Error ? cause.message : cause}\n\n${history}\n${advice}`, { cause });
+        throw seedFailure(seed, cause, host.#world.history());
+      } finally {
+        host.#world.close();
       }
     }
   }
@@ -228,12 +232,15 @@ export class TestHost {
   crashAtEveryAwait(): void {
     this.#world.command('crashAtEveryStep');
     this.#world.requests.areRepeated = true;
-    this.#world.turns.hidesCrashes = true;
   }
 
   /** Moves the clock, and runs the schedules and messages that become due. Cron schedules need `runSchedule`. */
   advance(milliseconds: number): void {
-    this.#world.runUntil(this.now + milliseconds);
+    if (Number.isNaN(this.now + milliseconds)) throw new RangeError(`cannot advance by ${milliseconds} ms`);
+    // The engine's clock has whole milliseconds. Sixty steps of `1000 / 60` still make a second.
+    const whole = Math.floor(Math.min(milliseconds, Number.MAX_SAFE_INTEGER) + this.#fraction + 1e-6);
+    this.#fraction = (this.#fraction + milliseconds - whole) % 1 || 0;
+    this.#world.runUntil(this.now + whole);
   }
 
   /**
@@ -328,8 +335,7 @@ export class TestHost {
     if (!fs.existsSync(modules)) throw new Error(`${modules} does not exist: run \`granary build\` first`);
     const signaturesOf = (type: string) => JSON.parse(fs.readFileSync(path.join(modules, `${type}.json`), 'utf8'));
     const files = fs.readdirSync(modules).filter((name) => name.endsWith('.wasm'));
-    const read = (file: string) => new WebAssembly.Module(fs.readFileSync(path.join(modules, file)));
-    const types = files.map((file) => this.#world.deploy(read(file), signaturesOf));
+    const types = files.map((file) => this.#world.deploy(path.resolve(modules, file), signaturesOf));
     for (const type of types) this.#world.upgrade(type);
     if (this.#world.tasks.hasUnstarted()) this.advance(0);
   }
@@ -344,6 +350,7 @@ export class TestHost {
   }
 
   #load(grain: GrainName, requestId: string, state: string | object, version: number | undefined): void {
+    if (version !== undefined) requireCount(version, "the state's version");
     this.#world.load(grain, requestId, typeof state === 'string' ? state : stringify(state), version);
   }
 
@@ -457,13 +464,6 @@ export class TestHost {
     this.#world.command({ post: { grain, method, args: stringify([user]) } });
     this.advance(0);
   }
-}
-
-function seedsBelow(count: number): bigint[] {
-  const chosen = process.env.GRANARY_SEED;
-  if (!chosen) return Array.from({ length: count }, (_, seed) => BigInt(seed));
-  if (/^\d+$/.test(chosen) && BigInt(chosen) < 2n ** 64n) return [BigInt(chosen)];
-  throw new RangeError(`invalid GRANARY_SEED \`${chosen}\`: expected an unsigned integer`);
 }
 
 function decodeReply(schema: Schema | undefined, reply: string | Failure): unknown {

@@ -19,14 +19,11 @@ export interface Description {
   name: string;
   version: number;
   edition?: number;
-  retry_for?: string;
   stateless?: boolean;
   workflow?: boolean;
   task_retention?: string;
   task_drain?: string;
-  socket_state?: unknown;
   row?: RowDescription;
-  durability: string;
   methods: {
     name: string;
     formerly?: string[];
@@ -59,27 +56,30 @@ export class Instance {
   #exports: WebAssembly.Exports;
   #lastError = '';
 
-  constructor(module: WebAssembly.Module, environment: Environment) {
+  constructor(
+    module: WebAssembly.Module,
+    public environment: Environment,
+  ) {
     const own: Record<string, (...args: number[]) => unknown> = {
       clock_time_get: (_clock, _precision, at = 0) => {
-        this.view.setBigUint64(at, BigInt(environment.now()) * 1_000_000n, true);
+        this.view.setBigUint64(at, BigInt(this.environment.now()) * 1_000_000n, true);
         return 0;
       },
       random_get: (at = 0, length = 0) => {
-        this.bytes.set(environment.random(length), at);
+        this.bytes.set(this.environment.random(length), at);
         return 0;
       },
       'log.write': (level = 0, at = 0, length = 0) => {
         const message = this.text(at, length);
         if (message.startsWith('Uncaught')) this.#lastError = message;
-        environment.log(level, message);
+        this.environment.log(level, message);
       },
     };
     const imports: WebAssembly.Imports = {};
     for (const { module: from, name } of WebAssembly.Module.imports(module)) {
       const face = /^granary:grain\/(.*)@/.exec(from)?.[1];
       const other = (...args: number[]) =>
-        face ? environment.imported(`${face}.${name}`, args, this) : BAD_DESCRIPTOR;
+        face ? this.environment.imported(`${face}.${name}`, args, this) : BAD_DESCRIPTOR;
       imports[from] = { ...imports[from], [name]: own[face ? `${face}.${name}` : name] ?? other };
     }
     this.#exports = new WebAssembly.Instance(module, imports).exports;

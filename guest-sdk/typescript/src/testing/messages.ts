@@ -39,6 +39,8 @@ export type Note = { grain: GrainName } & (
   | { is: 'began'; method: string; isDelivery: boolean; undoesFailures: boolean }
   | { is: 'undone' | 'unheard'; failure: Failure }
   | { is: 'injected' | 'crashed' }
+  // Its next step is going to crash, because every step does.
+  | { is: 'crashing' }
   // It has committed, and has no effects any more.
   | { is: 'cleared' }
   | { is: 'retry' | 'deadLetter'; method: string; failure: Failure; attempts: number; delivery: string | null }

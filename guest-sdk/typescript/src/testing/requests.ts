@@ -38,6 +38,8 @@ export interface PendingRequest {
 /** A request as the engine lists it. */
 interface Listed {
   name: string;
+  /** As `TYPE/KEY`. */
+  grain: string;
   /** What its guest knows it by. */
   number: number;
   isOfTask: boolean;
@@ -69,10 +71,12 @@ export class Requests {
 
   constructor(readonly world: World) {}
 
-  /** The callbacks' requests come before those of tasks. */
+  /** The callbacks' requests come first, grain by grain, and then those of tasks. */
   pending(): PendingRequest[] {
     const listed = this.#listed().filter(({ name }) => !this.#streams.has(name));
-    listed.sort((a, b) => Number(a.isOfTask) - Number(b.isOfTask));
+    const places = new Map(this.world.turns.grains().map((grain, place) => [grain, place]));
+    const placeOf = ({ isOfTask, grain }: Listed) => (isOfTask ? places.size : (places.get(grain) ?? 0));
+    listed.sort((a, b) => placeOf(a) - placeOf(b));
     return listed.flatMap((request) => {
       const head: RequestHead = JSON.parse(request.head);
       const count = this.areRepeated && request.isOfTask && !head.at_most_once ? 2 : 1;

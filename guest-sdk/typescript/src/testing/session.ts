@@ -8,6 +8,8 @@ import type { Failure, Message, Note, Order } from './messages.ts';
 
 /** The most guests on the stack. It is above the longest chain of calls, so only concurrent ones are unwound for it. */
 const DEPTH_LIMIT = 24;
+/** The most guests that keep an instance besides the copy of their memory. */
+const RESIDENT_LIMIT = 16;
 
 /** The test host's part in a command. */
 export interface Listener extends Omit<Surroundings, 'askEngine'> {
@@ -15,10 +17,12 @@ export interface Listener extends Omit<Surroundings, 'askEngine'> {
   readonly modules: Revision[];
   note(note: Note): void;
   answer(question: Message & { is: 'ask' }): unknown;
-  /** Sees each function before it runs, and may end it without running it. */
-  beforeRun(guest: Guest, order: Order): Ending | undefined;
-  beforeImport(request: unknown, guest: Guest): void;
-  afterFault(guest: Guest, fault: Fault): void;
+  readonly turns: {
+    /** Sees each function before it runs, and may end it without running it. */
+    beforeRun(guest: Guest, order: Order): Ending | undefined;
+    beforeImport(request: unknown, guest: Guest): void;
+    afterFault(guest: Guest, fault: Fault): void;
+  };
 }
 
 export type Ending = { value: string } | { fault: Fault } | { trap: string };
@@ -35,6 +39,8 @@ export class Session {
   readonly #engine = Engine.get();
   readonly #number = ++sessions;
   readonly #guests = new Map<number, Guest>();
+  /** Those that may have an instance, in the order of their last use. */
+  readonly #resident = new Set<Guest>();
   readonly #memories = new Map<number, Uint8Array>();
   /** By length, buffers that hold no memory any more. Allocating one takes longer than most turns. */
   readonly #spares = new Map<number, Uint8Array>();
@@ -42,6 +48,7 @@ export class Session {
   /** A message that a guest lower on the stack has to handle. */
   #unread: Message | undefined;
   #depth = 0;
+  #isClosed = false;
 
   constructor(
     readonly host: Listener,
@@ -50,7 +57,7 @@ export class Session {
     this.#engine.send({ open: [this.#number, { now: host.now, seed: seed?.toString() }] });
     collected.register(this, [this.#engine, this.#number]);
     const askEngine = (guest: Guest, request: unknown) => {
-      host.beforeImport(request, guest);
+      host.turns.beforeImport(request, guest);
       this.#engine.send({ import: request });
       return (this.#serve(guest) as { answer: unknown }).answer;
     };
@@ -63,12 +70,19 @@ export class Session {
       },
       secrets: host.secrets,
       random: (length) => host.random(length),
-      log: (message, revision) => host.log(message, revision),
+      log: (message, guest) => host.log(message, guest),
       askEngine,
     };
   }
 
+  close(): void {
+    this.#isClosed = true;
+    for (const guest of this.#resident) this.#release(guest);
+    this.#engine.send({ close: this.#number });
+  }
+
   command(command: unknown): { value?: unknown; failure?: Failure } {
+    if (this.#isClosed) throw new Error("this host's run of the simulation has ended: await each call");
     // A test may pass a lone surrogate, which the engine's strings cannot hold.
     this.#engine.send({ command: [this.#number, command] }, (_, it) =>
       typeof it === 'string' ? it.toWellFormed() : it,
@@ -99,7 +113,7 @@ export class Session {
         case 'save':
         case 'load': {
           if (this.#depth >= DEPTH_LIMIT) this.#unwind(message);
-          const skipped = this.host.beforeRun(guest, message);
+          const skipped = this.host.turns.beforeRun(guest, message);
           if (skipped) this.#engine.send(skipped);
           else this.#run(guest, () => guest.begin(message));
           break;
@@ -116,10 +130,13 @@ export class Session {
   }
 
   #run(guest: Guest, run: () => string | Fault): void {
+    this.#resident.delete(guest);
+    const [oldest] = this.#resident.add(guest);
+    if (oldest && this.#resident.size > RESIDENT_LIMIT) this.#release(oldest);
     this.#depth++;
     try {
       const result = run();
-      if (typeof result !== 'string') this.host.afterFault(guest, result);
+      if (typeof result !== 'string') this.host.turns.afterFault(guest, result);
       this.#engine.send(typeof result === 'string' ? { value: result } : { fault: result });
     } catch (error) {
       if (error instanceof Unwind) return;
@@ -128,6 +145,11 @@ export class Session {
     } finally {
       this.#depth--;
     }
+  }
+
+  #release(guest: Guest): void {
+    this.#resident.delete(guest);
+    guest.release();
   }
 
   /** A message that runs no guest. */
@@ -157,12 +179,12 @@ export class Session {
         this.shown = guest;
         break;
       case 'drop':
+        this.#release(guest);
         this.#guests.delete(message.instance);
         break;
       case 'free': {
-        // It may belong to a host that has been collected.
-        const memory = this.#memories.get(message.memory);
-        if (memory) this.#spares.set(memory.length, memory);
+        const memory = this.#memories.get(message.memory) as Uint8Array;
+        this.#spares.set(memory.length, memory);
         this.#memories.delete(message.memory);
       }
     }

@@ -22,9 +22,8 @@ const unseen = new Set<Task>();
 
 /** A test host does not learn when its test ends, so this is the earliest moment at which nobody can look any more. */
 function reportUnseen(): void {
-  for (const { call, outcome } of unseen) {
-    const { code, message } = outcome as Failure;
-    console.error(`the task ${nameOf(call)} failed, and no test looked at its result: ${code}: ${message}`);
+  for (const task of unseen) {
+    console.error(task.takeUnseenFailure());
     process.exitCode ||= 1;
   }
 }
@@ -81,6 +80,13 @@ export class Task {
 
   control(control: 'cancel' | 'retry' | 'kill'): void {
     if (this.outcome === undefined) this.world.command({ control: [this.grain, this.id, control] });
+  }
+
+  /** The error for the test, if it has yet to look at this task's failure. */
+  takeUnseenFailure(): string | undefined {
+    if (!unseen.delete(this)) return undefined;
+    const { code, message } = this.outcome as Failure;
+    return `the task ${nameOf(this.call)} failed, and no test looked at its result: ${code}: ${message}`;
   }
 
   /** Fails the process unless the test looks at the outcome before it exits. */

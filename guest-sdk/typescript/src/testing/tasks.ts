@@ -27,6 +27,12 @@ export class Tasks {
     return [...this.#all.values()].some((task) => task.outcome === undefined && !task.isLive);
   }
 
+  /** For a host whose test is known to have ended. */
+  throwIfUnseen(): void {
+    const errors = [...this.#all.values()].flatMap((task) => task.takeUnseenFailure() ?? []);
+    if (errors.length > 0) throw new Error(errors.join('\n'));
+  }
+
   note(note: Note): void {
     const [type, key] = note.grain;
     if (note.is === 'cleared') for (const task of this.of(note.grain)) this.#forget(task);

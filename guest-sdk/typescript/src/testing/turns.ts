@@ -17,8 +17,6 @@ interface Turn {
   isDelivery: boolean;
   /** Whether its type is of edition 2. */
   undoesFailures: boolean;
-  /** The number of log records before it. */
-  logged: number;
   /** Whether the test has made it trap. */
   isInjected?: boolean;
   /** The code of the failed call or effect that its method has passed on. */
@@ -29,11 +27,16 @@ interface Turn {
 
 export class Turns {
   readonly loops = new Loops();
-  /** Set if every step runs twice, which its log records should not show. */
-  hidesCrashes = false;
+  /** The grains whose running step is going to crash because every step does. Its log records would only repeat. */
+  readonly crashing = new Set<string>();
   #latest = new Map<string, Turn>();
 
   constructor(readonly world: World) {}
+
+  /** The grains that have had a turn, as `TYPE/KEY`, in the order of their first. */
+  grains(): string[] {
+    return [...this.#latest.keys()];
+  }
 
   /** Why a grain's latest turn was undone. */
   failureOf(grain: GrainName): Failure | undefined {
@@ -43,14 +46,15 @@ export class Turns {
   note(note: Note): void {
     const { failures, logs } = this.world;
     const [type, key] = note.grain;
-    if (note.is === 'began') this.#latest.set(`${type}/${key}`, { ...note, logged: logs.length });
+    if (note.is === 'began') this.#latest.set(`${type}/${key}`, { ...note });
+    if (note.is === 'crashing') this.crashing.add(`${type}/${key}`);
+    if (note.is === 'crashed') this.crashing.delete(`${type}/${key}`);
     const turn = this.#latest.get(`${type}/${key}`);
     if (note.is === 'retry' || note.is === 'deadLetter') this.#report(note, turn);
     if (!turn) return;
     const call = { type, key, method: turn.method };
     if (note.is === 'injected') turn.isInjected = true;
     if (note.is === 'undone') turn.failure = note.failure;
-    if (note.is === 'crashed' && this.hidesCrashes) logs.splice(turn.logged);
     if (note.is !== 'unheard') return;
     if (turn.undoesFailures) failures.report(call, withCause(note.failure, turn), 'own_error');
     else logs.push(ownError(call, note.failure));

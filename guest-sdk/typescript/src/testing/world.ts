@@ -8,11 +8,12 @@ import { Access } from './access.ts';
 import { Failures } from './failures.ts';
 import type { Guest, Revision } from './guest.ts';
 import { answerImport } from './imports.ts';
-import { type Description, type Fault, Instance } from './instance.ts';
+import { type Description, type Environment, Instance } from './instance.ts';
 import { withAbsoluteLines } from './lines.ts';
-import type { Failure, GrainName, Message, Note, Order } from './messages.ts';
+import type { Failure, GrainName, Message, Note } from './messages.ts';
+import { Module } from './modules.ts';
 import { Requests } from './requests.ts';
-import { type Ending, type Listener, Session } from './session.ts';
+import { type Listener, Session } from './session.ts';
 import { Sockets } from './sockets.ts';
 import { Tasks } from './tasks.ts';
 import { Turns } from './turns.ts';
@@ -36,10 +37,17 @@ export class World implements Listener {
   readonly access = new Access(this);
   /** What has to wait until the engine has replied. */
   readonly later: (() => void)[] = [];
+  /** For an instance that belongs to no grain. */
+  readonly #environment: Environment = {
+    now: () => this.now,
+    random: (length) => this.random(length),
+    log: (_, message) => this.logs.push(message),
+    imported: (name, args, instance) => answerImport(name, args, instance, this),
+  };
   #session: Session | undefined;
   #draws = 0;
 
-  /** A seed chooses faults, the order of concurrent work, and all random values. */
+  /** A seed chooses faults, the order of concurrent work, and the values of `random`. */
   constructor(readonly seed?: bigint) {}
 
   /** Returns the command's value, or its failure. */
@@ -53,6 +61,20 @@ export class World implements Listener {
     const { value, failure } = this.attempt(command);
     if (failure) throw errorOf(failure);
     return value as T;
+  }
+
+  /** The last turns and faults, one on each line. */
+  history(): string {
+    try {
+      return this.command('history');
+    } catch (error) {
+      return `  (${(error as Error).message})\n`;
+    }
+  }
+
+  /** Frees the engine's part now, instead of when this is collected. */
+  close(): void {
+    this.#session?.close();
   }
 
   current(type: string): Revision {
@@ -70,8 +92,9 @@ export class World implements Listener {
   }
 
   /** Makes a module its type's current revision, without upgrading a grain. Returns the type. */
-  deploy(module: WebAssembly.Module, signaturesOf: (type: string) => Signatures): string {
-    const description = this.instantiate(module).describe();
+  deploy(file: string, signaturesOf: (type: string) => Signatures): string {
+    const module = Module.read(file, this.#environment);
+    const { description } = module;
     const deploy = { module: this.modules.length, description: JSON.stringify(description) };
     const signatures = signaturesOf(description.name);
     this.modules.push({ module, description, signatures, number: this.command({ deploy }) });
@@ -89,7 +112,9 @@ export class World implements Listener {
     const session = this.#session as Session;
     const { shown } = session;
     session.shown = undefined;
-    const saved = this.instantiate((shown?.revision ?? this.current(grain[0])).module, shown?.bytes).handle('save');
+    const saved = this.instantiate((shown?.revision ?? this.current(grain[0])).module.code, shown?.bytes).handle(
+      'save',
+    );
     if (typeof saved !== 'string') throw new Error(saved.message);
     return saved;
   }
@@ -106,19 +131,14 @@ export class World implements Listener {
 
   /** An instance that belongs to no grain. */
   instantiate(module: WebAssembly.Module, memory?: Uint8Array): Instance {
-    const instance = new Instance(module, {
-      now: () => this.now,
-      random: (length) => this.random(length),
-      log: (_, message) => this.logs.push(message),
-      imported: (name, args, instance) => answerImport(name, args, instance, this),
-    });
+    const instance = new Instance(module, this.#environment);
     if (memory) instance.restore(memory);
     return instance;
   }
 
   /** Runs all that is due until a time, in order. */
   runUntil(end: number): void {
-    this.#run(() => Math.min(Math.max(Math.floor(end), this.now), Number.MAX_SAFE_INTEGER));
+    this.#run(() => Math.min(Math.max(end, this.now), Number.MAX_SAFE_INTEGER));
   }
 
   /** Moves the clock from one event to the next while `isWaiting`, or until there are no more. */
@@ -150,7 +170,8 @@ export class World implements Listener {
       .digest();
   }
 
-  log(message: string, revision: Revision): void {
+  log(message: string, { revision, key }: Guest): void {
+    if (this.turns.crashing.has(`${revision.description.name}/${key}`)) return;
     this.logs.push(withAbsoluteLines(message, revision.signatures.firstLines));
   }
 
@@ -167,18 +188,6 @@ export class World implements Listener {
     if (about !== 'value') return this.access[about](type, JSON.parse(args));
     const value = this.configuration.get(type)?.[args];
     return typeof value === 'string' ? value.toWellFormed() : null;
-  }
-
-  beforeRun(guest: Guest, order: Order): Ending | undefined {
-    return this.turns.beforeRun(guest, order);
-  }
-
-  beforeImport(request: unknown, guest: Guest): void {
-    this.turns.beforeImport(request, guest);
-  }
-
-  afterFault(guest: Guest, fault: Fault): void {
-    this.turns.afterFault(guest, fault);
   }
 }
 

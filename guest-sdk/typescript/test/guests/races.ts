@@ -1,6 +1,6 @@
 // Grains whose results depend on the order of their calls, or on what a retry does.
 
-import { ctx, grain, read, task } from 'granary-sdk';
+import { ctx, GrainError, grain, read, task } from 'granary-sdk';
 
 @grain
 export class Cell {
@@ -58,6 +58,24 @@ export class Cell {
   @read
   echo(text: string): string {
     return text;
+  }
+
+  /** Adds twice if the first reply is lost. */
+  async addAgainAfterFailure(key: string): Promise<void> {
+    const add = () => ctx.grain(Cell, key).add(1);
+    await add().catch(add);
+  }
+
+  @task
+  async failLater(): Promise<void> {
+    await ctx.sleep(10);
+    throw new GrainError('too late');
+  }
+
+  @task
+  async waitWithCron(): Promise<void> {
+    ctx.schedule(Cell, 'yearly', { cron: '0 0 1 6 *' }).add(1);
+    await ctx.until(() => this.value < 0);
   }
 
   @task

@@ -34,7 +34,7 @@ pub(crate) enum EndUser {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Fault {
-    Refused(Code, String),
+    Refused(String),
     Trap,
     ReplyLost,
     CrashAfterCalls(usize),
@@ -103,13 +103,24 @@ impl From<EndUser> for User {
     }
 }
 
-impl From<Fault> for Fail {
-    fn from(fault: Fault) -> Fail {
-        match fault {
-            Fault::Refused(code, message) => Fail::Refused(CallFailure::before(code, message)),
+impl Fault {
+    pub(super) fn check(self) -> Result<Fail, CallFailure> {
+        Ok(match self {
+            Fault::Refused(word) => {
+                let unknown = || {
+                    CallFailure::before(
+                        Code::BadArguments,
+                        format!("`{word}` is neither a fault nor an error code of a host"),
+                    )
+                };
+                Fail::Refused(CallFailure::before(
+                    Code::from_word(&word).ok_or_else(unknown)?,
+                    "failure injected by the test",
+                ))
+            }
             Fault::Trap => Fail::Trap,
             Fault::ReplyLost => Fail::ReplyLost,
             Fault::CrashAfterCalls(after_calls) => Fail::Crash { after_calls },
-        }
+        })
     }
 }

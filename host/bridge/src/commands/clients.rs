@@ -40,6 +40,7 @@ pub(super) fn requests(local: &Local) -> Value {
     let show = |request: &Outgoing| {
         json!({
             "name": name_of(request),
+            "grain": request.grain.to_string(),
             "number": request.id.number,
             "isOfTask": request.fetch.callback.reply_to.is_some(),
             "head": text(&request.fetch.head),
