@@ -55,6 +55,13 @@ test("a task's steps and calls take effect once", async () => {
   });
 });
 
+test('a crash does not delay a step while a request is pending', async () => {
+  await simulate(50, async (host) => {
+    const task = await host.start<Cell>('cell', 'a').stepBesideRequest();
+    assert.equal(task.status().state, 'completed');
+  });
+});
+
 test('a missing binary is named', () => {
   const code = `import { TestHost } from './src/testing/host.ts'; new TestHost(${JSON.stringify(modules)});`;
   const { status, stderr } = spawnSync(process.execPath, ['--import', 'tsx', '--input-type=module', '--eval', code], {

@@ -210,6 +210,7 @@ impl World {
         let slot = self.slot(grain);
         (slot.activation, slot.running, slot.doomed) = (None, None, None);
         (slot.instance, slot.activations) = (slot.instance + 1, slot.activations + 1);
+        slot.was_woken_in_vain = false;
         let is_sending = (slot.stored.system.effects.as_ref()).is_some_and(|it| it.agenda().is_sending);
         // Its batches were its own, and the next activation makes them again.
         self.background

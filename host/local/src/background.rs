@@ -58,9 +58,11 @@ impl Shared {
             let (wall_ms, slot) = (world.wall_ms, world.slot(grain));
             let due_ms = (slot.stored.system.effects.as_ref()).and_then(|it| it.agenda().next_due_ms);
             let has_tried = slot.hurried.remove(&Lane::Wake) || progress(slot) != before;
+            // A new activation first lists its HTTP requests, so one wake-up without a turn says nothing.
+            let is_stuck = std::mem::replace(&mut slot.was_woken_in_vain, !has_tried) && !has_tried;
             // A commit has set the next time itself. Without one, what is still due could not run.
             let at_ms = match due_ms {
-                Some(due_ms) if due_ms <= wall_ms && !has_tried => Some(wall_ms + wait_ms.unwrap_or(RETRY_MS).max(1)),
+                Some(due_ms) if due_ms <= wall_ms && is_stuck => Some(wall_ms + wait_ms.unwrap_or(RETRY_MS).max(1)),
                 due_ms => due_ms,
             };
             let is_unlisted = slot.wake.is_some_and(|(at_ms, _)| at_ms <= wall_ms) && fetches.is_empty();

@@ -9,6 +9,7 @@
 mod activations;
 mod background;
 mod clients;
+mod clock;
 mod environment;
 mod events;
 mod executor;

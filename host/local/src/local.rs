@@ -16,15 +16,12 @@ use crate::faults::Fail;
 use crate::jobs::Guests;
 use crate::options::Options;
 use crate::program::{Instance, Program};
-use crate::schedules::{SUSPENDED_MS, runs_without_cron};
 use crate::world::{Background, Job, Shared, World};
 
 /// Rounds of new work after which grains are taken to keep each other busy for ever.
 const ROUNDS: usize = 100_000;
 /// Deliveries that a seed lets run at a time.
 const AT_ONCE: u64 = 4;
-/// How far the monotonic clock moves at a time. Nothing is measured for that long, and after 292 years all deadlines would be past.
-const LONGEST_STEP_MS: u64 = 400 * 86_400_000;
 
 /// Grains in memory and in virtual time. A clone is another handle to the same ones.
 #[derive(Clone)]
@@ -143,11 +140,6 @@ impl Local {
         self.shared.lock().faults.crashes_at_steps = true;
     }
 
-    /// The time in Unix milliseconds.
-    pub fn wall_ms(&self) -> u64 {
-        self.shared.lock().wall_ms
-    }
-
     /// A number below `limit`, by the seed.
     pub fn choose(&self, limit: u64) -> u64 {
         self.shared.lock().rng.below(limit)
@@ -162,33 +154,6 @@ impl Local {
             world.note(grain, Event::Fault(what));
         }
         strikes
-    }
-
-    /// When the next work is due, in Unix milliseconds.
-    pub fn next_due_ms(&self) -> Option<u64> {
-        let world = self.shared.lock();
-        let next = world.background.first_key_value().map(|((at_ms, _), _)| *at_ms);
-        next.filter(|at_ms| *at_ms < SUSPENDED_MS)
-    }
-
-    /// Whether moving the clock would let a guest run. Otherwise all that can become due is upkeep, such as the expiry of a result.
-    pub fn has_future_work(&self) -> bool {
-        let world = self.shared.lock();
-        let runs_guest = |effects: &Arc<Effects>| {
-            let mut schedules = effects.schedules.values();
-            !effects.delayed.is_empty()
-                || effects.tasks().is_some_and(|tasks| !tasks.by_due.is_empty())
-                || schedules.any(|schedule| world.has_cron || runs_without_cron(schedule))
-        };
-        world.background.values().any(|(grain, work)| match work {
-            Background::Wake => world.grains[grain]
-                .stored
-                .system
-                .effects
-                .as_ref()
-                .is_some_and(runs_guest),
-            _ => true,
-        })
     }
 
     /// The last turns and faults, one on each line.
@@ -233,23 +198,6 @@ impl Local {
             self.run_all();
         }
         Some(has_woken)
-    }
-
-    /// Moves the clock to `wall_ms`, and settles at each time on the way at which something is due.
-    pub fn advance_to(&self, wall_ms: u64) {
-        loop {
-            self.settle();
-            let mut world = self.shared.lock();
-            match world.background.first_key_value().map(|((at_ms, _), _)| *at_ms) {
-                Some(at_ms) if at_ms <= wall_ms => world.set_clock(at_ms),
-                _ => return world.set_clock(wall_ms),
-            }
-        }
-    }
-
-    /// Moves the clock to `wall_ms` without running anything, as in an outage.
-    pub fn jump_to(&self, wall_ms: u64) {
-        self.shared.lock().set_clock(wall_ms);
     }
 
     /// Runs a future, and all turns that it causes.
@@ -339,17 +287,6 @@ impl World {
         let (grain, work) = self.background.remove(&entry)?;
         self.slot(&grain).wake.take_if(|wake| *wake == entry);
         Some((grain, work))
-    }
-
-    fn set_clock(&mut self, wall_ms: u64) {
-        self.faults.renew();
-        if !self.has_cron {
-            self.suspend_cron(wall_ms);
-        }
-        let step_ms = wall_ms.saturating_sub(self.wall_ms);
-        self.history.note_time(step_ms);
-        let nanos = step_ms.min(LONGEST_STEP_MS) * 1_000_000;
-        (self.time, self.wall_ms) = (self.time.plus_nanos(nanos), wall_ms.max(self.wall_ms));
     }
 }
 

@@ -76,6 +76,8 @@ pub(crate) struct Slot {
     pub(crate) instance: u64,
     /// Its entry in `background`.
     pub(crate) wake: Option<(u64, u64)>,
+    /// Whether its activation's last wake-up has run nothing.
+    pub(crate) was_woken_in_vain: bool,
     pub(crate) obstacle: Option<Obstacle>,
     /// The lanes whose last attempt has trapped or crashed, so that the next one does not wait.
     pub(crate) hurried: BTreeSet<Lane>,

@@ -67,6 +67,14 @@ export class Cell {
   }
 
   @task
+  async stepBesideRequest(): Promise<void> {
+    const steps = async () => {
+      for (let step = 0; step < 10; step++) await ctx.grain(Cell, 'sum').add(1);
+    };
+    await Promise.race([fetch('https://a.test/'), steps()]);
+  }
+
+  @task
   async failLater(): Promise<void> {
     await ctx.sleep(10);
     throw new GrainError('too late');
