@@ -57,7 +57,8 @@ impl Host {
         );
     }
 
-    /// Advances the virtual clock of [`Context::now`], which starts at 2026-01-01T00:00:00Z. `std::time` is not mocked.
+    /// Advances the virtual clock of [`Context::now`](crate::Context::now), which starts at 2026-01-01T00:00:00Z.
+    /// `std::time` is not mocked.
     ///
     /// Messages, schedules and request timeouts that become due run at their exact times, as in [`Host::settle`].
     ///

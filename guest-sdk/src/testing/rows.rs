@@ -5,7 +5,8 @@ use crate::rows::Indexed;
 use super::Host;
 
 impl Host {
-    /// Returns the indexes of `G` for a client with service rights, like [`Context::find`]. For an end user's view, use
+    /// Returns the indexes of `G` for a client with service rights, like [`Context::find`](crate::Context::find).
+    /// For an end user's view, use
     /// `find` on [`Host::user`].
     ///
     /// ```

@@ -1,7 +1,7 @@
 //! Guests: WebAssembly modules and their instances.
 //!
 //! [`Engine`] checks, rewrites and compiles a [`Module`]; an [`Instance`] of it runs turns on a memory of the [`Slab`].
-//! The turn's [`TurnHost`] answers the guest's imports. [`snapshot`] finds what a turn changed. Small grains
+//! The turn's `TurnHost` answers the guest's imports. [`snapshot`] finds what a turn changed. Small grains
 //! share the instances of a [`Pool`].
 //!
 //! **Not here:** storage and HTTP, which this never uses; which turn runs when.

@@ -82,7 +82,7 @@ pub struct Progress {
     pub pins: bool,
     /// Whether it has yet to start, and does so as soon as no task pins the grain.
     pub awaits_upgrade: bool,
-    /// Whether it cannot start on the old code while it does. It is then due only for a [`search`].
+    /// Whether it cannot start on the old code while it does. It is then due only for a search for cycles.
     pub needs_new_code: bool,
     /// Whether it needs a step, whatever the clock says.
     pub is_ready: bool,

@@ -101,7 +101,7 @@ impl Activation {
             .is_some_and(|active| outbox::is_recalled(&active.ledger, shipment))
     }
 
-    /// Hands back the turn's effects, before [`Input::Ended`](super::Input::Ended).
+    /// Hands back the turn's effects, before [`Input::Ended`].
     pub fn stage(&mut self, effects: TurnEffects) {
         if !effects.is_empty() {
             self.active().staged = Some(effects);

@@ -1,6 +1,6 @@
 //! Evaluates a grain's row for a memory that is about to be committed, and claims its new unique values.
 //!
-//! **Not here:** when a commit carries the row ([`committed`](super::committed)), and indexing it (`granary_storage`).
+//! **Not here:** when a commit carries the row (`committed`), and indexing it (`granary_storage`).
 
 use std::sync::Arc;
 use std::time::Duration;

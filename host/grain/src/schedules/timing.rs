@@ -2,7 +2,7 @@
 //!
 //! A schedule stores its next run as an instant, and each run computes the following one from the later of that
 //! instant and the clock. So runs missed by a jump forward or an outage collapse into one. After a jump back, the
-//! schedules that would skip several runs are resumed ([`clock_steps`](super::clock_steps)).
+//! schedules that would skip several runs are resumed (`clock_steps`).
 
 use std::sync::Arc;
 

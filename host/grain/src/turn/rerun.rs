@@ -8,7 +8,7 @@
 //! 2. The next run may make no new writing call before it has repeated all of those. The new call may be the same
 //!    payment with other arguments.
 //!
-//! **Not here:** deliveries and the calls below them, which are retried with a record ([`replay`](super::replay)).
+//! **Not here:** deliveries and the calls below them, which are retried with a record (`replay`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
