@@ -233,8 +233,9 @@ async fn go_through(
         bulk_upgrade.total.fetch_add(page.len() as u64, Ordering::AcqRel);
     }
     let mut upgrading = JoinSet::new();
-    let mut after = None;
+    let (mut after, mut listed) = (None, 0);
     while let Some(page) = page(service, revisions, share, &mut after).await? {
+        listed += page.len() as u64;
         for grain in page {
             if revisions.revision() != bulk_upgrade.target {
                 return Ok(());
@@ -245,6 +246,8 @@ async fn go_through(
             upgrading.spawn(one(service.clone(), revisions.clone(), bulk_upgrade.clone(), grain));
         }
     }
+    // A grain that has been deleted since the count would otherwise seem to be left behind.
+    bulk_upgrade.total.store(listed, Ordering::Release);
     // Grains only in memory aren't among the keys.
     let catalog = &service.host.catalog;
     for shard in 0..catalog.shard_count() {
