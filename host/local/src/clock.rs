@@ -44,18 +44,6 @@ impl Local {
         })
     }
 
-    /// Moves the clock to `wall_ms`, and settles at each time on the way at which something is due.
-    pub fn advance_to(&self, wall_ms: u64) {
-        loop {
-            self.settle();
-            let mut world = self.shared.lock();
-            match world.background.first_key_value().map(|((at_ms, _), _)| *at_ms) {
-                Some(at_ms) if at_ms <= wall_ms => world.set_clock(at_ms),
-                _ => return world.set_clock(wall_ms),
-            }
-        }
-    }
-
     /// Moves the clock to `wall_ms` without running anything, as in an outage.
     pub fn jump_to(&self, wall_ms: u64) {
         self.shared.lock().set_clock(wall_ms);

@@ -124,11 +124,6 @@ impl Local {
         self.shared.lock().faults.next.insert(grain.clone(), fail);
     }
 
-    /// Ends a grain's activation, as if its host had crashed between two turns.
-    pub fn crash(&self, grain: &GrainName) {
-        self.shared.lock().crash(grain);
-    }
-
     /// Makes the next lookup of a type's rows find too few replicas.
     pub fn fail_next_lookup(&self, kind: &GrainType) {
         self.shared.lock().tables.fail_next_lookup(kind);
