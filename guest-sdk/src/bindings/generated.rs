@@ -1565,6 +1565,4202 @@ pub mod granary {
                 }
             }
         }
+        /// Runs the tasks that are suspended in a guest's memory. See docs/reference/task-protocol.md.
+        ///
+        /// The host calls `handler.call` with the method name `#task`. The guest gets its work from `take-step`, does it, calls
+        /// `end-step` and returns `null`. Each of the two traps in any other call, or if it is repeated.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod tasks {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            /// The first step of a task.
+            #[derive(Clone)]
+            pub struct Start {
+                /// The task's method.
+                pub method: _rt::String,
+                /// Its arguments, as a JSON array by position.
+                pub args: _rt::String,
+            }
+            impl ::core::fmt::Debug for Start {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Start")
+                        .field("method", &self.method)
+                        .field("args", &self.args)
+                        .finish()
+                }
+            }
+            /// The error of a task or of a wait.
+            #[derive(Clone)]
+            pub struct TaskError {
+                /// An error code of the HTTP API. An error that a task passes on keeps its code.
+                pub code: _rt::String,
+                /// Human-readable message.
+                pub message: _rt::String,
+                /// For `guest_error`: the application error as JSON.
+                pub error: ::core::option::Option<_rt::String>,
+                /// The HTTP status of a response with `error`.
+                pub status: ::core::option::Option<u32>,
+            }
+            impl ::core::fmt::Debug for TaskError {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("TaskError")
+                        .field("code", &self.code)
+                        .field("message", &self.message)
+                        .field("error", &self.error)
+                        .field("status", &self.status)
+                        .finish()
+                }
+            }
+            /// How a task or a wait has ended.
+            #[derive(Clone)]
+            pub enum Outcome {
+                /// With this JSON.
+                Value(_rt::String),
+                /// With an error.
+                Error(TaskError),
+            }
+            impl ::core::fmt::Debug for Outcome {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Outcome::Value(e) => {
+                            f.debug_tuple("Outcome::Value").field(e).finish()
+                        }
+                        Outcome::Error(e) => {
+                            f.debug_tuple("Outcome::Error").field(e).finish()
+                        }
+                    }
+                }
+            }
+            /// A wait that has ended.
+            #[derive(Clone)]
+            pub struct EndedWait {
+                /// The wait's number.
+                pub number: u64,
+                /// Its result.
+                pub outcome: Outcome,
+            }
+            impl ::core::fmt::Debug for EndedWait {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("EndedWait")
+                        .field("number", &self.number)
+                        .field("outcome", &self.outcome)
+                        .finish()
+                }
+            }
+            /// A step of one task, or a poll if there is no `task`.
+            #[derive(Clone)]
+            pub struct Step {
+                /// The IDs of all tasks that have started in this memory and not ended. The guest first forgets all others,
+                /// without running any of their code.
+                pub live: _rt::Vec<_rt::String>,
+                /// The ID of the task to run, 16 hexadecimal digits.
+                pub task: ::core::option::Option<_rt::String>,
+                /// Present if that task starts. It is then not in `live`.
+                pub start: ::core::option::Option<Start>,
+                /// Up to 256 of that task's waits that have ended, oldest first.
+                pub results: _rt::Vec<EndedWait>,
+                /// Whether that task has been asked to cancel.
+                pub is_cancelled: bool,
+                /// The IDs of killed tasks whose destructors the guest may run now. The host sends this once after a kill, in a
+                /// poll that is a turn of its own and may have a step's effects.
+                pub killed: _rt::Vec<_rt::String>,
+            }
+            impl ::core::fmt::Debug for Step {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Step")
+                        .field("live", &self.live)
+                        .field("task", &self.task)
+                        .field("start", &self.start)
+                        .field("results", &self.results)
+                        .field("is-cancelled", &self.is_cancelled)
+                        .field("killed", &self.killed)
+                        .finish()
+                }
+            }
+            /// A task's call of a grain.
+            #[derive(Clone)]
+            pub struct TaskCall {
+                /// The callee's grain type.
+                pub grain_type: _rt::String,
+                /// The callee's key.
+                pub key: _rt::String,
+                /// The name of the method.
+                pub method: _rt::String,
+                /// The arguments as a JSON array.
+                pub args: _rt::String,
+            }
+            impl ::core::fmt::Debug for TaskCall {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("TaskCall")
+                        .field("grain-type", &self.grain_type)
+                        .field("key", &self.key)
+                        .field("method", &self.method)
+                        .field("args", &self.args)
+                        .finish()
+                }
+            }
+            /// A task's HTTP request.
+            #[derive(Clone)]
+            pub struct TaskRequest {
+                /// The JSON that `http.fetch` takes as its `request`.
+                pub head: _rt::String,
+                /// The body.
+                pub body: _rt::Vec<u8>,
+            }
+            impl ::core::fmt::Debug for TaskRequest {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("TaskRequest")
+                        .field("head", &self.head)
+                        .field("body", &self.body)
+                        .finish()
+                }
+            }
+            /// What a task waits for.
+            #[derive(Clone)]
+            pub enum WaitKind {
+                /// A Unix time in milliseconds. The value is `null`.
+                Sleep(u64),
+                /// The next signal of this name. Signals and the waits for them are paired in order.
+                Signal(_rt::String),
+                /// A condition, which the guest evaluates itself. It withdraws the wait when that holds.
+                Condition,
+                /// The result of a method, or the outcome of the task that it starts.
+                Call(TaskCall),
+                /// A response. The value is `{"Ok": ...}` or `{"Err": ...}`, as for a callback.
+                Fetch(TaskRequest),
+                /// The next part of a response, by the number in `more` of the previous one.
+                Body(u64),
+                /// The `POST` to this path, which `urls.create` has returned in the same step.
+                Url(_rt::String),
+                /// That the host has taken this part of a handler's response, which is JSON, and wants the next.
+                Respond(_rt::String),
+            }
+            impl ::core::fmt::Debug for WaitKind {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        WaitKind::Sleep(e) => {
+                            f.debug_tuple("WaitKind::Sleep").field(e).finish()
+                        }
+                        WaitKind::Signal(e) => {
+                            f.debug_tuple("WaitKind::Signal").field(e).finish()
+                        }
+                        WaitKind::Condition => {
+                            f.debug_tuple("WaitKind::Condition").finish()
+                        }
+                        WaitKind::Call(e) => {
+                            f.debug_tuple("WaitKind::Call").field(e).finish()
+                        }
+                        WaitKind::Fetch(e) => {
+                            f.debug_tuple("WaitKind::Fetch").field(e).finish()
+                        }
+                        WaitKind::Body(e) => {
+                            f.debug_tuple("WaitKind::Body").field(e).finish()
+                        }
+                        WaitKind::Url(e) => {
+                            f.debug_tuple("WaitKind::Url").field(e).finish()
+                        }
+                        WaitKind::Respond(e) => {
+                            f.debug_tuple("WaitKind::Respond").field(e).finish()
+                        }
+                    }
+                }
+            }
+            /// A wait that a step has begun.
+            #[derive(Clone)]
+            pub struct Wait {
+                /// The guest numbers each task's waits from 1, and never reuses a number.
+                pub number: u64,
+                /// What it is for.
+                pub kind: WaitKind,
+                /// For `sleep`, `signal` and `condition`: the JSON array of arguments with which the task's method starts again
+                /// after an upgrade.
+                pub restart: ::core::option::Option<_rt::String>,
+                /// Whether cancellation must leave the wait alone. The host then does not cancel the task that a call has
+                /// started.
+                pub is_shielded: bool,
+            }
+            impl ::core::fmt::Debug for Wait {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Wait")
+                        .field("number", &self.number)
+                        .field("kind", &self.kind)
+                        .field("restart", &self.restart)
+                        .field("is-shielded", &self.is_shielded)
+                        .finish()
+                }
+            }
+            /// What a step or a poll has done.
+            #[derive(Clone)]
+            pub struct Report {
+                /// The other live tasks that can continue: a condition holds, or this turn has woken them. The guest repeats an
+                /// ID until its task has run.
+                pub ready: _rt::Vec<_rt::String>,
+                /// The new waits that are still pending.
+                pub waits: _rt::Vec<Wait>,
+                /// The numbers of earlier waits that the task has given up, or that the guest has ended by itself. A result that
+                /// is not listed here is consumed.
+                pub withdrawn: _rt::Vec<u64>,
+                /// Present if the task has ended. That ends all its waits, but the host still makes its calls and requests.
+                pub outcome: ::core::option::Option<Outcome>,
+            }
+            impl ::core::fmt::Debug for Report {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Report")
+                        .field("ready", &self.ready)
+                        .field("waits", &self.waits)
+                        .field("withdrawn", &self.withdrawn)
+                        .field("outcome", &self.outcome)
+                        .finish()
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Returns the work of this call.
+            #[allow(async_fn_in_trait)]
+            pub fn take_step() -> Step {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 15 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 15
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/tasks@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "take-step"]
+                        fn wit_import1(_: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import1(_: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import1(ptr0);
+                    let l2 = *ptr0.add(0).cast::<*mut u8>();
+                    let l3 = *ptr0
+                        .add(::core::mem::size_of::<*const u8>())
+                        .cast::<usize>();
+                    let base7 = l2;
+                    let len7 = l3;
+                    let mut result7 = _rt::Vec::with_capacity(len7);
+                    for i in 0..len7 {
+                        let base = base7
+                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                        let e7 = {
+                            let l4 = *base.add(0).cast::<*mut u8>();
+                            let l5 = *base
+                                .add(::core::mem::size_of::<*const u8>())
+                                .cast::<usize>();
+                            let len6 = l5;
+                            let bytes6 = _rt::Vec::from_raw_parts(l4.cast(), len6, len6);
+                            _rt::string_lift(bytes6)
+                        };
+                        result7.push(e7);
+                    }
+                    _rt::cabi_dealloc(
+                        base7,
+                        len7 * (2 * ::core::mem::size_of::<*const u8>()),
+                        ::core::mem::size_of::<*const u8>(),
+                    );
+                    let l8 = i32::from(
+                        *ptr0.add(2 * ::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                    );
+                    let l12 = i32::from(
+                        *ptr0.add(5 * ::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                    );
+                    let l19 = *ptr0
+                        .add(10 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>();
+                    let l20 = *ptr0
+                        .add(11 * ::core::mem::size_of::<*const u8>())
+                        .cast::<usize>();
+                    let base39 = l19;
+                    let len39 = l20;
+                    let mut result39 = _rt::Vec::with_capacity(len39);
+                    for i in 0..len39 {
+                        let base = base39
+                            .add(i * (16 + 8 * ::core::mem::size_of::<*const u8>()));
+                        let e39 = {
+                            let l21 = *base.add(0).cast::<i64>();
+                            let l22 = i32::from(*base.add(8).cast::<u8>());
+                            let v38 = match l22 {
+                                0 => {
+                                    let e38 = {
+                                        let l23 = *base
+                                            .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>();
+                                        let l24 = *base
+                                            .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len25 = l24;
+                                        let bytes25 = _rt::Vec::from_raw_parts(
+                                            l23.cast(),
+                                            len25,
+                                            len25,
+                                        );
+                                        _rt::string_lift(bytes25)
+                                    };
+                                    Outcome::Value(e38)
+                                }
+                                n => {
+                                    debug_assert_eq!(n, 1, "invalid enum discriminant");
+                                    let e38 = {
+                                        let l26 = *base
+                                            .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>();
+                                        let l27 = *base
+                                            .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len28 = l27;
+                                        let bytes28 = _rt::Vec::from_raw_parts(
+                                            l26.cast(),
+                                            len28,
+                                            len28,
+                                        );
+                                        let l29 = *base
+                                            .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>();
+                                        let l30 = *base
+                                            .add(8 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len31 = l30;
+                                        let bytes31 = _rt::Vec::from_raw_parts(
+                                            l29.cast(),
+                                            len31,
+                                            len31,
+                                        );
+                                        let l32 = i32::from(
+                                            *base
+                                                .add(8 + 5 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>(),
+                                        );
+                                        let l36 = i32::from(
+                                            *base
+                                                .add(8 + 8 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>(),
+                                        );
+                                        TaskError {
+                                            code: _rt::string_lift(bytes28),
+                                            message: _rt::string_lift(bytes31),
+                                            error: match l32 {
+                                                0 => None,
+                                                1 => {
+                                                    let e = {
+                                                        let l33 = *base
+                                                            .add(8 + 6 * ::core::mem::size_of::<*const u8>())
+                                                            .cast::<*mut u8>();
+                                                        let l34 = *base
+                                                            .add(8 + 7 * ::core::mem::size_of::<*const u8>())
+                                                            .cast::<usize>();
+                                                        let len35 = l34;
+                                                        let bytes35 = _rt::Vec::from_raw_parts(
+                                                            l33.cast(),
+                                                            len35,
+                                                            len35,
+                                                        );
+                                                        _rt::string_lift(bytes35)
+                                                    };
+                                                    Some(e)
+                                                }
+                                                _ => _rt::invalid_enum_discriminant(),
+                                            },
+                                            status: match l36 {
+                                                0 => None,
+                                                1 => {
+                                                    let e = {
+                                                        let l37 = *base
+                                                            .add(12 + 8 * ::core::mem::size_of::<*const u8>())
+                                                            .cast::<i32>();
+                                                        l37 as u32
+                                                    };
+                                                    Some(e)
+                                                }
+                                                _ => _rt::invalid_enum_discriminant(),
+                                            },
+                                        }
+                                    };
+                                    Outcome::Error(e38)
+                                }
+                            };
+                            EndedWait {
+                                number: l21 as u64,
+                                outcome: v38,
+                            }
+                        };
+                        result39.push(e39);
+                    }
+                    _rt::cabi_dealloc(
+                        base39,
+                        len39 * (16 + 8 * ::core::mem::size_of::<*const u8>()),
+                        8,
+                    );
+                    let l40 = i32::from(
+                        *ptr0.add(12 * ::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                    );
+                    let l41 = *ptr0
+                        .add(13 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>();
+                    let l42 = *ptr0
+                        .add(14 * ::core::mem::size_of::<*const u8>())
+                        .cast::<usize>();
+                    let base46 = l41;
+                    let len46 = l42;
+                    let mut result46 = _rt::Vec::with_capacity(len46);
+                    for i in 0..len46 {
+                        let base = base46
+                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                        let e46 = {
+                            let l43 = *base.add(0).cast::<*mut u8>();
+                            let l44 = *base
+                                .add(::core::mem::size_of::<*const u8>())
+                                .cast::<usize>();
+                            let len45 = l44;
+                            let bytes45 = _rt::Vec::from_raw_parts(
+                                l43.cast(),
+                                len45,
+                                len45,
+                            );
+                            _rt::string_lift(bytes45)
+                        };
+                        result46.push(e46);
+                    }
+                    _rt::cabi_dealloc(
+                        base46,
+                        len46 * (2 * ::core::mem::size_of::<*const u8>()),
+                        ::core::mem::size_of::<*const u8>(),
+                    );
+                    let result47 = Step {
+                        live: result7,
+                        task: match l8 {
+                            0 => None,
+                            1 => {
+                                let e = {
+                                    let l9 = *ptr0
+                                        .add(3 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l10 = *ptr0
+                                        .add(4 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len11 = l10;
+                                    let bytes11 = _rt::Vec::from_raw_parts(
+                                        l9.cast(),
+                                        len11,
+                                        len11,
+                                    );
+                                    _rt::string_lift(bytes11)
+                                };
+                                Some(e)
+                            }
+                            _ => _rt::invalid_enum_discriminant(),
+                        },
+                        start: match l12 {
+                            0 => None,
+                            1 => {
+                                let e = {
+                                    let l13 = *ptr0
+                                        .add(6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l14 = *ptr0
+                                        .add(7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len15 = l14;
+                                    let bytes15 = _rt::Vec::from_raw_parts(
+                                        l13.cast(),
+                                        len15,
+                                        len15,
+                                    );
+                                    let l16 = *ptr0
+                                        .add(8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l17 = *ptr0
+                                        .add(9 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len18 = l17;
+                                    let bytes18 = _rt::Vec::from_raw_parts(
+                                        l16.cast(),
+                                        len18,
+                                        len18,
+                                    );
+                                    Start {
+                                        method: _rt::string_lift(bytes15),
+                                        args: _rt::string_lift(bytes18),
+                                    }
+                                };
+                                Some(e)
+                            }
+                            _ => _rt::invalid_enum_discriminant(),
+                        },
+                        results: result39,
+                        is_cancelled: _rt::bool_lift(l40 as u8),
+                        killed: result46,
+                    };
+                    result47
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Reports what the guest has done.
+            #[allow(async_fn_in_trait)]
+            pub fn end_step(report: &Report) -> () {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 + 15 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            + 15 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    let Report {
+                        ready: ready1,
+                        waits: waits1,
+                        withdrawn: withdrawn1,
+                        outcome: outcome1,
+                    } = report;
+                    let vec3 = ready1;
+                    let len3 = vec3.len();
+                    let layout3 = _rt::alloc::Layout::from_size_align(
+                            vec3.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                            ::core::mem::size_of::<*const u8>(),
+                        )
+                        .unwrap();
+                    let (result3, _cleanup3) = wit_bindgen::rt::Cleanup::new(layout3);
+                    for (i, e) in vec3.into_iter().enumerate() {
+                        let base = result3
+                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                        {
+                            let vec2 = e;
+                            let ptr2 = vec2.as_ptr().cast::<u8>();
+                            let len2 = vec2.len();
+                            *base
+                                .add(::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len2;
+                            *base.add(0).cast::<*mut u8>() = ptr2.cast_mut();
+                        }
+                    }
+                    *ptr0.add(::core::mem::size_of::<*const u8>()).cast::<usize>() = len3;
+                    *ptr0.add(0).cast::<*mut u8>() = result3;
+                    let vec17 = waits1;
+                    let len17 = vec17.len();
+                    let layout17 = _rt::alloc::Layout::from_size_align(
+                            vec17.len()
+                                * (16 + 12 * ::core::mem::size_of::<*const u8>()),
+                            8,
+                        )
+                        .unwrap();
+                    let (result17, _cleanup17) = wit_bindgen::rt::Cleanup::new(layout17);
+                    for (i, e) in vec17.into_iter().enumerate() {
+                        let base = result17
+                            .add(i * (16 + 12 * ::core::mem::size_of::<*const u8>()));
+                        {
+                            let Wait {
+                                number: number4,
+                                kind: kind4,
+                                restart: restart4,
+                                is_shielded: is_shielded4,
+                            } = e;
+                            *base.add(0).cast::<i64>() = _rt::as_i64(number4);
+                            match kind4 {
+                                WaitKind::Sleep(e) => {
+                                    *base.add(8).cast::<u8>() = (0i32) as u8;
+                                    *base.add(16).cast::<i64>() = _rt::as_i64(e);
+                                }
+                                WaitKind::Signal(e) => {
+                                    *base.add(8).cast::<u8>() = (1i32) as u8;
+                                    let vec5 = e;
+                                    let ptr5 = vec5.as_ptr().cast::<u8>();
+                                    let len5 = vec5.len();
+                                    *base
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len5;
+                                    *base.add(16).cast::<*mut u8>() = ptr5.cast_mut();
+                                }
+                                WaitKind::Condition => {
+                                    *base.add(8).cast::<u8>() = (2i32) as u8;
+                                }
+                                WaitKind::Call(e) => {
+                                    *base.add(8).cast::<u8>() = (3i32) as u8;
+                                    let TaskCall {
+                                        grain_type: grain_type6,
+                                        key: key6,
+                                        method: method6,
+                                        args: args6,
+                                    } = e;
+                                    let vec7 = grain_type6;
+                                    let ptr7 = vec7.as_ptr().cast::<u8>();
+                                    let len7 = vec7.len();
+                                    *base
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len7;
+                                    *base.add(16).cast::<*mut u8>() = ptr7.cast_mut();
+                                    let vec8 = key6;
+                                    let ptr8 = vec8.as_ptr().cast::<u8>();
+                                    let len8 = vec8.len();
+                                    *base
+                                        .add(16 + 3 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len8;
+                                    *base
+                                        .add(16 + 2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr8.cast_mut();
+                                    let vec9 = method6;
+                                    let ptr9 = vec9.as_ptr().cast::<u8>();
+                                    let len9 = vec9.len();
+                                    *base
+                                        .add(16 + 5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len9;
+                                    *base
+                                        .add(16 + 4 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr9.cast_mut();
+                                    let vec10 = args6;
+                                    let ptr10 = vec10.as_ptr().cast::<u8>();
+                                    let len10 = vec10.len();
+                                    *base
+                                        .add(16 + 7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len10;
+                                    *base
+                                        .add(16 + 6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr10.cast_mut();
+                                }
+                                WaitKind::Fetch(e) => {
+                                    *base.add(8).cast::<u8>() = (4i32) as u8;
+                                    let TaskRequest { head: head11, body: body11 } = e;
+                                    let vec12 = head11;
+                                    let ptr12 = vec12.as_ptr().cast::<u8>();
+                                    let len12 = vec12.len();
+                                    *base
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len12;
+                                    *base.add(16).cast::<*mut u8>() = ptr12.cast_mut();
+                                    let vec13 = body11;
+                                    let ptr13 = vec13.as_ptr().cast::<u8>();
+                                    let len13 = vec13.len();
+                                    *base
+                                        .add(16 + 3 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len13;
+                                    *base
+                                        .add(16 + 2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr13.cast_mut();
+                                }
+                                WaitKind::Body(e) => {
+                                    *base.add(8).cast::<u8>() = (5i32) as u8;
+                                    *base.add(16).cast::<i64>() = _rt::as_i64(e);
+                                }
+                                WaitKind::Url(e) => {
+                                    *base.add(8).cast::<u8>() = (6i32) as u8;
+                                    let vec14 = e;
+                                    let ptr14 = vec14.as_ptr().cast::<u8>();
+                                    let len14 = vec14.len();
+                                    *base
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len14;
+                                    *base.add(16).cast::<*mut u8>() = ptr14.cast_mut();
+                                }
+                                WaitKind::Respond(e) => {
+                                    *base.add(8).cast::<u8>() = (7i32) as u8;
+                                    let vec15 = e;
+                                    let ptr15 = vec15.as_ptr().cast::<u8>();
+                                    let len15 = vec15.len();
+                                    *base
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len15;
+                                    *base.add(16).cast::<*mut u8>() = ptr15.cast_mut();
+                                }
+                            }
+                            match restart4 {
+                                Some(e) => {
+                                    *base
+                                        .add(16 + 8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (1i32) as u8;
+                                    let vec16 = e;
+                                    let ptr16 = vec16.as_ptr().cast::<u8>();
+                                    let len16 = vec16.len();
+                                    *base
+                                        .add(16 + 10 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len16;
+                                    *base
+                                        .add(16 + 9 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr16.cast_mut();
+                                }
+                                None => {
+                                    *base
+                                        .add(16 + 8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (0i32) as u8;
+                                }
+                            };
+                            *base
+                                .add(16 + 11 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (match is_shielded4 {
+                                true => 1,
+                                false => 0,
+                            }) as u8;
+                        }
+                    }
+                    *ptr0.add(3 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len17;
+                    *ptr0
+                        .add(2 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = result17;
+                    let vec18 = withdrawn1;
+                    let ptr18 = vec18.as_ptr().cast::<u8>();
+                    let len18 = vec18.len();
+                    *ptr0.add(5 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len18;
+                    *ptr0
+                        .add(4 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr18.cast_mut();
+                    match outcome1 {
+                        Some(e) => {
+                            *ptr0
+                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            match e {
+                                Outcome::Value(e) => {
+                                    *ptr0
+                                        .add(7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (0i32) as u8;
+                                    let vec19 = e;
+                                    let ptr19 = vec19.as_ptr().cast::<u8>();
+                                    let len19 = vec19.len();
+                                    *ptr0
+                                        .add(9 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len19;
+                                    *ptr0
+                                        .add(8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr19.cast_mut();
+                                }
+                                Outcome::Error(e) => {
+                                    *ptr0
+                                        .add(7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (1i32) as u8;
+                                    let TaskError {
+                                        code: code20,
+                                        message: message20,
+                                        error: error20,
+                                        status: status20,
+                                    } = e;
+                                    let vec21 = code20;
+                                    let ptr21 = vec21.as_ptr().cast::<u8>();
+                                    let len21 = vec21.len();
+                                    *ptr0
+                                        .add(9 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len21;
+                                    *ptr0
+                                        .add(8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr21.cast_mut();
+                                    let vec22 = message20;
+                                    let ptr22 = vec22.as_ptr().cast::<u8>();
+                                    let len22 = vec22.len();
+                                    *ptr0
+                                        .add(11 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len22;
+                                    *ptr0
+                                        .add(10 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr22.cast_mut();
+                                    match error20 {
+                                        Some(e) => {
+                                            *ptr0
+                                                .add(12 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (1i32) as u8;
+                                            let vec23 = e;
+                                            let ptr23 = vec23.as_ptr().cast::<u8>();
+                                            let len23 = vec23.len();
+                                            *ptr0
+                                                .add(14 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len23;
+                                            *ptr0
+                                                .add(13 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>() = ptr23.cast_mut();
+                                        }
+                                        None => {
+                                            *ptr0
+                                                .add(12 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                    match status20 {
+                                        Some(e) => {
+                                            *ptr0
+                                                .add(15 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (1i32) as u8;
+                                            *ptr0
+                                                .add(4 + 15 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<i32>() = _rt::as_i32(e);
+                                        }
+                                        None => {
+                                            *ptr0
+                                                .add(15 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                }
+                            }
+                        }
+                        None => {
+                            *ptr0
+                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/tasks@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "end-step"]
+                        fn wit_import24(_: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import24(_: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import24(ptr0);
+                }
+            }
+        }
+        /// The single-use URLs of tasks.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod urls {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            pub type CallError = super::super::super::granary::grain::calls::CallError;
+            #[allow(unused_unsafe, clippy::all)]
+            /// Returns a new path that begins with `/v1/resume/`. It works only in a step, which must begin a `url` wait for it.
+            #[allow(async_fn_in_trait)]
+            pub fn create() -> ::core::result::Result<_rt::String, CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/urls@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "create"]
+                        fn wit_import1(_: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import1(_: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import1(ptr0);
+                    let l2 = i32::from(*ptr0.add(0).cast::<u8>());
+                    let result16 = match l2 {
+                        0 => {
+                            let e = {
+                                let l3 = *ptr0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l4 = *ptr0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len5 = l4;
+                                let bytes5 = _rt::Vec::from_raw_parts(
+                                    l3.cast(),
+                                    len5,
+                                    len5,
+                                );
+                                _rt::string_lift(bytes5)
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l6 = *ptr0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l7 = *ptr0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len8 = l7;
+                                let bytes8 = _rt::Vec::from_raw_parts(
+                                    l6.cast(),
+                                    len8,
+                                    len8,
+                                );
+                                let l9 = *ptr0
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l10 = *ptr0
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len11 = l10;
+                                let bytes11 = _rt::Vec::from_raw_parts(
+                                    l9.cast(),
+                                    len11,
+                                    len11,
+                                );
+                                let l12 = i32::from(
+                                    *ptr0
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes8),
+                                    message: _rt::string_lift(bytes11),
+                                    error: match l12 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l13 = *ptr0
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l14 = *ptr0
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len15 = l14;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l13.cast(), len15, len15))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result16
+                }
+            }
+        }
+        /// Lookups in indexes, and claims of unique values. Both wait for other hosts and fail like calls. See
+        /// docs/reference/rows.md.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod rows {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            pub type CallError = super::super::super::granary::grain::calls::CallError;
+            /// The order of a page's rows.
+            #[repr(u8)]
+            #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+            pub enum Order {
+                /// Lowest values first.
+                Asc,
+                /// Highest values first.
+                Desc,
+            }
+            impl ::core::fmt::Debug for Order {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Order::Asc => f.debug_tuple("Order::Asc").finish(),
+                        Order::Desc => f.debug_tuple("Order::Desc").finish(),
+                    }
+                }
+            }
+            impl Order {
+                #[doc(hidden)]
+                pub unsafe fn _lift(val: u8) -> Order {
+                    if !cfg!(debug_assertions) {
+                        return unsafe { ::core::mem::transmute(val) };
+                    }
+                    match val {
+                        0 => Order::Asc,
+                        1 => Order::Desc,
+                        _ => panic!("invalid enum discriminant"),
+                    }
+                }
+            }
+            /// Selects rows. Each value of a field is JSON, so that numbers keep their digits.
+            #[derive(Clone)]
+            pub struct Lookup {
+                /// The name of the index.
+                pub index: _rt::String,
+                /// Values for the first fields of the index.
+                pub equals: _rt::Vec<_rt::String>,
+                /// The next field starts with this text, which is not JSON.
+                pub prefix: ::core::option::Option<_rt::String>,
+                /// The next field is above this value.
+                pub gt: ::core::option::Option<_rt::String>,
+                /// The next field is at least this value.
+                pub gte: ::core::option::Option<_rt::String>,
+                /// The next field is below this value.
+                pub lt: ::core::option::Option<_rt::String>,
+                /// The next field is at most this value.
+                pub lte: ::core::option::Option<_rt::String>,
+                /// The order of the rows.
+                pub order: Order,
+                /// Rows per page, from 1 to 1,000. The default is 100.
+                pub limit: ::core::option::Option<u64>,
+                /// Continues after the page that returned it.
+                pub cursor: ::core::option::Option<_rt::String>,
+                /// Returns a page that may lack rows, instead of failing with `incomplete`.
+                pub partial: bool,
+            }
+            impl ::core::fmt::Debug for Lookup {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Lookup")
+                        .field("index", &self.index)
+                        .field("equals", &self.equals)
+                        .field("prefix", &self.prefix)
+                        .field("gt", &self.gt)
+                        .field("gte", &self.gte)
+                        .field("lt", &self.lt)
+                        .field("lte", &self.lte)
+                        .field("order", &self.order)
+                        .field("limit", &self.limit)
+                        .field("cursor", &self.cursor)
+                        .field("partial", &self.partial)
+                        .finish()
+                }
+            }
+            /// A grain that a lookup has found.
+            #[derive(Clone)]
+            pub struct Found {
+                /// The grain's key.
+                pub key: _rt::String,
+                /// Its row as JSON.
+                pub row: _rt::String,
+            }
+            impl ::core::fmt::Debug for Found {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Found")
+                        .field("key", &self.key)
+                        .field("row", &self.row)
+                        .finish()
+                }
+            }
+            /// Why a page is not complete.
+            #[derive(Clone)]
+            pub struct Missing {
+                /// A word such as `hosts` or `building`.
+                pub reason: _rt::String,
+                /// Human-readable explanation.
+                pub detail: _rt::String,
+                /// Up to ten of the grains concerned.
+                pub keys: _rt::Vec<_rt::String>,
+            }
+            impl ::core::fmt::Debug for Missing {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Missing")
+                        .field("reason", &self.reason)
+                        .field("detail", &self.detail)
+                        .field("keys", &self.keys)
+                        .finish()
+                }
+            }
+            /// The result of a lookup.
+            #[derive(Clone)]
+            pub struct Page {
+                /// The rows. There may be few or none even if there is a cursor.
+                pub rows: _rt::Vec<Found>,
+                /// Absent on the last page.
+                pub cursor: ::core::option::Option<_rt::String>,
+                /// Empty if the page is complete.
+                pub missing: _rt::Vec<Missing>,
+            }
+            impl ::core::fmt::Debug for Page {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Page")
+                        .field("rows", &self.rows)
+                        .field("cursor", &self.cursor)
+                        .field("missing", &self.missing)
+                        .finish()
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Looks rows of any type up. The page has the committed row of the calling grain, not the one that its turn will
+            /// leave.
+            #[allow(async_fn_in_trait)]
+            pub fn find(
+                grain_type: &str,
+                lookup: &Lookup,
+            ) -> ::core::result::Result<Page, CallError> {
+                unsafe {
+                    #[repr(align(8))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 16 + 26 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 16
+                            + 26 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    let vec1 = grain_type;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    *ptr0.add(::core::mem::size_of::<*const u8>()).cast::<usize>() = len1;
+                    *ptr0.add(0).cast::<*mut u8>() = ptr1.cast_mut();
+                    let Lookup {
+                        index: index2,
+                        equals: equals2,
+                        prefix: prefix2,
+                        gt: gt2,
+                        gte: gte2,
+                        lt: lt2,
+                        lte: lte2,
+                        order: order2,
+                        limit: limit2,
+                        cursor: cursor2,
+                        partial: partial2,
+                    } = lookup;
+                    let vec3 = index2;
+                    let ptr3 = vec3.as_ptr().cast::<u8>();
+                    let len3 = vec3.len();
+                    *ptr0.add(3 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len3;
+                    *ptr0
+                        .add(2 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr3.cast_mut();
+                    let vec5 = equals2;
+                    let len5 = vec5.len();
+                    let layout5 = _rt::alloc::Layout::from_size_align(
+                            vec5.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                            ::core::mem::size_of::<*const u8>(),
+                        )
+                        .unwrap();
+                    let (result5, _cleanup5) = wit_bindgen::rt::Cleanup::new(layout5);
+                    for (i, e) in vec5.into_iter().enumerate() {
+                        let base = result5
+                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                        {
+                            let vec4 = e;
+                            let ptr4 = vec4.as_ptr().cast::<u8>();
+                            let len4 = vec4.len();
+                            *base
+                                .add(::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len4;
+                            *base.add(0).cast::<*mut u8>() = ptr4.cast_mut();
+                        }
+                    }
+                    *ptr0.add(5 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len5;
+                    *ptr0
+                        .add(4 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = result5;
+                    match prefix2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec6 = e;
+                            let ptr6 = vec6.as_ptr().cast::<u8>();
+                            let len6 = vec6.len();
+                            *ptr0
+                                .add(8 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len6;
+                            *ptr0
+                                .add(7 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr6.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match gt2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(9 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec7 = e;
+                            let ptr7 = vec7.as_ptr().cast::<u8>();
+                            let len7 = vec7.len();
+                            *ptr0
+                                .add(11 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len7;
+                            *ptr0
+                                .add(10 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr7.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(9 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match gte2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(12 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec8 = e;
+                            let ptr8 = vec8.as_ptr().cast::<u8>();
+                            let len8 = vec8.len();
+                            *ptr0
+                                .add(14 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len8;
+                            *ptr0
+                                .add(13 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr8.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(12 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match lt2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(15 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec9 = e;
+                            let ptr9 = vec9.as_ptr().cast::<u8>();
+                            let len9 = vec9.len();
+                            *ptr0
+                                .add(17 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len9;
+                            *ptr0
+                                .add(16 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr9.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(15 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match lte2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(18 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec10 = e;
+                            let ptr10 = vec10.as_ptr().cast::<u8>();
+                            let len10 = vec10.len();
+                            *ptr0
+                                .add(20 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len10;
+                            *ptr0
+                                .add(19 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr10.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(18 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    *ptr0.add(21 * ::core::mem::size_of::<*const u8>()).cast::<u8>() = (order2
+                        .clone() as i32) as u8;
+                    match limit2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            *ptr0
+                                .add(8 + 22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<i64>() = _rt::as_i64(e);
+                        }
+                        None => {
+                            *ptr0
+                                .add(22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match cursor2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(16 + 22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec11 = e;
+                            let ptr11 = vec11.as_ptr().cast::<u8>();
+                            let len11 = vec11.len();
+                            *ptr0
+                                .add(16 + 24 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len11;
+                            *ptr0
+                                .add(16 + 23 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr11.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(16 + 22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    *ptr0
+                        .add(16 + 25 * ::core::mem::size_of::<*const u8>())
+                        .cast::<u8>() = (match partial2 {
+                        true => 1,
+                        false => 0,
+                    }) as u8;
+                    let ptr12 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/rows@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "find"]
+                        fn wit_import13(_: *mut u8, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import13(_: *mut u8, _: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import13(ptr0, ptr12);
+                    let l14 = i32::from(*ptr12.add(0).cast::<u8>());
+                    let result53 = match l14 {
+                        0 => {
+                            let e = {
+                                let l15 = *ptr12
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l16 = *ptr12
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base23 = l15;
+                                let len23 = l16;
+                                let mut result23 = _rt::Vec::with_capacity(len23);
+                                for i in 0..len23 {
+                                    let base = base23
+                                        .add(i * (4 * ::core::mem::size_of::<*const u8>()));
+                                    let e23 = {
+                                        let l17 = *base.add(0).cast::<*mut u8>();
+                                        let l18 = *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len19 = l18;
+                                        let bytes19 = _rt::Vec::from_raw_parts(
+                                            l17.cast(),
+                                            len19,
+                                            len19,
+                                        );
+                                        let l20 = *base
+                                            .add(2 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>();
+                                        let l21 = *base
+                                            .add(3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len22 = l21;
+                                        let bytes22 = _rt::Vec::from_raw_parts(
+                                            l20.cast(),
+                                            len22,
+                                            len22,
+                                        );
+                                        Found {
+                                            key: _rt::string_lift(bytes19),
+                                            row: _rt::string_lift(bytes22),
+                                        }
+                                    };
+                                    result23.push(e23);
+                                }
+                                _rt::cabi_dealloc(
+                                    base23,
+                                    len23 * (4 * ::core::mem::size_of::<*const u8>()),
+                                    ::core::mem::size_of::<*const u8>(),
+                                );
+                                let l24 = i32::from(
+                                    *ptr12
+                                        .add(3 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                let l28 = *ptr12
+                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l29 = *ptr12
+                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base42 = l28;
+                                let len42 = l29;
+                                let mut result42 = _rt::Vec::with_capacity(len42);
+                                for i in 0..len42 {
+                                    let base = base42
+                                        .add(i * (6 * ::core::mem::size_of::<*const u8>()));
+                                    let e42 = {
+                                        let l30 = *base.add(0).cast::<*mut u8>();
+                                        let l31 = *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len32 = l31;
+                                        let bytes32 = _rt::Vec::from_raw_parts(
+                                            l30.cast(),
+                                            len32,
+                                            len32,
+                                        );
+                                        let l33 = *base
+                                            .add(2 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>();
+                                        let l34 = *base
+                                            .add(3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len35 = l34;
+                                        let bytes35 = _rt::Vec::from_raw_parts(
+                                            l33.cast(),
+                                            len35,
+                                            len35,
+                                        );
+                                        let l36 = *base
+                                            .add(4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>();
+                                        let l37 = *base
+                                            .add(5 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let base41 = l36;
+                                        let len41 = l37;
+                                        let mut result41 = _rt::Vec::with_capacity(len41);
+                                        for i in 0..len41 {
+                                            let base = base41
+                                                .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                            let e41 = {
+                                                let l38 = *base.add(0).cast::<*mut u8>();
+                                                let l39 = *base
+                                                    .add(::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len40 = l39;
+                                                let bytes40 = _rt::Vec::from_raw_parts(
+                                                    l38.cast(),
+                                                    len40,
+                                                    len40,
+                                                );
+                                                _rt::string_lift(bytes40)
+                                            };
+                                            result41.push(e41);
+                                        }
+                                        _rt::cabi_dealloc(
+                                            base41,
+                                            len41 * (2 * ::core::mem::size_of::<*const u8>()),
+                                            ::core::mem::size_of::<*const u8>(),
+                                        );
+                                        Missing {
+                                            reason: _rt::string_lift(bytes32),
+                                            detail: _rt::string_lift(bytes35),
+                                            keys: result41,
+                                        }
+                                    };
+                                    result42.push(e42);
+                                }
+                                _rt::cabi_dealloc(
+                                    base42,
+                                    len42 * (6 * ::core::mem::size_of::<*const u8>()),
+                                    ::core::mem::size_of::<*const u8>(),
+                                );
+                                Page {
+                                    rows: result23,
+                                    cursor: match l24 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l25 = *ptr12
+                                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l26 = *ptr12
+                                                    .add(5 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len27 = l26;
+                                                let bytes27 = _rt::Vec::from_raw_parts(
+                                                    l25.cast(),
+                                                    len27,
+                                                    len27,
+                                                );
+                                                _rt::string_lift(bytes27)
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                    missing: result42,
+                                }
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l43 = *ptr12
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l44 = *ptr12
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len45 = l44;
+                                let bytes45 = _rt::Vec::from_raw_parts(
+                                    l43.cast(),
+                                    len45,
+                                    len45,
+                                );
+                                let l46 = *ptr12
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l47 = *ptr12
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len48 = l47;
+                                let bytes48 = _rt::Vec::from_raw_parts(
+                                    l46.cast(),
+                                    len48,
+                                    len48,
+                                );
+                                let l49 = i32::from(
+                                    *ptr12
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes45),
+                                    message: _rt::string_lift(bytes48),
+                                    error: match l49 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l50 = *ptr12
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l51 = *ptr12
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len52 = l51;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l50.cast(), len52, len52))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result53
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Reserves values until the turn ends, or fails with `duplicate`. The grain keeps them if its row has them then.
+            /// `grain-type` must be its own, and `values` has JSON for each field of the unique `index`. It needs a turn that
+            /// commits. Without it, the host claims new values after the method has returned.
+            #[allow(async_fn_in_trait)]
+            pub fn claim(
+                grain_type: &str,
+                index: &str,
+                values: &[_rt::String],
+            ) -> ::core::result::Result<(), CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = grain_type;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let vec1 = index;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    let vec3 = values;
+                    let len3 = vec3.len();
+                    let layout3 = _rt::alloc::Layout::from_size_align(
+                            vec3.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                            ::core::mem::size_of::<*const u8>(),
+                        )
+                        .unwrap();
+                    let (result3, _cleanup3) = wit_bindgen::rt::Cleanup::new(layout3);
+                    for (i, e) in vec3.into_iter().enumerate() {
+                        let base = result3
+                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                        {
+                            let vec2 = e;
+                            let ptr2 = vec2.as_ptr().cast::<u8>();
+                            let len2 = vec2.len();
+                            *base
+                                .add(::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len2;
+                            *base.add(0).cast::<*mut u8>() = ptr2.cast_mut();
+                        }
+                    }
+                    let ptr4 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/rows@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "claim"]
+                        fn wit_import5(
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import5(
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import5(
+                        ptr0.cast_mut(),
+                        len0,
+                        ptr1.cast_mut(),
+                        len1,
+                        result3,
+                        len3,
+                        ptr4,
+                    );
+                    let l6 = i32::from(*ptr4.add(0).cast::<u8>());
+                    let result17 = match l6 {
+                        0 => {
+                            let e = ();
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l7 = *ptr4
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l8 = *ptr4
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len9 = l8;
+                                let bytes9 = _rt::Vec::from_raw_parts(
+                                    l7.cast(),
+                                    len9,
+                                    len9,
+                                );
+                                let l10 = *ptr4
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l11 = *ptr4
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len12 = l11;
+                                let bytes12 = _rt::Vec::from_raw_parts(
+                                    l10.cast(),
+                                    len12,
+                                    len12,
+                                );
+                                let l13 = i32::from(
+                                    *ptr4
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes9),
+                                    message: _rt::string_lift(bytes12),
+                                    error: match l13 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l14 = *ptr4
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l15 = *ptr4
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len16 = l15;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l14.cast(), len16, len16))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result17
+                }
+            }
+        }
+        /// The WebSockets of a type that has an HTTP handler or a task. See docs/reference/handler-protocol.md.
+        ///
+        /// Changes are effects: they commit with the turn, and are refused wherever those of `effects` are. A failure changes
+        /// nothing.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod sockets {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            pub type CallError = super::super::super::granary::grain::calls::CallError;
+            /// The content of a message.
+            #[derive(Clone)]
+            pub enum Payload {
+                /// A text frame.
+                Text(_rt::String),
+                /// A binary frame.
+                Binary(_rt::Vec<u8>),
+            }
+            impl ::core::fmt::Debug for Payload {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Payload::Text(e) => {
+                            f.debug_tuple("Payload::Text").field(e).finish()
+                        }
+                        Payload::Binary(e) => {
+                            f.debug_tuple("Payload::Binary").field(e).finish()
+                        }
+                    }
+                }
+            }
+            /// A message and its recipients. Sockets that are not open are skipped.
+            #[derive(Clone)]
+            pub struct Message {
+                /// Its content.
+                pub payload: Payload,
+                /// The IDs of the recipients. Without it, all open sockets get the message.
+                pub to: ::core::option::Option<_rt::Vec<_rt::String>>,
+                /// The IDs of sockets to leave out.
+                pub except: _rt::Vec<_rt::String>,
+            }
+            impl ::core::fmt::Debug for Message {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Message")
+                        .field("payload", &self.payload)
+                        .field("to", &self.to)
+                        .field("except", &self.except)
+                        .finish()
+                }
+            }
+            /// A socket that the grain has accepted.
+            #[derive(Clone)]
+            pub struct Socket {
+                /// Its state as JSON.
+                pub state: _rt::String,
+                /// The subject of the user or visitor who has connected.
+                pub user: ::core::option::Option<_rt::String>,
+                /// False from its closing until its close hook has run.
+                pub is_open: bool,
+            }
+            impl ::core::fmt::Debug for Socket {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Socket")
+                        .field("state", &self.state)
+                        .field("user", &self.user)
+                        .field("is-open", &self.is_open)
+                        .finish()
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Accepts the `offer` of a handshake and returns the socket's ID. `state` is JSON, and must be `null` unless the
+            /// description has `socket_state`. Fails with `quota` if the grain has too many sockets.
+            #[allow(async_fn_in_trait)]
+            pub fn accept(
+                offer: &str,
+                state: &str,
+            ) -> ::core::result::Result<_rt::String, CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = offer;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let vec1 = state;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    let ptr2 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/sockets@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "accept"]
+                        fn wit_import3(
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import3(
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import3(ptr0.cast_mut(), len0, ptr1.cast_mut(), len1, ptr2);
+                    let l4 = i32::from(*ptr2.add(0).cast::<u8>());
+                    let result18 = match l4 {
+                        0 => {
+                            let e = {
+                                let l5 = *ptr2
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l6 = *ptr2
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len7 = l6;
+                                let bytes7 = _rt::Vec::from_raw_parts(
+                                    l5.cast(),
+                                    len7,
+                                    len7,
+                                );
+                                _rt::string_lift(bytes7)
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l8 = *ptr2
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *ptr2
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len10 = l9;
+                                let bytes10 = _rt::Vec::from_raw_parts(
+                                    l8.cast(),
+                                    len10,
+                                    len10,
+                                );
+                                let l11 = *ptr2
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l12 = *ptr2
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len13 = l12;
+                                let bytes13 = _rt::Vec::from_raw_parts(
+                                    l11.cast(),
+                                    len13,
+                                    len13,
+                                );
+                                let l14 = i32::from(
+                                    *ptr2
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes10),
+                                    message: _rt::string_lift(bytes13),
+                                    error: match l14 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l15 = *ptr2
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l16 = *ptr2
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len17 = l16;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l15.cast(), len17, len17))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result18
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Sends a message once this turn is durable.
+            #[allow(async_fn_in_trait)]
+            pub fn send(message: &Message) -> ::core::result::Result<(), CallError> {
+                unsafe {
+                    let mut cleanup_list = _rt::Vec::new();
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let Message { payload: payload0, to: to0, except: except0 } = message;
+                    let (result3_0, result3_1, result3_2) = match payload0 {
+                        Payload::Text(e) => {
+                            let vec1 = e;
+                            let ptr1 = vec1.as_ptr().cast::<u8>();
+                            let len1 = vec1.len();
+                            (0i32, ptr1.cast_mut(), len1)
+                        }
+                        Payload::Binary(e) => {
+                            let vec2 = e;
+                            let ptr2 = vec2.as_ptr().cast::<u8>();
+                            let len2 = vec2.len();
+                            (1i32, ptr2.cast_mut(), len2)
+                        }
+                    };
+                    let (result6_0, result6_1, result6_2) = match to0 {
+                        Some(e) => {
+                            let vec5 = e;
+                            let len5 = vec5.len();
+                            let layout5 = _rt::alloc::Layout::from_size_align(
+                                    vec5.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                                    ::core::mem::size_of::<*const u8>(),
+                                )
+                                .unwrap();
+                            let (result5, _cleanup5) = wit_bindgen::rt::Cleanup::new(
+                                layout5,
+                            );
+                            cleanup_list.extend(_cleanup5);
+                            for (i, e) in vec5.into_iter().enumerate() {
+                                let base = result5
+                                    .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                {
+                                    let vec4 = e;
+                                    let ptr4 = vec4.as_ptr().cast::<u8>();
+                                    let len4 = vec4.len();
+                                    *base
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len4;
+                                    *base.add(0).cast::<*mut u8>() = ptr4.cast_mut();
+                                }
+                            }
+                            (1i32, result5, len5)
+                        }
+                        None => (0i32, ::core::ptr::null_mut(), 0usize),
+                    };
+                    let vec8 = except0;
+                    let len8 = vec8.len();
+                    let layout8 = _rt::alloc::Layout::from_size_align(
+                            vec8.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                            ::core::mem::size_of::<*const u8>(),
+                        )
+                        .unwrap();
+                    let (result8, _cleanup8) = wit_bindgen::rt::Cleanup::new(layout8);
+                    for (i, e) in vec8.into_iter().enumerate() {
+                        let base = result8
+                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                        {
+                            let vec7 = e;
+                            let ptr7 = vec7.as_ptr().cast::<u8>();
+                            let len7 = vec7.len();
+                            *base
+                                .add(::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len7;
+                            *base.add(0).cast::<*mut u8>() = ptr7.cast_mut();
+                        }
+                    }
+                    let ptr9 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/sockets@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "send"]
+                        fn wit_import10(
+                            _: i32,
+                            _: *mut u8,
+                            _: usize,
+                            _: i32,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import10(
+                        _: i32,
+                        _: *mut u8,
+                        _: usize,
+                        _: i32,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import10(
+                        result3_0,
+                        result3_1,
+                        result3_2,
+                        result6_0,
+                        result6_1,
+                        result6_2,
+                        result8,
+                        len8,
+                        ptr9,
+                    );
+                    let l11 = i32::from(*ptr9.add(0).cast::<u8>());
+                    let result22 = match l11 {
+                        0 => {
+                            let e = ();
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l12 = *ptr9
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l13 = *ptr9
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len14 = l13;
+                                let bytes14 = _rt::Vec::from_raw_parts(
+                                    l12.cast(),
+                                    len14,
+                                    len14,
+                                );
+                                let l15 = *ptr9
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l16 = *ptr9
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len17 = l16;
+                                let bytes17 = _rt::Vec::from_raw_parts(
+                                    l15.cast(),
+                                    len17,
+                                    len17,
+                                );
+                                let l18 = i32::from(
+                                    *ptr9
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes14),
+                                    message: _rt::string_lift(bytes17),
+                                    error: match l18 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l19 = *ptr9
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l20 = *ptr9
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len21 = l20;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l19.cast(), len21, len21))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result22
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Closes a socket. `code` is from 1000 to 1003, 1007 to 1014 or 3000 to 4999, and `reason` has up to 123 bytes. If
+            /// the socket is not open, nothing happens and those two are not checked.
+            #[allow(async_fn_in_trait)]
+            pub fn close(
+                id: &str,
+                code: u16,
+                reason: &str,
+            ) -> ::core::result::Result<(), CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = id;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let vec1 = reason;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    let ptr2 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/sockets@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "close"]
+                        fn wit_import3(
+                            _: *mut u8,
+                            _: usize,
+                            _: i32,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import3(
+                        _: *mut u8,
+                        _: usize,
+                        _: i32,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import3(
+                        ptr0.cast_mut(),
+                        len0,
+                        _rt::as_i32(&code),
+                        ptr1.cast_mut(),
+                        len1,
+                        ptr2,
+                    );
+                    let l4 = i32::from(*ptr2.add(0).cast::<u8>());
+                    let result15 = match l4 {
+                        0 => {
+                            let e = ();
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l5 = *ptr2
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l6 = *ptr2
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len7 = l6;
+                                let bytes7 = _rt::Vec::from_raw_parts(
+                                    l5.cast(),
+                                    len7,
+                                    len7,
+                                );
+                                let l8 = *ptr2
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *ptr2
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len10 = l9;
+                                let bytes10 = _rt::Vec::from_raw_parts(
+                                    l8.cast(),
+                                    len10,
+                                    len10,
+                                );
+                                let l11 = i32::from(
+                                    *ptr2
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes7),
+                                    message: _rt::string_lift(bytes10),
+                                    error: match l11 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l12 = *ptr2
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l13 = *ptr2
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len14 = l13;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l12.cast(), len14, len14))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result15
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Replaces a socket's state, which is as for `accept`. Fails with `not_found` if the socket is gone.
+            #[allow(async_fn_in_trait)]
+            pub fn set_state(
+                id: &str,
+                state: &str,
+            ) -> ::core::result::Result<(), CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = id;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let vec1 = state;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    let ptr2 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/sockets@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "set-state"]
+                        fn wit_import3(
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import3(
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import3(ptr0.cast_mut(), len0, ptr1.cast_mut(), len1, ptr2);
+                    let l4 = i32::from(*ptr2.add(0).cast::<u8>());
+                    let result15 = match l4 {
+                        0 => {
+                            let e = ();
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l5 = *ptr2
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l6 = *ptr2
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len7 = l6;
+                                let bytes7 = _rt::Vec::from_raw_parts(
+                                    l5.cast(),
+                                    len7,
+                                    len7,
+                                );
+                                let l8 = *ptr2
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *ptr2
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len10 = l9;
+                                let bytes10 = _rt::Vec::from_raw_parts(
+                                    l8.cast(),
+                                    len10,
+                                    len10,
+                                );
+                                let l11 = i32::from(
+                                    *ptr2
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes7),
+                                    message: _rt::string_lift(bytes10),
+                                    error: match l11 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l12 = *ptr2
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l13 = *ptr2
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len14 = l13;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l12.cast(), len14, len14))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result15
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Returns a socket, unless it is gone.
+            #[allow(async_fn_in_trait)]
+            pub fn get(
+                id: &str,
+            ) -> ::core::result::Result<::core::option::Option<Socket>, CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = id;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/sockets@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "get"]
+                        fn wit_import2(_: *mut u8, _: usize, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import2(_: *mut u8, _: usize, _: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import2(ptr0.cast_mut(), len0, ptr1);
+                    let l3 = i32::from(*ptr1.add(0).cast::<u8>());
+                    let result23 = match l3 {
+                        0 => {
+                            let e = {
+                                let l4 = i32::from(
+                                    *ptr1.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                );
+                                match l4 {
+                                    0 => None,
+                                    1 => {
+                                        let e = {
+                                            let l5 = *ptr1
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l6 = *ptr1
+                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let len7 = l6;
+                                            let bytes7 = _rt::Vec::from_raw_parts(
+                                                l5.cast(),
+                                                len7,
+                                                len7,
+                                            );
+                                            let l8 = i32::from(
+                                                *ptr1
+                                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<u8>(),
+                                            );
+                                            let l12 = i32::from(
+                                                *ptr1
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<u8>(),
+                                            );
+                                            Socket {
+                                                state: _rt::string_lift(bytes7),
+                                                user: match l8 {
+                                                    0 => None,
+                                                    1 => {
+                                                        let e = {
+                                                            let l9 = *ptr1
+                                                                .add(5 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l10 = *ptr1
+                                                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len11 = l10;
+                                                            let bytes11 = _rt::Vec::from_raw_parts(
+                                                                l9.cast(),
+                                                                len11,
+                                                                len11,
+                                                            );
+                                                            _rt::string_lift(bytes11)
+                                                        };
+                                                        Some(e)
+                                                    }
+                                                    _ => _rt::invalid_enum_discriminant(),
+                                                },
+                                                is_open: _rt::bool_lift(l12 as u8),
+                                            }
+                                        };
+                                        Some(e)
+                                    }
+                                    _ => _rt::invalid_enum_discriminant(),
+                                }
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l13 = *ptr1
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l14 = *ptr1
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len15 = l14;
+                                let bytes15 = _rt::Vec::from_raw_parts(
+                                    l13.cast(),
+                                    len15,
+                                    len15,
+                                );
+                                let l16 = *ptr1
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l17 = *ptr1
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len18 = l17;
+                                let bytes18 = _rt::Vec::from_raw_parts(
+                                    l16.cast(),
+                                    len18,
+                                    len18,
+                                );
+                                let l19 = i32::from(
+                                    *ptr1
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes15),
+                                    message: _rt::string_lift(bytes18),
+                                    error: match l19 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l20 = *ptr1
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l21 = *ptr1
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len22 = l21;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l20.cast(), len22, len22))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result23
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Returns the IDs of the open sockets.
+            #[allow(async_fn_in_trait)]
+            pub fn list_open() -> ::core::result::Result<
+                _rt::Vec<_rt::String>,
+                CallError,
+            > {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/sockets@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "list-open"]
+                        fn wit_import1(_: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import1(_: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import1(ptr0);
+                    let l2 = i32::from(*ptr0.add(0).cast::<u8>());
+                    let result19 = match l2 {
+                        0 => {
+                            let e = {
+                                let l3 = *ptr0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l4 = *ptr0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base8 = l3;
+                                let len8 = l4;
+                                let mut result8 = _rt::Vec::with_capacity(len8);
+                                for i in 0..len8 {
+                                    let base = base8
+                                        .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                    let e8 = {
+                                        let l5 = *base.add(0).cast::<*mut u8>();
+                                        let l6 = *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len7 = l6;
+                                        let bytes7 = _rt::Vec::from_raw_parts(
+                                            l5.cast(),
+                                            len7,
+                                            len7,
+                                        );
+                                        _rt::string_lift(bytes7)
+                                    };
+                                    result8.push(e8);
+                                }
+                                _rt::cabi_dealloc(
+                                    base8,
+                                    len8 * (2 * ::core::mem::size_of::<*const u8>()),
+                                    ::core::mem::size_of::<*const u8>(),
+                                );
+                                result8
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l9 = *ptr0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l10 = *ptr0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len11 = l10;
+                                let bytes11 = _rt::Vec::from_raw_parts(
+                                    l9.cast(),
+                                    len11,
+                                    len11,
+                                );
+                                let l12 = *ptr0
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l13 = *ptr0
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len14 = l13;
+                                let bytes14 = _rt::Vec::from_raw_parts(
+                                    l12.cast(),
+                                    len14,
+                                    len14,
+                                );
+                                let l15 = i32::from(
+                                    *ptr0
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes11),
+                                    message: _rt::string_lift(bytes14),
+                                    error: match l15 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l16 = *ptr0
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l17 = *ptr0
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len18 = l17;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l16.cast(), len18, len18))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result19
+                }
+            }
+        }
+        /// Records the deliveries of webhooks, so that each takes effect once. The functions are effects, and need a type that
+        /// has an HTTP handler or a task. See docs/reference/handler-protocol.md.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod webhooks {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            pub type CallError = super::super::super::granary::grain::calls::CallError;
+            /// What the grain knows of a delivery.
+            #[repr(u8)]
+            #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+            pub enum Progress {
+                /// Nothing, so the guest must process it and then call `end`.
+                Unseen,
+                /// A task is processing it.
+                Running,
+                /// It has been processed.
+                Done,
+            }
+            impl ::core::fmt::Debug for Progress {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Progress::Unseen => f.debug_tuple("Progress::Unseen").finish(),
+                        Progress::Running => f.debug_tuple("Progress::Running").finish(),
+                        Progress::Done => f.debug_tuple("Progress::Done").finish(),
+                    }
+                }
+            }
+            impl Progress {
+                #[doc(hidden)]
+                pub unsafe fn _lift(val: u8) -> Progress {
+                    if !cfg!(debug_assertions) {
+                        return unsafe { ::core::mem::transmute(val) };
+                    }
+                    match val {
+                        0 => Progress::Unseen,
+                        1 => Progress::Running,
+                        2 => Progress::Done,
+                        _ => panic!("invalid enum discriminant"),
+                    }
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Begins a delivery unless it is known, and remembers it for `keep-ms`, which is at most 90 days. Fails with `quota`
+            /// if the grain remembers too many.
+            #[allow(async_fn_in_trait)]
+            pub fn begin(
+                id: &str,
+                keep_ms: u64,
+            ) -> ::core::result::Result<Progress, CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = id;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/webhooks@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "begin"]
+                        fn wit_import2(_: *mut u8, _: usize, _: i64, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import2(
+                        _: *mut u8,
+                        _: usize,
+                        _: i64,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import2(ptr0.cast_mut(), len0, _rt::as_i64(&keep_ms), ptr1);
+                    let l3 = i32::from(*ptr1.add(0).cast::<u8>());
+                    let result15 = match l3 {
+                        0 => {
+                            let e = {
+                                let l4 = i32::from(
+                                    *ptr1.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                );
+                                Progress::_lift(l4 as u8)
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l5 = *ptr1
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l6 = *ptr1
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len7 = l6;
+                                let bytes7 = _rt::Vec::from_raw_parts(
+                                    l5.cast(),
+                                    len7,
+                                    len7,
+                                );
+                                let l8 = *ptr1
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *ptr1
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len10 = l9;
+                                let bytes10 = _rt::Vec::from_raw_parts(
+                                    l8.cast(),
+                                    len10,
+                                    len10,
+                                );
+                                let l11 = i32::from(
+                                    *ptr1
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes7),
+                                    message: _rt::string_lift(bytes10),
+                                    error: match l11 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l12 = *ptr1
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l13 = *ptr1
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len14 = l13;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l12.cast(), len14, len14))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result15
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Ends a delivery. Unless it `is-done`, the grain forgets it, so that its sender can repeat it.
+            #[allow(async_fn_in_trait)]
+            pub fn end(
+                id: &str,
+                keep_ms: u64,
+                is_done: bool,
+            ) -> ::core::result::Result<(), CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = id;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/webhooks@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "end"]
+                        fn wit_import2(_: *mut u8, _: usize, _: i64, _: i32, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import2(
+                        _: *mut u8,
+                        _: usize,
+                        _: i64,
+                        _: i32,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import2(
+                        ptr0.cast_mut(),
+                        len0,
+                        _rt::as_i64(&keep_ms),
+                        match &is_done {
+                            true => 1,
+                            false => 0,
+                        },
+                        ptr1,
+                    );
+                    let l3 = i32::from(*ptr1.add(0).cast::<u8>());
+                    let result14 = match l3 {
+                        0 => {
+                            let e = ();
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l4 = *ptr1
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l5 = *ptr1
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len6 = l5;
+                                let bytes6 = _rt::Vec::from_raw_parts(
+                                    l4.cast(),
+                                    len6,
+                                    len6,
+                                );
+                                let l7 = *ptr1
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l8 = *ptr1
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len9 = l8;
+                                let bytes9 = _rt::Vec::from_raw_parts(
+                                    l7.cast(),
+                                    len9,
+                                    len9,
+                                );
+                                let l10 = i32::from(
+                                    *ptr1
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes6),
+                                    message: _rt::string_lift(bytes9),
+                                    error: match l10 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l11 = *ptr1
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l12 = *ptr1
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len13 = l12;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l11.cast(), len13, len13))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result14
+                }
+            }
+        }
+        /// The tokens of an application's own users. Neither function is an effect, so both act even if the turn fails
+        /// afterwards. Both fail with `forbidden` unless the type's configuration allows them. See docs/reference/access.md.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod tokens {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            pub type CallError = super::super::super::granary::grain::calls::CallError;
+            /// What a token says.
+            #[derive(Clone)]
+            pub struct Grant {
+                /// The user's ID.
+                pub subject: _rt::String,
+                /// Further claims, as a JSON object.
+                pub claims: _rt::String,
+                /// How long it is valid: at most 400 days.
+                pub lifetime_ms: u64,
+            }
+            impl ::core::fmt::Debug for Grant {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Grant")
+                        .field("subject", &self.subject)
+                        .field("claims", &self.claims)
+                        .field("lifetime-ms", &self.lifetime_ms)
+                        .finish()
+                }
+            }
+            /// The tokens to revoke.
+            #[derive(Clone)]
+            pub struct Revocation {
+                /// The user's ID.
+                pub subject: _rt::String,
+                /// The claim `sid` of one session. Without it, all of the user's sessions end.
+                pub session: ::core::option::Option<_rt::String>,
+                /// The longest for which one of those tokens is valid. The default is 400 days.
+                pub lifetime_ms: ::core::option::Option<u64>,
+            }
+            impl ::core::fmt::Debug for Revocation {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Revocation")
+                        .field("subject", &self.subject)
+                        .field("session", &self.session)
+                        .field("lifetime-ms", &self.lifetime_ms)
+                        .finish()
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Returns a signed token.
+            #[allow(async_fn_in_trait)]
+            pub fn issue(
+                grant: &Grant,
+            ) -> ::core::result::Result<_rt::String, CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let Grant {
+                        subject: subject0,
+                        claims: claims0,
+                        lifetime_ms: lifetime_ms0,
+                    } = grant;
+                    let vec1 = subject0;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    let vec2 = claims0;
+                    let ptr2 = vec2.as_ptr().cast::<u8>();
+                    let len2 = vec2.len();
+                    let ptr3 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/tokens@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "issue"]
+                        fn wit_import4(
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                            _: usize,
+                            _: i64,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import4(
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                        _: usize,
+                        _: i64,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import4(
+                        ptr1.cast_mut(),
+                        len1,
+                        ptr2.cast_mut(),
+                        len2,
+                        _rt::as_i64(lifetime_ms0),
+                        ptr3,
+                    );
+                    let l5 = i32::from(*ptr3.add(0).cast::<u8>());
+                    let result19 = match l5 {
+                        0 => {
+                            let e = {
+                                let l6 = *ptr3
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l7 = *ptr3
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len8 = l7;
+                                let bytes8 = _rt::Vec::from_raw_parts(
+                                    l6.cast(),
+                                    len8,
+                                    len8,
+                                );
+                                _rt::string_lift(bytes8)
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l9 = *ptr3
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l10 = *ptr3
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len11 = l10;
+                                let bytes11 = _rt::Vec::from_raw_parts(
+                                    l9.cast(),
+                                    len11,
+                                    len11,
+                                );
+                                let l12 = *ptr3
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l13 = *ptr3
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len14 = l13;
+                                let bytes14 = _rt::Vec::from_raw_parts(
+                                    l12.cast(),
+                                    len14,
+                                    len14,
+                                );
+                                let l15 = i32::from(
+                                    *ptr3
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes11),
+                                    message: _rt::string_lift(bytes14),
+                                    error: match l15 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l16 = *ptr3
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l17 = *ptr3
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len18 = l17;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l16.cast(), len18, len18))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result19
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Returns once the revocation is durable. It is refused in a read.
+            #[allow(async_fn_in_trait)]
+            pub fn revoke(
+                revocation: &Revocation,
+            ) -> ::core::result::Result<(), CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let Revocation {
+                        subject: subject0,
+                        session: session0,
+                        lifetime_ms: lifetime_ms0,
+                    } = revocation;
+                    let vec1 = subject0;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    let (result3_0, result3_1, result3_2) = match session0 {
+                        Some(e) => {
+                            let vec2 = e;
+                            let ptr2 = vec2.as_ptr().cast::<u8>();
+                            let len2 = vec2.len();
+                            (1i32, ptr2.cast_mut(), len2)
+                        }
+                        None => (0i32, ::core::ptr::null_mut(), 0usize),
+                    };
+                    let (result4_0, result4_1) = match lifetime_ms0 {
+                        Some(e) => (1i32, _rt::as_i64(e)),
+                        None => (0i32, 0i64),
+                    };
+                    let ptr5 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/tokens@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "revoke"]
+                        fn wit_import6(
+                            _: *mut u8,
+                            _: usize,
+                            _: i32,
+                            _: *mut u8,
+                            _: usize,
+                            _: i32,
+                            _: i64,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import6(
+                        _: *mut u8,
+                        _: usize,
+                        _: i32,
+                        _: *mut u8,
+                        _: usize,
+                        _: i32,
+                        _: i64,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import6(
+                        ptr1.cast_mut(),
+                        len1,
+                        result3_0,
+                        result3_1,
+                        result3_2,
+                        result4_0,
+                        result4_1,
+                        ptr5,
+                    );
+                    let l7 = i32::from(*ptr5.add(0).cast::<u8>());
+                    let result18 = match l7 {
+                        0 => {
+                            let e = ();
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l8 = *ptr5
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *ptr5
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len10 = l9;
+                                let bytes10 = _rt::Vec::from_raw_parts(
+                                    l8.cast(),
+                                    len10,
+                                    len10,
+                                );
+                                let l11 = *ptr5
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l12 = *ptr5
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len13 = l12;
+                                let bytes13 = _rt::Vec::from_raw_parts(
+                                    l11.cast(),
+                                    len13,
+                                    len13,
+                                );
+                                let l14 = i32::from(
+                                    *ptr5
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes10),
+                                    message: _rt::string_lift(bytes13),
+                                    error: match l14 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l15 = *ptr5
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l16 = *ptr5
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len17 = l16;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l15.cast(), len17, len17))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result18
+                }
+            }
+        }
+        /// The algorithms behind `crypto.subtle`, which docs/reference/crypto.md lists with their limits.
+        ///
+        /// The host keeps nothing between operations. A key comes with the request, or is one of the type's secrets, which no
+        /// output contains. The host does not know a key's usages, so the SDK checks them.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod crypto {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            pub type CallError = super::super::super::granary::grain::calls::CallError;
+            /// What to do.
+            #[repr(u8)]
+            #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+            pub enum Operation {
+                /// Hashes `data`, and returns `bytes`.
+                Digest,
+                /// Returns `bytes`. An ECDSA signature is `r` and `s`, each padded to the curve's size.
+                Sign,
+                /// Returns a `verdict`.
+                Verify,
+                /// Returns `bytes`.
+                Encrypt,
+                /// Returns `bytes`.
+                Decrypt,
+                /// Returns `length` bits as `bytes`.
+                Derive,
+                /// Makes a key pair, and returns both halves as a `key`. The guest makes symmetric keys from random bytes.
+                Generate,
+                /// Checks a key, and returns it as a `key`. Of a secret, that has only the sizes.
+                ImportKey,
+                /// Returns a public key as `bytes`. It is refused for a secret.
+                ExportRaw,
+                /// Returns a key as a `jwk`. It is refused for a secret.
+                ExportJwk,
+            }
+            impl ::core::fmt::Debug for Operation {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Operation::Digest => f.debug_tuple("Operation::Digest").finish(),
+                        Operation::Sign => f.debug_tuple("Operation::Sign").finish(),
+                        Operation::Verify => f.debug_tuple("Operation::Verify").finish(),
+                        Operation::Encrypt => {
+                            f.debug_tuple("Operation::Encrypt").finish()
+                        }
+                        Operation::Decrypt => {
+                            f.debug_tuple("Operation::Decrypt").finish()
+                        }
+                        Operation::Derive => f.debug_tuple("Operation::Derive").finish(),
+                        Operation::Generate => {
+                            f.debug_tuple("Operation::Generate").finish()
+                        }
+                        Operation::ImportKey => {
+                            f.debug_tuple("Operation::ImportKey").finish()
+                        }
+                        Operation::ExportRaw => {
+                            f.debug_tuple("Operation::ExportRaw").finish()
+                        }
+                        Operation::ExportJwk => {
+                            f.debug_tuple("Operation::ExportJwk").finish()
+                        }
+                    }
+                }
+            }
+            impl Operation {
+                #[doc(hidden)]
+                pub unsafe fn _lift(val: u8) -> Operation {
+                    if !cfg!(debug_assertions) {
+                        return unsafe { ::core::mem::transmute(val) };
+                    }
+                    match val {
+                        0 => Operation::Digest,
+                        1 => Operation::Sign,
+                        2 => Operation::Verify,
+                        3 => Operation::Encrypt,
+                        4 => Operation::Decrypt,
+                        5 => Operation::Derive,
+                        6 => Operation::Generate,
+                        7 => Operation::ImportKey,
+                        8 => Operation::ExportRaw,
+                        9 => Operation::ExportJwk,
+                        _ => panic!("invalid enum discriminant"),
+                    }
+                }
+            }
+            /// The algorithms of the Web Crypto API, in lower case.
+            #[repr(u8)]
+            #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+            pub enum Algorithm {
+                Hmac,
+                AesGcm,
+                Hkdf,
+                Pbkdf2,
+                Ecdsa,
+                Ed25519,
+                RsassaPkcs1V15,
+                RsaPss,
+                RsaOaep,
+            }
+            impl ::core::fmt::Debug for Algorithm {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Algorithm::Hmac => f.debug_tuple("Algorithm::Hmac").finish(),
+                        Algorithm::AesGcm => f.debug_tuple("Algorithm::AesGcm").finish(),
+                        Algorithm::Hkdf => f.debug_tuple("Algorithm::Hkdf").finish(),
+                        Algorithm::Pbkdf2 => f.debug_tuple("Algorithm::Pbkdf2").finish(),
+                        Algorithm::Ecdsa => f.debug_tuple("Algorithm::Ecdsa").finish(),
+                        Algorithm::Ed25519 => {
+                            f.debug_tuple("Algorithm::Ed25519").finish()
+                        }
+                        Algorithm::RsassaPkcs1V15 => {
+                            f.debug_tuple("Algorithm::RsassaPkcs1V15").finish()
+                        }
+                        Algorithm::RsaPss => f.debug_tuple("Algorithm::RsaPss").finish(),
+                        Algorithm::RsaOaep => {
+                            f.debug_tuple("Algorithm::RsaOaep").finish()
+                        }
+                    }
+                }
+            }
+            impl Algorithm {
+                #[doc(hidden)]
+                pub unsafe fn _lift(val: u8) -> Algorithm {
+                    if !cfg!(debug_assertions) {
+                        return unsafe { ::core::mem::transmute(val) };
+                    }
+                    match val {
+                        0 => Algorithm::Hmac,
+                        1 => Algorithm::AesGcm,
+                        2 => Algorithm::Hkdf,
+                        3 => Algorithm::Pbkdf2,
+                        4 => Algorithm::Ecdsa,
+                        5 => Algorithm::Ed25519,
+                        6 => Algorithm::RsassaPkcs1V15,
+                        7 => Algorithm::RsaPss,
+                        8 => Algorithm::RsaOaep,
+                        _ => panic!("invalid enum discriminant"),
+                    }
+                }
+            }
+            /// A hash function.
+            #[repr(u8)]
+            #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+            pub enum Hash {
+                Sha1,
+                Sha256,
+                Sha384,
+                Sha512,
+            }
+            impl ::core::fmt::Debug for Hash {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Hash::Sha1 => f.debug_tuple("Hash::Sha1").finish(),
+                        Hash::Sha256 => f.debug_tuple("Hash::Sha256").finish(),
+                        Hash::Sha384 => f.debug_tuple("Hash::Sha384").finish(),
+                        Hash::Sha512 => f.debug_tuple("Hash::Sha512").finish(),
+                    }
+                }
+            }
+            impl Hash {
+                #[doc(hidden)]
+                pub unsafe fn _lift(val: u8) -> Hash {
+                    if !cfg!(debug_assertions) {
+                        return unsafe { ::core::mem::transmute(val) };
+                    }
+                    match val {
+                        0 => Hash::Sha1,
+                        1 => Hash::Sha256,
+                        2 => Hash::Sha384,
+                        3 => Hash::Sha512,
+                        _ => panic!("invalid enum discriminant"),
+                    }
+                }
+            }
+            /// A curve of ECDSA.
+            #[repr(u8)]
+            #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+            pub enum Curve {
+                P256,
+                P384,
+                P521,
+            }
+            impl ::core::fmt::Debug for Curve {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Curve::P256 => f.debug_tuple("Curve::P256").finish(),
+                        Curve::P384 => f.debug_tuple("Curve::P384").finish(),
+                        Curve::P521 => f.debug_tuple("Curve::P521").finish(),
+                    }
+                }
+            }
+            impl Curve {
+                #[doc(hidden)]
+                pub unsafe fn _lift(val: u8) -> Curve {
+                    if !cfg!(debug_assertions) {
+                        return unsafe { ::core::mem::transmute(val) };
+                    }
+                    match val {
+                        0 => Curve::P256,
+                        1 => Curve::P384,
+                        2 => Curve::P521,
+                        _ => panic!("invalid enum discriminant"),
+                    }
+                }
+            }
+            /// The encoding of a key. That of `jwk` is the JSON of an object whose members are all strings.
+            #[repr(u8)]
+            #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+            pub enum Format {
+                Raw,
+                Pkcs8,
+                Spki,
+                Jwk,
+            }
+            impl ::core::fmt::Debug for Format {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Format::Raw => f.debug_tuple("Format::Raw").finish(),
+                        Format::Pkcs8 => f.debug_tuple("Format::Pkcs8").finish(),
+                        Format::Spki => f.debug_tuple("Format::Spki").finish(),
+                        Format::Jwk => f.debug_tuple("Format::Jwk").finish(),
+                    }
+                }
+            }
+            impl Format {
+                #[doc(hidden)]
+                pub unsafe fn _lift(val: u8) -> Format {
+                    if !cfg!(debug_assertions) {
+                        return unsafe { ::core::mem::transmute(val) };
+                    }
+                    match val {
+                        0 => Format::Raw,
+                        1 => Format::Pkcs8,
+                        2 => Format::Spki,
+                        3 => Format::Jwk,
+                        _ => panic!("invalid enum discriminant"),
+                    }
+                }
+            }
+            /// How a provider turns a secret's text into an HMAC key.
+            #[repr(u8)]
+            #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+            pub enum Scheme {
+                /// AWS Signature Version 4 puts `AWS4` before it.
+                Aws4,
+                /// Standard Webhooks decode the Base64 after `whsec_`. Any other secret is the key itself.
+                Whsec,
+            }
+            impl ::core::fmt::Debug for Scheme {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Scheme::Aws4 => f.debug_tuple("Scheme::Aws4").finish(),
+                        Scheme::Whsec => f.debug_tuple("Scheme::Whsec").finish(),
+                    }
+                }
+            }
+            impl Scheme {
+                #[doc(hidden)]
+                pub unsafe fn _lift(val: u8) -> Scheme {
+                    if !cfg!(debug_assertions) {
+                        return unsafe { ::core::mem::transmute(val) };
+                    }
+                    match val {
+                        0 => Scheme::Aws4,
+                        1 => Scheme::Whsec,
+                        _ => panic!("invalid enum discriminant"),
+                    }
+                }
+            }
+            /// The key of an operation.
+            #[derive(Clone)]
+            pub struct Key {
+                /// The encoding of the data or of the secret.
+                pub format: Format,
+                /// The key itself, unless there is a `secret`.
+                pub data: _rt::Vec<u8>,
+                /// The name of a secret whose origin is `crypto.subtle`.
+                pub secret: ::core::option::Option<_rt::String>,
+                /// For HMAC with a secret.
+                pub scheme: ::core::option::Option<Scheme>,
+            }
+            impl ::core::fmt::Debug for Key {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Key")
+                        .field("format", &self.format)
+                        .field("data", &self.data)
+                        .field("secret", &self.secret)
+                        .field("scheme", &self.scheme)
+                        .finish()
+                }
+            }
+            /// The parameters of all operations. Each uses some, and ignores the others.
+            #[derive(Clone)]
+            pub struct Request {
+                /// What to do.
+                pub operation: Operation,
+                /// Needed for all but `digest`.
+                pub algorithm: ::core::option::Option<Algorithm>,
+                /// For the algorithms that have one.
+                pub hash: ::core::option::Option<Hash>,
+                /// For ECDSA.
+                pub curve: ::core::option::Option<Curve>,
+                /// Needed for all but `digest` and `generate`.
+                pub key: ::core::option::Option<Key>,
+                /// The input.
+                pub data: _rt::Vec<u8>,
+                /// For `verify`.
+                pub signature: _rt::Vec<u8>,
+                /// For AES-GCM.
+                pub iv: _rt::Vec<u8>,
+                /// AES-GCM's additional data, OAEP's label or HKDF's info.
+                pub context: _rt::Vec<u8>,
+                /// For HKDF and PBKDF2.
+                pub salt: _rt::Vec<u8>,
+                /// For RSA-PSS.
+                pub salt_length: u16,
+                /// For PBKDF2.
+                pub iterations: u32,
+                /// The bits to derive, or those of a new modulus.
+                pub length: u32,
+                /// For a new RSA key, in big-endian order.
+                pub public_exponent: _rt::Vec<u8>,
+            }
+            impl ::core::fmt::Debug for Request {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Request")
+                        .field("operation", &self.operation)
+                        .field("algorithm", &self.algorithm)
+                        .field("hash", &self.hash)
+                        .field("curve", &self.curve)
+                        .field("key", &self.key)
+                        .field("data", &self.data)
+                        .field("signature", &self.signature)
+                        .field("iv", &self.iv)
+                        .field("context", &self.context)
+                        .field("salt", &self.salt)
+                        .field("salt-length", &self.salt_length)
+                        .field("iterations", &self.iterations)
+                        .field("length", &self.length)
+                        .field("public-exponent", &self.public_exponent)
+                        .finish()
+                }
+            }
+            /// A key that the host has made or checked.
+            #[derive(Clone)]
+            pub struct KeyInfo {
+                /// The private key.
+                pub pkcs8: ::core::option::Option<_rt::Vec<u8>>,
+                /// The public key.
+                pub spki: ::core::option::Option<_rt::Vec<u8>>,
+                /// The bits of a symmetric key.
+                pub length: ::core::option::Option<u32>,
+                /// The bits of an RSA key.
+                pub modulus_length: ::core::option::Option<u32>,
+                /// Of an RSA key, in big-endian order.
+                pub public_exponent: ::core::option::Option<_rt::Vec<u8>>,
+            }
+            impl ::core::fmt::Debug for KeyInfo {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("KeyInfo")
+                        .field("pkcs8", &self.pkcs8)
+                        .field("spki", &self.spki)
+                        .field("length", &self.length)
+                        .field("modulus-length", &self.modulus_length)
+                        .field("public-exponent", &self.public_exponent)
+                        .finish()
+                }
+            }
+            /// The result of an operation.
+            #[derive(Clone)]
+            pub enum Output {
+                /// A hash, a signature, a text or a key.
+                Bytes(_rt::Vec<u8>),
+                /// Whether a signature is valid.
+                Verdict(bool),
+                /// A key.
+                Key(KeyInfo),
+                /// The JSON of an object with those members of a JSON Web Key that hold numbers.
+                Jwk(_rt::String),
+            }
+            impl ::core::fmt::Debug for Output {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Output::Bytes(e) => {
+                            f.debug_tuple("Output::Bytes").field(e).finish()
+                        }
+                        Output::Verdict(e) => {
+                            f.debug_tuple("Output::Verdict").field(e).finish()
+                        }
+                        Output::Key(e) => f.debug_tuple("Output::Key").field(e).finish(),
+                        Output::Jwk(e) => f.debug_tuple("Output::Jwk").field(e).finish(),
+                    }
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Runs an operation. An error's code is the name of a `DOMException`.
+            #[allow(async_fn_in_trait)]
+            pub fn perform(
+                request: &Request,
+            ) -> ::core::result::Result<Output, CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 16 + 21 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 16
+                            + 21 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    let Request {
+                        operation: operation1,
+                        algorithm: algorithm1,
+                        hash: hash1,
+                        curve: curve1,
+                        key: key1,
+                        data: data1,
+                        signature: signature1,
+                        iv: iv1,
+                        context: context1,
+                        salt: salt1,
+                        salt_length: salt_length1,
+                        iterations: iterations1,
+                        length: length1,
+                        public_exponent: public_exponent1,
+                    } = request;
+                    *ptr0.add(0).cast::<u8>() = (operation1.clone() as i32) as u8;
+                    match algorithm1 {
+                        Some(e) => {
+                            *ptr0.add(1).cast::<u8>() = (1i32) as u8;
+                            *ptr0.add(2).cast::<u8>() = (e.clone() as i32) as u8;
+                        }
+                        None => {
+                            *ptr0.add(1).cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match hash1 {
+                        Some(e) => {
+                            *ptr0.add(3).cast::<u8>() = (1i32) as u8;
+                            *ptr0.add(4).cast::<u8>() = (e.clone() as i32) as u8;
+                        }
+                        None => {
+                            *ptr0.add(3).cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match curve1 {
+                        Some(e) => {
+                            *ptr0.add(5).cast::<u8>() = (1i32) as u8;
+                            *ptr0.add(6).cast::<u8>() = (e.clone() as i32) as u8;
+                        }
+                        None => {
+                            *ptr0.add(5).cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match key1 {
+                        Some(e) => {
+                            *ptr0.add(8).cast::<u8>() = (1i32) as u8;
+                            let Key {
+                                format: format2,
+                                data: data2,
+                                secret: secret2,
+                                scheme: scheme2,
+                            } = e;
+                            *ptr0
+                                .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (format2.clone() as i32) as u8;
+                            let vec3 = data2;
+                            let ptr3 = vec3.as_ptr().cast::<u8>();
+                            let len3 = vec3.len();
+                            *ptr0
+                                .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len3;
+                            *ptr0
+                                .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr3.cast_mut();
+                            match secret2 {
+                                Some(e) => {
+                                    *ptr0
+                                        .add(8 + 4 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (1i32) as u8;
+                                    let vec4 = e;
+                                    let ptr4 = vec4.as_ptr().cast::<u8>();
+                                    let len4 = vec4.len();
+                                    *ptr0
+                                        .add(8 + 6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len4;
+                                    *ptr0
+                                        .add(8 + 5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr4.cast_mut();
+                                }
+                                None => {
+                                    *ptr0
+                                        .add(8 + 4 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (0i32) as u8;
+                                }
+                            };
+                            match scheme2 {
+                                Some(e) => {
+                                    *ptr0
+                                        .add(8 + 7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (1i32) as u8;
+                                    *ptr0
+                                        .add(9 + 7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (e.clone() as i32) as u8;
+                                }
+                                None => {
+                                    *ptr0
+                                        .add(8 + 7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (0i32) as u8;
+                                }
+                            };
+                        }
+                        None => {
+                            *ptr0.add(8).cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    let vec5 = data1;
+                    let ptr5 = vec5.as_ptr().cast::<u8>();
+                    let len5 = vec5.len();
+                    *ptr0
+                        .add(8 + 9 * ::core::mem::size_of::<*const u8>())
+                        .cast::<usize>() = len5;
+                    *ptr0
+                        .add(8 + 8 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr5.cast_mut();
+                    let vec6 = signature1;
+                    let ptr6 = vec6.as_ptr().cast::<u8>();
+                    let len6 = vec6.len();
+                    *ptr0
+                        .add(8 + 11 * ::core::mem::size_of::<*const u8>())
+                        .cast::<usize>() = len6;
+                    *ptr0
+                        .add(8 + 10 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr6.cast_mut();
+                    let vec7 = iv1;
+                    let ptr7 = vec7.as_ptr().cast::<u8>();
+                    let len7 = vec7.len();
+                    *ptr0
+                        .add(8 + 13 * ::core::mem::size_of::<*const u8>())
+                        .cast::<usize>() = len7;
+                    *ptr0
+                        .add(8 + 12 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr7.cast_mut();
+                    let vec8 = context1;
+                    let ptr8 = vec8.as_ptr().cast::<u8>();
+                    let len8 = vec8.len();
+                    *ptr0
+                        .add(8 + 15 * ::core::mem::size_of::<*const u8>())
+                        .cast::<usize>() = len8;
+                    *ptr0
+                        .add(8 + 14 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr8.cast_mut();
+                    let vec9 = salt1;
+                    let ptr9 = vec9.as_ptr().cast::<u8>();
+                    let len9 = vec9.len();
+                    *ptr0
+                        .add(8 + 17 * ::core::mem::size_of::<*const u8>())
+                        .cast::<usize>() = len9;
+                    *ptr0
+                        .add(8 + 16 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr9.cast_mut();
+                    *ptr0
+                        .add(8 + 18 * ::core::mem::size_of::<*const u8>())
+                        .cast::<u16>() = (_rt::as_i32(salt_length1)) as u16;
+                    *ptr0
+                        .add(12 + 18 * ::core::mem::size_of::<*const u8>())
+                        .cast::<i32>() = _rt::as_i32(iterations1);
+                    *ptr0
+                        .add(16 + 18 * ::core::mem::size_of::<*const u8>())
+                        .cast::<i32>() = _rt::as_i32(length1);
+                    let vec10 = public_exponent1;
+                    let ptr10 = vec10.as_ptr().cast::<u8>();
+                    let len10 = vec10.len();
+                    *ptr0
+                        .add(16 + 20 * ::core::mem::size_of::<*const u8>())
+                        .cast::<usize>() = len10;
+                    *ptr0
+                        .add(16 + 19 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr10.cast_mut();
+                    let ptr11 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/crypto@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "perform"]
+                        fn wit_import12(_: *mut u8, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import12(_: *mut u8, _: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import12(ptr0, ptr11);
+                    let l13 = i32::from(*ptr11.add(0).cast::<u8>());
+                    let result49 = match l13 {
+                        0 => {
+                            let e = {
+                                let l14 = i32::from(
+                                    *ptr11.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                );
+                                let v38 = match l14 {
+                                    0 => {
+                                        let e38 = {
+                                            let l15 = *ptr11
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l16 = *ptr11
+                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let len17 = l16;
+                                            <_ as From<
+                                                _rt::Vec<_>,
+                                            >>::from(_rt::Vec::from_raw_parts(l15.cast(), len17, len17))
+                                        };
+                                        Output::Bytes(e38)
+                                    }
+                                    1 => {
+                                        let e38 = {
+                                            let l18 = i32::from(
+                                                *ptr11
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<u8>(),
+                                            );
+                                            _rt::bool_lift(l18 as u8)
+                                        };
+                                        Output::Verdict(e38)
+                                    }
+                                    2 => {
+                                        let e38 = {
+                                            let l19 = i32::from(
+                                                *ptr11
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<u8>(),
+                                            );
+                                            let l23 = i32::from(
+                                                *ptr11
+                                                    .add(5 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<u8>(),
+                                            );
+                                            let l27 = i32::from(
+                                                *ptr11
+                                                    .add(8 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<u8>(),
+                                            );
+                                            let l29 = i32::from(
+                                                *ptr11
+                                                    .add(8 + 8 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<u8>(),
+                                            );
+                                            let l31 = i32::from(
+                                                *ptr11
+                                                    .add(16 + 8 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<u8>(),
+                                            );
+                                            KeyInfo {
+                                                pkcs8: match l19 {
+                                                    0 => None,
+                                                    1 => {
+                                                        let e = {
+                                                            let l20 = *ptr11
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l21 = *ptr11
+                                                                .add(4 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len22 = l21;
+                                                            <_ as From<
+                                                                _rt::Vec<_>,
+                                                            >>::from(_rt::Vec::from_raw_parts(l20.cast(), len22, len22))
+                                                        };
+                                                        Some(e)
+                                                    }
+                                                    _ => _rt::invalid_enum_discriminant(),
+                                                },
+                                                spki: match l23 {
+                                                    0 => None,
+                                                    1 => {
+                                                        let e = {
+                                                            let l24 = *ptr11
+                                                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l25 = *ptr11
+                                                                .add(7 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len26 = l25;
+                                                            <_ as From<
+                                                                _rt::Vec<_>,
+                                                            >>::from(_rt::Vec::from_raw_parts(l24.cast(), len26, len26))
+                                                        };
+                                                        Some(e)
+                                                    }
+                                                    _ => _rt::invalid_enum_discriminant(),
+                                                },
+                                                length: match l27 {
+                                                    0 => None,
+                                                    1 => {
+                                                        let e = {
+                                                            let l28 = *ptr11
+                                                                .add(4 + 8 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<i32>();
+                                                            l28 as u32
+                                                        };
+                                                        Some(e)
+                                                    }
+                                                    _ => _rt::invalid_enum_discriminant(),
+                                                },
+                                                modulus_length: match l29 {
+                                                    0 => None,
+                                                    1 => {
+                                                        let e = {
+                                                            let l30 = *ptr11
+                                                                .add(12 + 8 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<i32>();
+                                                            l30 as u32
+                                                        };
+                                                        Some(e)
+                                                    }
+                                                    _ => _rt::invalid_enum_discriminant(),
+                                                },
+                                                public_exponent: match l31 {
+                                                    0 => None,
+                                                    1 => {
+                                                        let e = {
+                                                            let l32 = *ptr11
+                                                                .add(16 + 9 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l33 = *ptr11
+                                                                .add(16 + 10 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len34 = l33;
+                                                            <_ as From<
+                                                                _rt::Vec<_>,
+                                                            >>::from(_rt::Vec::from_raw_parts(l32.cast(), len34, len34))
+                                                        };
+                                                        Some(e)
+                                                    }
+                                                    _ => _rt::invalid_enum_discriminant(),
+                                                },
+                                            }
+                                        };
+                                        Output::Key(e38)
+                                    }
+                                    n => {
+                                        debug_assert_eq!(n, 3, "invalid enum discriminant");
+                                        let e38 = {
+                                            let l35 = *ptr11
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l36 = *ptr11
+                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let len37 = l36;
+                                            let bytes37 = _rt::Vec::from_raw_parts(
+                                                l35.cast(),
+                                                len37,
+                                                len37,
+                                            );
+                                            _rt::string_lift(bytes37)
+                                        };
+                                        Output::Jwk(e38)
+                                    }
+                                };
+                                v38
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l39 = *ptr11
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l40 = *ptr11
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len41 = l40;
+                                let bytes41 = _rt::Vec::from_raw_parts(
+                                    l39.cast(),
+                                    len41,
+                                    len41,
+                                );
+                                let l42 = *ptr11
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l43 = *ptr11
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len44 = l43;
+                                let bytes44 = _rt::Vec::from_raw_parts(
+                                    l42.cast(),
+                                    len44,
+                                    len44,
+                                );
+                                let l45 = i32::from(
+                                    *ptr11
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes41),
+                                    message: _rt::string_lift(bytes44),
+                                    error: match l45 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l46 = *ptr11
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l47 = *ptr11
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len48 = l47;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l46.cast(), len48, len48))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result49
+                }
+            }
+        }
         /// Logging. The host tags each record with the grain's type and key and with the request ID.
         ///
         /// Each line that a grain writes through WASI also becomes a record: stdout at level `info`, and stderr at `warn`.
@@ -3068,10 +7264,10 @@ macro_rules! __export_effect_grain_impl {
         =
         "component-type:wit-bindgen:0.61.1:granary:grain@0.1.0:effect-grain:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 1758] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 4283] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xdb\x0c\x01A\x02\x01\
-A\x1a\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xb8\x20\x01A\x02\x01\
+A)\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
 \x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
@@ -3092,26 +7288,86 @@ ary:grain/config@0.1.0\x05\x05\x01B\x09\x02\x03\x02\x01\x03\x04\0\x07refusal\x03
 \0\0\x01p}\x01j\0\x01\x01\x01@\x02\x05topics\x05event\x02\0\x03\x04\0\x07publish\
 \x01\x04\x04\0\x11publish-ephemeral\x01\x04\x01@\x01\x05topics\0s\x04\0\x06curso\
 r\x01\x05\x03\0\x1agranary:grain/events@0.1.0\x05\x06\x01B\x03\x01p}\x01@\0\0\0\x04\
-\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B\x04\x01m\x05\x05\
-trace\x05debug\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\
-\x01\x07messages\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\
-\x08\x01B\x03\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17g\
-ranary:grain/ids@0.1.0\x05\x09\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07\
-context\x03\0\0\x01m\x05\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bca\
-ll-failed\x11activation-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k\
-{\x01ks\x01r\x05\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\
-\0\x05fault\x03\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x0a\x02\x03\0\x08\x05\
-fault\x01B\x06\x02\x03\x02\x01\x0b\x04\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\
-\x01\x01@\0\0\x03\x04\0\x04save\x01\x04\x04\0\x19granary:grain/exact@0.1.0\x05\x0c\
-\x02\x03\0\x08\x07context\x01B\x11\x02\x03\x02\x01\x0d\x04\0\x07context\x03\0\0\x02\
-\x03\x02\x01\x0b\x04\0\x05fault\x03\0\x02\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\
-\x05\x01j\x01\x04\x01\x03\x01@\x03\x07context\x01\x06methods\x04args\x04\0\x06\x04\
-\0\x04call\x01\x07\x01@\0\0\x06\x04\0\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07\
-context\x01\x07versiony\x05state\x04\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07con\
-text\x01\0\x09\x04\0\x05check\x01\x0b\x04\0\x1bgranary:grain/handler@0.1.0\x05\x0e\
-\x04\0\x20granary:grain/effect-grain@0.1.0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\
-\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-\
-bindgen-rust\x060.61.1";
+\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B!\x01r\x02\x06\
+methods\x04argss\x04\0\x05start\x03\0\0\x01ks\x01ky\x01r\x04\x04codes\x07message\
+s\x05error\x02\x06status\x03\x04\0\x0atask-error\x03\0\x04\x01q\x02\x05value\x01\
+s\0\x05error\x01\x05\0\x04\0\x07outcome\x03\0\x06\x01r\x02\x06numberw\x07outcome\
+\x07\x04\0\x0aended-wait\x03\0\x08\x01ps\x01k\x01\x01p\x09\x01r\x06\x04live\x0a\x04\
+task\x02\x05start\x0b\x07results\x0c\x0cis-cancelled\x7f\x06killed\x0a\x04\0\x04\
+step\x03\0\x0d\x01r\x04\x0agrain-types\x03keys\x06methods\x04argss\x04\0\x09task\
+-call\x03\0\x0f\x01p}\x01r\x02\x04heads\x04body\x11\x04\0\x0ctask-request\x03\0\x12\
+\x01q\x08\x05sleep\x01w\0\x06signal\x01s\0\x09condition\0\0\x04call\x01\x10\0\x05\
+fetch\x01\x13\0\x04body\x01w\0\x03url\x01s\0\x07respond\x01s\0\x04\0\x09wait-kin\
+d\x03\0\x14\x01r\x04\x06numberw\x04kind\x15\x07restart\x02\x0bis-shielded\x7f\x04\
+\0\x04wait\x03\0\x16\x01p\x17\x01pw\x01k\x07\x01r\x04\x05ready\x0a\x05waits\x18\x09\
+withdrawn\x19\x07outcome\x1a\x04\0\x06report\x03\0\x1b\x01@\0\0\x0e\x04\0\x09tak\
+e-step\x01\x1d\x01@\x01\x06report\x1c\x01\0\x04\0\x08end-step\x01\x1e\x03\0\x19g\
+ranary:grain/tasks@0.1.0\x05\x08\x02\x03\0\0\x0acall-error\x01B\x05\x02\x03\x02\x01\
+\x09\x04\0\x0acall-error\x03\0\0\x01j\x01s\x01\x01\x01@\0\0\x02\x04\0\x06create\x01\
+\x03\x03\0\x18granary:grain/urls@0.1.0\x05\x0a\x01B\x17\x02\x03\x02\x01\x09\x04\0\
+\x0acall-error\x03\0\0\x01m\x02\x03asc\x04desc\x04\0\x05order\x03\0\x02\x01ps\x01\
+ks\x01kw\x01r\x0b\x05indexs\x06equals\x04\x06prefix\x05\x02gt\x05\x03gte\x05\x02\
+lt\x05\x03lte\x05\x05order\x03\x05limit\x06\x06cursor\x05\x07partial\x7f\x04\0\x06\
+lookup\x03\0\x07\x01r\x02\x03keys\x03rows\x04\0\x05found\x03\0\x09\x01r\x03\x06r\
+easons\x06details\x04keys\x04\x04\0\x07missing\x03\0\x0b\x01p\x0a\x01p\x0c\x01r\x03\
+\x04rows\x0d\x06cursor\x05\x07missing\x0e\x04\0\x04page\x03\0\x0f\x01j\x01\x10\x01\
+\x01\x01@\x02\x0agrain-types\x06lookup\x08\0\x11\x04\0\x04find\x01\x12\x01j\0\x01\
+\x01\x01@\x03\x0agrain-types\x05indexs\x06values\x04\0\x13\x04\0\x05claim\x01\x14\
+\x03\0\x18granary:grain/rows@0.1.0\x05\x0b\x01B\x1d\x02\x03\x02\x01\x09\x04\0\x0a\
+call-error\x03\0\0\x01p}\x01q\x02\x04text\x01s\0\x06binary\x01\x02\0\x04\0\x07pa\
+yload\x03\0\x03\x01ps\x01k\x05\x01r\x03\x07payload\x04\x02to\x06\x06except\x05\x04\
+\0\x07message\x03\0\x07\x01ks\x01r\x03\x05states\x04user\x09\x07is-open\x7f\x04\0\
+\x06socket\x03\0\x0a\x01j\x01s\x01\x01\x01@\x02\x05offers\x05states\0\x0c\x04\0\x06\
+accept\x01\x0d\x01j\0\x01\x01\x01@\x01\x07message\x08\0\x0e\x04\0\x04send\x01\x0f\
+\x01@\x03\x02ids\x04code{\x06reasons\0\x0e\x04\0\x05close\x01\x10\x01@\x02\x02id\
+s\x05states\0\x0e\x04\0\x09set-state\x01\x11\x01k\x0b\x01j\x01\x12\x01\x01\x01@\x01\
+\x02ids\0\x13\x04\0\x03get\x01\x14\x01j\x01\x05\x01\x01\x01@\0\0\x15\x04\0\x09li\
+st-open\x01\x16\x03\0\x1bgranary:grain/sockets@0.1.0\x05\x0c\x01B\x0a\x02\x03\x02\
+\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x03\x06unseen\x07running\x04done\x04\0\
+\x08progress\x03\0\x02\x01j\x01\x03\x01\x01\x01@\x02\x02ids\x07keep-msw\0\x04\x04\
+\0\x05begin\x01\x05\x01j\0\x01\x01\x01@\x03\x02ids\x07keep-msw\x07is-done\x7f\0\x06\
+\x04\0\x03end\x01\x07\x03\0\x1cgranary:grain/webhooks@0.1.0\x05\x0d\x01B\x0e\x02\
+\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01r\x03\x07subjects\x06claimss\x0b\
+lifetime-msw\x04\0\x05grant\x03\0\x02\x01ks\x01kw\x01r\x03\x07subjects\x07sessio\
+n\x04\x0blifetime-ms\x05\x04\0\x0arevocation\x03\0\x06\x01j\x01s\x01\x01\x01@\x01\
+\x05grant\x03\0\x08\x04\0\x05issue\x01\x09\x01j\0\x01\x01\x01@\x01\x0arevocation\
+\x07\0\x0a\x04\0\x06revoke\x01\x0b\x03\0\x1agranary:grain/tokens@0.1.0\x05\x0e\x01\
+B\"\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x0a\x06digest\x04sign\x06\
+verify\x07encrypt\x07decrypt\x06derive\x08generate\x0aimport-key\x0aexport-raw\x0a\
+export-jwk\x04\0\x09operation\x03\0\x02\x01m\x09\x04hmac\x07aes-gcm\x04hkdf\x06p\
+bkdf2\x05ecdsa\x07ed25519\x11rsassa-pkcs1-v1-5\x07rsa-pss\x08rsa-oaep\x04\0\x09a\
+lgorithm\x03\0\x04\x01m\x04\x05sha-1\x07sha-256\x07sha-384\x07sha-512\x04\0\x04h\
+ash\x03\0\x06\x01m\x03\x05p-256\x05p-384\x05p-521\x04\0\x05curve\x03\0\x08\x01m\x04\
+\x03raw\x05pkcs8\x04spki\x03jwk\x04\0\x06format\x03\0\x0a\x01m\x02\x04aws4\x05wh\
+sec\x04\0\x06scheme\x03\0\x0c\x01p}\x01ks\x01k\x0d\x01r\x04\x06format\x0b\x04dat\
+a\x0e\x06secret\x0f\x06scheme\x10\x04\0\x03key\x03\0\x11\x01k\x05\x01k\x07\x01k\x09\
+\x01k\x12\x01r\x0e\x09operation\x03\x09algorithm\x13\x04hash\x14\x05curve\x15\x03\
+key\x16\x04data\x0e\x09signature\x0e\x02iv\x0e\x07context\x0e\x04salt\x0e\x0bsal\
+t-length{\x0aiterationsy\x06lengthy\x0fpublic-exponent\x0e\x04\0\x07request\x03\0\
+\x17\x01k\x0e\x01ky\x01r\x05\x05pkcs8\x19\x04spki\x19\x06length\x1a\x0emodulus-l\
+ength\x1a\x0fpublic-exponent\x19\x04\0\x08key-info\x03\0\x1b\x01q\x04\x05bytes\x01\
+\x0e\0\x07verdict\x01\x7f\0\x03key\x01\x1c\0\x03jwk\x01s\0\x04\0\x06output\x03\0\
+\x1d\x01j\x01\x1e\x01\x01\x01@\x01\x07request\x18\0\x1f\x04\0\x07perform\x01\x20\
+\x03\0\x1agranary:grain/crypto@0.1.0\x05\x0f\x01B\x04\x01m\x05\x05trace\x05debug\
+\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messag\
+es\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x10\x01B\x03\
+\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/\
+ids@0.1.0\x05\x11\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\
+\0\x01m\x05\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x11\
+activation-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\
+\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\
+\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x12\x02\x03\0\x0f\x05fault\x01B\x06\
+\x02\x03\x02\x01\x13\x04\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\0\0\x03\
+\x04\0\x04save\x01\x04\x04\0\x19granary:grain/exact@0.1.0\x05\x14\x02\x03\0\x0f\x07\
+context\x01B\x11\x02\x03\x02\x01\x15\x04\0\x07context\x03\0\0\x02\x03\x02\x01\x13\
+\x04\0\x05fault\x03\0\x02\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\x05\x01j\x01\x04\
+\x01\x03\x01@\x03\x07context\x01\x06methods\x04args\x04\0\x06\x04\0\x04call\x01\x07\
+\x01@\0\0\x06\x04\0\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07context\x01\x07ve\
+rsiony\x05state\x04\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07context\x01\0\x09\x04\
+\0\x05check\x01\x0b\x04\0\x1bgranary:grain/handler@0.1.0\x05\x16\x04\0\x20granar\
+y:grain/effect-grain@0.1.0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\0\0\0G\x09pro\
+ducers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x06\
+0.61.1";
         };
     };
 }
@@ -3124,9 +7380,9 @@ pub use __export_effect_grain_impl as export_world;
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 1513] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xc6\x0a\x01A\x02\x01\
-A\x14\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 4038] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xa3\x1e\x01A\x02\x01\
+A#\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
 \x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
@@ -3147,18 +7403,78 @@ ary:grain/config@0.1.0\x05\x05\x01B\x09\x02\x03\x02\x01\x03\x04\0\x07refusal\x03
 \0\0\x01p}\x01j\0\x01\x01\x01@\x02\x05topics\x05event\x02\0\x03\x04\0\x07publish\
 \x01\x04\x04\0\x11publish-ephemeral\x01\x04\x01@\x01\x05topics\0s\x04\0\x06curso\
 r\x01\x05\x03\0\x1agranary:grain/events@0.1.0\x05\x06\x01B\x03\x01p}\x01@\0\0\0\x04\
-\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B\x04\x01m\x05\x05\
-trace\x05debug\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\
-\x01\x07messages\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\
-\x08\x01B\x03\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17g\
-ranary:grain/ids@0.1.0\x05\x09\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07\
-context\x03\0\0\x01m\x05\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bca\
-ll-failed\x11activation-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k\
-{\x01ks\x01r\x05\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\
-\0\x05fault\x03\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x0a\x04\0@granary:g\
-rain/effect-grain-with-all-of-its-exports-removed@0.1.0\x04\0\x0b2\x01\0,effect-\
-grain-with-all-of-its-exports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-b\
-y\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B!\x01r\x02\x06\
+methods\x04argss\x04\0\x05start\x03\0\0\x01ks\x01ky\x01r\x04\x04codes\x07message\
+s\x05error\x02\x06status\x03\x04\0\x0atask-error\x03\0\x04\x01q\x02\x05value\x01\
+s\0\x05error\x01\x05\0\x04\0\x07outcome\x03\0\x06\x01r\x02\x06numberw\x07outcome\
+\x07\x04\0\x0aended-wait\x03\0\x08\x01ps\x01k\x01\x01p\x09\x01r\x06\x04live\x0a\x04\
+task\x02\x05start\x0b\x07results\x0c\x0cis-cancelled\x7f\x06killed\x0a\x04\0\x04\
+step\x03\0\x0d\x01r\x04\x0agrain-types\x03keys\x06methods\x04argss\x04\0\x09task\
+-call\x03\0\x0f\x01p}\x01r\x02\x04heads\x04body\x11\x04\0\x0ctask-request\x03\0\x12\
+\x01q\x08\x05sleep\x01w\0\x06signal\x01s\0\x09condition\0\0\x04call\x01\x10\0\x05\
+fetch\x01\x13\0\x04body\x01w\0\x03url\x01s\0\x07respond\x01s\0\x04\0\x09wait-kin\
+d\x03\0\x14\x01r\x04\x06numberw\x04kind\x15\x07restart\x02\x0bis-shielded\x7f\x04\
+\0\x04wait\x03\0\x16\x01p\x17\x01pw\x01k\x07\x01r\x04\x05ready\x0a\x05waits\x18\x09\
+withdrawn\x19\x07outcome\x1a\x04\0\x06report\x03\0\x1b\x01@\0\0\x0e\x04\0\x09tak\
+e-step\x01\x1d\x01@\x01\x06report\x1c\x01\0\x04\0\x08end-step\x01\x1e\x03\0\x19g\
+ranary:grain/tasks@0.1.0\x05\x08\x02\x03\0\0\x0acall-error\x01B\x05\x02\x03\x02\x01\
+\x09\x04\0\x0acall-error\x03\0\0\x01j\x01s\x01\x01\x01@\0\0\x02\x04\0\x06create\x01\
+\x03\x03\0\x18granary:grain/urls@0.1.0\x05\x0a\x01B\x17\x02\x03\x02\x01\x09\x04\0\
+\x0acall-error\x03\0\0\x01m\x02\x03asc\x04desc\x04\0\x05order\x03\0\x02\x01ps\x01\
+ks\x01kw\x01r\x0b\x05indexs\x06equals\x04\x06prefix\x05\x02gt\x05\x03gte\x05\x02\
+lt\x05\x03lte\x05\x05order\x03\x05limit\x06\x06cursor\x05\x07partial\x7f\x04\0\x06\
+lookup\x03\0\x07\x01r\x02\x03keys\x03rows\x04\0\x05found\x03\0\x09\x01r\x03\x06r\
+easons\x06details\x04keys\x04\x04\0\x07missing\x03\0\x0b\x01p\x0a\x01p\x0c\x01r\x03\
+\x04rows\x0d\x06cursor\x05\x07missing\x0e\x04\0\x04page\x03\0\x0f\x01j\x01\x10\x01\
+\x01\x01@\x02\x0agrain-types\x06lookup\x08\0\x11\x04\0\x04find\x01\x12\x01j\0\x01\
+\x01\x01@\x03\x0agrain-types\x05indexs\x06values\x04\0\x13\x04\0\x05claim\x01\x14\
+\x03\0\x18granary:grain/rows@0.1.0\x05\x0b\x01B\x1d\x02\x03\x02\x01\x09\x04\0\x0a\
+call-error\x03\0\0\x01p}\x01q\x02\x04text\x01s\0\x06binary\x01\x02\0\x04\0\x07pa\
+yload\x03\0\x03\x01ps\x01k\x05\x01r\x03\x07payload\x04\x02to\x06\x06except\x05\x04\
+\0\x07message\x03\0\x07\x01ks\x01r\x03\x05states\x04user\x09\x07is-open\x7f\x04\0\
+\x06socket\x03\0\x0a\x01j\x01s\x01\x01\x01@\x02\x05offers\x05states\0\x0c\x04\0\x06\
+accept\x01\x0d\x01j\0\x01\x01\x01@\x01\x07message\x08\0\x0e\x04\0\x04send\x01\x0f\
+\x01@\x03\x02ids\x04code{\x06reasons\0\x0e\x04\0\x05close\x01\x10\x01@\x02\x02id\
+s\x05states\0\x0e\x04\0\x09set-state\x01\x11\x01k\x0b\x01j\x01\x12\x01\x01\x01@\x01\
+\x02ids\0\x13\x04\0\x03get\x01\x14\x01j\x01\x05\x01\x01\x01@\0\0\x15\x04\0\x09li\
+st-open\x01\x16\x03\0\x1bgranary:grain/sockets@0.1.0\x05\x0c\x01B\x0a\x02\x03\x02\
+\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x03\x06unseen\x07running\x04done\x04\0\
+\x08progress\x03\0\x02\x01j\x01\x03\x01\x01\x01@\x02\x02ids\x07keep-msw\0\x04\x04\
+\0\x05begin\x01\x05\x01j\0\x01\x01\x01@\x03\x02ids\x07keep-msw\x07is-done\x7f\0\x06\
+\x04\0\x03end\x01\x07\x03\0\x1cgranary:grain/webhooks@0.1.0\x05\x0d\x01B\x0e\x02\
+\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01r\x03\x07subjects\x06claimss\x0b\
+lifetime-msw\x04\0\x05grant\x03\0\x02\x01ks\x01kw\x01r\x03\x07subjects\x07sessio\
+n\x04\x0blifetime-ms\x05\x04\0\x0arevocation\x03\0\x06\x01j\x01s\x01\x01\x01@\x01\
+\x05grant\x03\0\x08\x04\0\x05issue\x01\x09\x01j\0\x01\x01\x01@\x01\x0arevocation\
+\x07\0\x0a\x04\0\x06revoke\x01\x0b\x03\0\x1agranary:grain/tokens@0.1.0\x05\x0e\x01\
+B\"\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x0a\x06digest\x04sign\x06\
+verify\x07encrypt\x07decrypt\x06derive\x08generate\x0aimport-key\x0aexport-raw\x0a\
+export-jwk\x04\0\x09operation\x03\0\x02\x01m\x09\x04hmac\x07aes-gcm\x04hkdf\x06p\
+bkdf2\x05ecdsa\x07ed25519\x11rsassa-pkcs1-v1-5\x07rsa-pss\x08rsa-oaep\x04\0\x09a\
+lgorithm\x03\0\x04\x01m\x04\x05sha-1\x07sha-256\x07sha-384\x07sha-512\x04\0\x04h\
+ash\x03\0\x06\x01m\x03\x05p-256\x05p-384\x05p-521\x04\0\x05curve\x03\0\x08\x01m\x04\
+\x03raw\x05pkcs8\x04spki\x03jwk\x04\0\x06format\x03\0\x0a\x01m\x02\x04aws4\x05wh\
+sec\x04\0\x06scheme\x03\0\x0c\x01p}\x01ks\x01k\x0d\x01r\x04\x06format\x0b\x04dat\
+a\x0e\x06secret\x0f\x06scheme\x10\x04\0\x03key\x03\0\x11\x01k\x05\x01k\x07\x01k\x09\
+\x01k\x12\x01r\x0e\x09operation\x03\x09algorithm\x13\x04hash\x14\x05curve\x15\x03\
+key\x16\x04data\x0e\x09signature\x0e\x02iv\x0e\x07context\x0e\x04salt\x0e\x0bsal\
+t-length{\x0aiterationsy\x06lengthy\x0fpublic-exponent\x0e\x04\0\x07request\x03\0\
+\x17\x01k\x0e\x01ky\x01r\x05\x05pkcs8\x19\x04spki\x19\x06length\x1a\x0emodulus-l\
+ength\x1a\x0fpublic-exponent\x19\x04\0\x08key-info\x03\0\x1b\x01q\x04\x05bytes\x01\
+\x0e\0\x07verdict\x01\x7f\0\x03key\x01\x1c\0\x03jwk\x01s\0\x04\0\x06output\x03\0\
+\x1d\x01j\x01\x1e\x01\x01\x01@\x01\x07request\x18\0\x1f\x04\0\x07perform\x01\x20\
+\x03\0\x1agranary:grain/crypto@0.1.0\x05\x0f\x01B\x04\x01m\x05\x05trace\x05debug\
+\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messag\
+es\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x10\x01B\x03\
+\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/\
+ids@0.1.0\x05\x11\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\
+\0\x01m\x05\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x11\
+activation-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\
+\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\
+\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x12\x04\0@granary:grain/effect-gra\
+in-with-all-of-its-exports-removed@0.1.0\x04\0\x0b2\x01\0,effect-grain-with-all-\
+of-its-exports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-co\
+mponent\x070.258.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {
