@@ -2,26 +2,29 @@
 //!
 //! **Not here:** the canonical ABI (`granary_wasm`), and the answers (`granary_grain`).
 
+pub mod binary;
 mod failure;
+mod function;
 mod requests;
+pub mod wit;
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::failure::{Answer, Fault, FaultKind, TurnFailure};
+pub use self::function::{Answering, Function, FunctionName};
 pub use self::requests::{
     GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal,
 };
+use self::wit::Functions;
 use crate::api::{CallFailure, Code};
 use crate::id::CallId;
 use crate::identity::Identity;
 use crate::system::Cursor;
 
-/// The reserved type whose calls [`TurnHost::function`] answers.
+/// The reserved type that modules of release 0.4.0 call instead of importing functions. [`TurnHost::function`] answers it.
 pub const HOST_TYPE: &str = "#host";
-/// The type and method of the one such function that waits for other hosts, and so takes the way of a call.
-pub const REVOKE: (&str, &str) = (HOST_TYPE, "token.revoke");
 
 /// Whether the effect changed anything, or why it was refused.
 pub type EffectOutcome<'a> = Pin<Box<dyn Future<Output = Result<bool, CallFailure>> + Send + 'a>>;
@@ -90,12 +93,14 @@ pub trait TurnHost: Send + Sync {
         Err("secrets cannot be used here".to_owned())
     }
 
-    /// Answers a call of the reserved type `#host`. `docs/reference/handler-protocol.md` lists its functions.
-    fn function(&self, name: &str, _args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        let detail = format!(
-            "`{name:.40}` is only available in a grain's own turns, not in upgrade hooks or reads of a stored copy"
-        );
-        Err(CallFailure::before(Code::EffectNotAllowed, detail))
+    /// Who answers the function `name`, or why it cannot be used here.
+    fn functions(&self, name: FunctionName) -> Result<&(dyn Functions + 'static), GuestCallError> {
+        Err(outside_own_turn(&name.to_string()).into())
+    }
+
+    /// Answers a call of [`HOST_TYPE`].
+    fn function(&self, name: &str, _args: &[u8]) -> Result<Vec<u8>, GuestCallError> {
+        Err(outside_own_turn(name).into())
     }
 
     /// How long the turn may still wait. A longer wait ends the turn.
@@ -103,6 +108,24 @@ pub trait TurnHost: Send + Sync {
 
     /// Takes one log record; must be quick and not block.
     fn log(&self, level: LogLevel, source: LogSource, message: &str);
+}
+
+impl dyn TurnHost {
+    /// Calls one of the functions in [`wit`].
+    pub fn call<P, R: Send + 'static>(&self, function: Function<dyn Functions, P, R>, params: P) -> Answering<'_, R> {
+        match self.functions(function.name) {
+            Ok(functions) => (function.run)(functions, params),
+            Err(refusal) => Box::pin(std::future::ready(Err(refusal))),
+        }
+    }
+}
+
+/// The refusal of a function by a host that runs no turn of the grain itself.
+pub fn outside_own_turn(function: &str) -> CallFailure {
+    let detail = format!(
+        "`{function:.40}` is only available in a grain's own turns, not in upgrade hooks or reads of a stored copy"
+    );
+    CallFailure::before(Code::EffectNotAllowed, detail)
 }
 
 /// The refusal of a host whose turn commits nothing.

@@ -34,6 +34,16 @@ pub struct GuestCallError {
     pub error: Option<Vec<u8>>,
 }
 
+impl From<CallFailure> for GuestCallError {
+    fn from(failure: CallFailure) -> GuestCallError {
+        GuestCallError {
+            code: failure.code.as_str().to_owned(),
+            message: failure.detail,
+            error: failure.error,
+        }
+    }
+}
+
 /// An effect that a guest asks for, unchecked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GuestEffect {

@@ -9,6 +9,7 @@ const ONLY: &[(&str, &[&str])] = &[
     (
         "granary-core",
         &[
+            "base64",
             "blake3",
             "bytes",
             "jiff",
