@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::CallFailure;
-use granary_core::guest::{Answer, LogLevel, LogSource, Refusal, TurnFailure, TurnHost};
+use granary_core::guest::wit::tasks::{self, Step};
+use granary_core::guest::wit::tokens::{Grant, Revocation};
+use granary_core::guest::{Answer, Fault, LogLevel, LogSource, Refusal, TurnFailure, TurnHost};
 use granary_core::id::{GrainId, GrainName, GrainType, Lsn, RequestId, Revision, Seq};
 use granary_core::message::{Envelope, Reply};
 use granary_core::system::{Row, UniqueValue};
@@ -163,11 +165,11 @@ pub trait Config: Send + Sync {
     /// The value of a secret for a cryptographic operation, or why there is none.
     fn secret_key(&self, name: &str) -> Result<Vec<u8>, String>;
 
-    /// Signs a token for an end user. The arguments and the result are JSON.
-    fn issue_token(&self, args: &[u8]) -> Result<Vec<u8>, CallFailure>;
+    /// Signs a token for an end user.
+    fn issue_token(&self, grant: Grant) -> Result<String, CallFailure>;
 
-    /// Revokes end users' tokens. The arguments and the result are JSON.
-    fn revoke_tokens<'a>(&'a self, args: &'a [u8]) -> Pending<'a, Result<Vec<u8>, CallFailure>>;
+    /// Revokes end users' tokens.
+    fn revoke_tokens(&self, revocation: Revocation) -> Pending<'_, Result<(), CallFailure>>;
 
     /// Parses an HTTP request, lets the turn `check` its options, and returns its origin if the type may send it.
     fn grant_request(
@@ -187,6 +189,9 @@ pub struct RequestOptions<'a> {
     pub stream_to: Option<&'a str>,
 }
 
+/// What a guest says of a step. Only a task's first step may be a fault, such as bad arguments.
+pub type Stepped = Result<tasks::Report, Fault>;
+
 /// An instance of a grain's code, with the grain's memory.
 pub trait Guest {
     /// Runs a method. After a failure, unless the method [did not run](TurnFailure::did_not_run), the instance is unusable.
@@ -198,6 +203,15 @@ pub trait Guest {
         method: &str,
         args: &[u8],
     ) -> impl Future<Output = Result<Answer, TurnFailure>>;
+
+    /// Runs a step or a poll of the grain's tasks. It fails as [`Guest::call`] does.
+    fn step(
+        &mut self,
+        host: Arc<dyn TurnHost>,
+        key: &str,
+        request_id: &str,
+        step: Step,
+    ) -> impl Future<Output = Result<Stepped, TurnFailure>>;
 
     /// Ends a turn whose changes are to stand, and captures them if it `may_commit`. A failure undoes the turn.
     fn keep_changes(&mut self, _may_commit: bool) -> Result<(), CallFailure> {

@@ -22,6 +22,7 @@ mod fixtures;
 pub mod json;
 mod ledger;
 pub mod messages;
+pub mod released;
 pub mod report;
 pub mod requests;
 pub mod routing;

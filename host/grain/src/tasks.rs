@@ -8,7 +8,7 @@ pub(crate) mod endings;
 pub(crate) mod exchanges;
 pub mod guest;
 pub(crate) mod held;
-mod protocol;
+pub(crate) mod protocol;
 pub(crate) mod replies;
 pub(crate) mod results;
 pub mod single_use;

@@ -9,6 +9,7 @@ use granary_core::identity::{Identity, User};
 use granary_core::message::{Envelope, Once, Principal, Work};
 use granary_core::system::{Encoding, Frame, SystemWork, TaskRequest, TaskView};
 use granary_grain::deployed::Deployed;
+use granary_grain::rows::lookup::parse_lookup;
 use granary_grain::sockets::frames;
 use granary_grain::tasks::guest::drop_killed;
 use granary_grain::{access, messages, routing};
@@ -121,7 +122,10 @@ impl Local {
     /// Answers a lookup in a type's indexes. Both are JSON. With a `user`, the index's rule applies.
     pub fn find(&self, kind: &GrainType, lookup: &[u8], user: Option<&User>) -> Result<Vec<u8>, CallFailure> {
         let current = self.current(kind)?;
-        self.shared.lock().tables.find(&current, lookup, user)
+        let mut lookup = parse_lookup(lookup)?;
+        let index = lookup.index.take().unwrap_or_default();
+        let page = self.shared.lock().tables.find(&current, &index, &lookup, user)?;
+        Ok(serde_json::to_vec(&page).expect("a page is made of texts and JSON"))
     }
 }
 

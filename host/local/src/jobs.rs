@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, TurnFailure, TurnHost};
 use granary_core::id::{GrainId, GrainName, GrainType, RequestId, Revision};
 use granary_core::message::{Caller, MemoryWork, Reply, Request, Work};
 use granary_core::system::{Aftermath, Row, TASK_METHOD, Verdict};
 use granary_grain::activation::{Activation, Input, UpgradeEnd, Upgraded};
 use granary_grain::deployed::Deployed;
-use granary_grain::environment::{Environment, Guest, Obstacle};
+use granary_grain::environment::{Environment, Guest, Obstacle, Stepped};
 use granary_grain::rows::evaluation::of_new_memory;
 use granary_grain::turn::answer::result_alone;
 use granary_grain::turn::log_only::LogOnly;
@@ -400,6 +401,16 @@ struct Turning {
     traps: bool,
 }
 
+impl Turning {
+    fn end<T>(&self, result: T) -> Result<T, TurnFailure> {
+        let injected = || TurnFailure::Trap {
+            message: "trap injected by the test".to_owned(),
+            code: "unreachable",
+        };
+        (!self.traps).then_some(result).ok_or_else(injected)
+    }
+}
+
 impl Guest for Turning {
     async fn call(
         &mut self,
@@ -411,13 +422,22 @@ impl Guest for Turning {
     ) -> Result<Answer, TurnFailure> {
         let answer = self.instance.call(host, key, request_id, method, args).await?;
         // The empty name only has a new grain run `activate`.
-        match self.traps && !method.is_empty() {
-            true => Err(TurnFailure::Trap {
-                message: "trap injected by the test".to_owned(),
-                code: "unreachable",
-            }),
-            false => Ok(answer),
+        if method.is_empty() {
+            Ok(answer)
+        } else {
+            self.end(answer)
         }
+    }
+
+    async fn step(
+        &mut self,
+        host: Arc<dyn TurnHost>,
+        _: &str,
+        request_id: &str,
+        step: Step,
+    ) -> Result<Stepped, TurnFailure> {
+        let stepped = self.instance.step(host, request_id, step).await?;
+        self.end(stepped)
     }
 
     fn keep_changes(&mut self, may_commit: bool) -> Result<(), CallFailure> {

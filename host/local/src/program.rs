@@ -6,9 +6,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use granary_core::api::CallFailure;
+use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, TurnFailure, TurnHost};
 use granary_core::id::{GrainName, GrainType};
-use granary_grain::environment::Config;
+use granary_grain::environment::{Config, Stepped};
 
 /// A grain's memory after a turn, in whatever form its [`Program`] likes.
 pub type Memory = Rc<dyn Any>;
@@ -38,6 +39,14 @@ pub trait Instance: Any {
         method: &'a str,
         args: &'a [u8],
     ) -> Running<'a, Result<Answer, TurnFailure>>;
+
+    /// Runs a step or a poll of the grain's tasks. After a failure the instance is dropped.
+    fn step<'a>(
+        &'a mut self,
+        host: Arc<dyn TurnHost>,
+        request_id: &'a str,
+        step: Step,
+    ) -> Running<'a, Result<Stepped, TurnFailure>>;
 
     /// The memory after a turn or an upgrade that is about to commit. A failure undoes that.
     fn snapshot(&mut self) -> Result<Memory, CallFailure>;

@@ -14,7 +14,7 @@ use granary_core::id::{GrainName, GrainType};
 use granary_core::identity::User;
 use granary_core::system::Row;
 use granary_grain::deployed::Deployed;
-use granary_grain::rows::lookup::parse_guest_lookup;
+use granary_grain::rows::bodies::{Lookup, Page};
 
 use self::table::Table;
 
@@ -36,18 +36,17 @@ impl Tables {
         table.commit(&grain.key, exists, row.as_deref());
     }
 
-    /// Answers a lookup that names its `index`, as a guest's does. Both are JSON.
     pub(crate) fn find(
         &mut self,
         current: &Deployed,
-        lookup: &[u8],
+        index: &str,
+        lookup: &Lookup,
         user: Option<&User>,
-    ) -> Result<Vec<u8>, CallFailure> {
-        let (index, lookup) = parse_guest_lookup(lookup)?;
+    ) -> Result<Page, CallFailure> {
         let table = self.0.entry(current.kind.clone()).or_default();
-        let page = table.find(current, &index, &lookup, user);
+        let page = table.find(current, index, lookup, user);
         table.lacks_hosts = false;
-        Ok(serde_json::to_vec(&page?).expect("a page is made of texts and JSON"))
+        page
     }
 
     pub(crate) fn fail_next_lookup(&mut self, kind: &GrainType) {

@@ -28,9 +28,10 @@ use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, HostId, ModuleHash, Revision};
 use granary_core::system::UniqueValue;
+use granary_grain::rows::bodies::{Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
 pub(crate) use granary_grain::rows::gaps::Gaps;
-use granary_grain::rows::lookup::{parse_guest_lookup, require_row};
+use granary_grain::rows::lookup::require_row;
 use granary_protocol::rows::layout::{Index, Layout};
 use granary_protocol::rows::quorums::Topology;
 use granary_runtime::activation::GrainStore;
@@ -171,12 +172,10 @@ impl RowService {
 }
 
 impl RowFinder for RowService {
-    fn find(self: Arc<Self>, kind: GrainType, lookup: Vec<u8>, timeout: Duration) -> Finding<Vec<u8>> {
+    fn find(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Page> {
         Box::pin(async move {
-            let (index, lookup) = parse_guest_lookup(&lookup)?;
             let prepare = self.prepare(&kind, &index, &lookup, None);
-            let page = self.prepare_and_look_up(prepare, timeout).await?;
-            Ok(granary_api::encode(&page).into_bytes())
+            self.prepare_and_look_up(prepare, timeout).await
         })
     }
 

@@ -1,7 +1,12 @@
-//! The JSON of a lookup and of its page, for guests and for the HTTP API. `docs/reference/rows.md` specifies it.
+//! A lookup and its page, with their JSON in the HTTP API and their records in `wit/rows.wit`.
 
+use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::rows as wit;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+
+/// Bytes of a lookup. Its values cannot usefully be longer than an entry.
+const LOOKUP_BYTES: usize = 32 << 10;
 
 /// `POST /v1/find/{type}/{index}`. Values stay as text, so that numbers keep their digits.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -56,4 +61,60 @@ pub struct Missing {
     pub reason: String,
     pub detail: String,
     pub keys: Vec<String>,
+}
+
+pub(super) fn check_size(bytes: usize) -> Result<(), CallFailure> {
+    let too_large = || CallFailure::before(Code::TooLarge, format!("a lookup may have {LOOKUP_BYTES} bytes"));
+    (bytes <= LOOKUP_BYTES).then_some(()).ok_or_else(too_large)
+}
+
+impl TryFrom<wit::Lookup> for Lookup {
+    type Error = CallFailure;
+
+    fn try_from(lookup: wit::Lookup) -> Result<Lookup, CallFailure> {
+        let optional = [
+            &lookup.prefix,
+            &lookup.gt,
+            &lookup.gte,
+            &lookup.lt,
+            &lookup.lte,
+            &lookup.cursor,
+        ];
+        let texts = optional.into_iter().flatten().chain(&lookup.equals);
+        check_size(texts.map(String::len).sum::<usize>() + lookup.index.len())?;
+        let json = |text: String| {
+            let invalid = |error| CallFailure::before(Code::BadArguments, format!("invalid lookup: {error}"));
+            RawValue::from_string(text).map_err(invalid)
+        };
+        // As in the HTTP API, `null` is no bound.
+        let bound = |text: Option<String>| text.filter(|it| it.trim() != "null").map(json).transpose();
+        Ok(Lookup {
+            equals: Some(lookup.equals.into_iter().map(json).collect::<Result<_, _>>()?),
+            prefix: bound(lookup.prefix.map(|text| serde_json::Value::String(text).to_string()))?,
+            gt: bound(lookup.gt)?,
+            gte: bound(lookup.gte)?,
+            lt: bound(lookup.lt)?,
+            lte: bound(lookup.lte)?,
+            order: (lookup.order == wit::Order::Desc).then(|| "desc".to_owned()),
+            limit: lookup.limit.map(|rows| rows.try_into().unwrap_or(usize::MAX)),
+            cursor: lookup.cursor,
+            partial: Some(lookup.partial),
+            index: Some(lookup.index),
+        })
+    }
+}
+
+impl From<Page> for wit::Page {
+    fn from(page: Page) -> wit::Page {
+        let found = |KeyedRow { key, row }| wit::Found {
+            key,
+            row: row.map_or_else(|| "null".to_owned(), |row| Box::<str>::from(row).into()),
+        };
+        let missing = |Missing { reason, detail, keys }| wit::Missing { reason, detail, keys };
+        wit::Page {
+            rows: page.rows.into_iter().map(found).collect(),
+            cursor: page.cursor,
+            missing: page.missing.into_iter().map(missing).collect(),
+        }
+    }
 }

@@ -11,6 +11,8 @@ use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::rows::layout::Index;
 use granary_core::system::UniqueValue;
 
+use super::bodies::{Lookup, Page};
+
 /// The result of a lookup.
 pub type Finding<T> = Pin<Box<dyn Future<Output = Result<T, CallFailure>> + Send>>;
 
@@ -25,8 +27,8 @@ pub enum Rival {
 
 /// Looks rows up, wherever their grains are.
 pub trait RowFinder: Send + Sync {
-    /// Answers a guest's lookup. Both are JSON.
-    fn find(self: Arc<Self>, kind: GrainType, lookup: Vec<u8>, timeout: Duration) -> Finding<Vec<u8>>;
+    /// Answers a guest's lookup.
+    fn find(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Page>;
 
     /// Checks once whether another grain has or wants a value that `claimant` has announced.
     fn rival(self: Arc<Self>, claimant: GrainName, value: UniqueValue, timeout: Duration) -> Finding<Option<Rival>>;

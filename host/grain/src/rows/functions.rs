@@ -1,72 +1,54 @@
-//! The functions of the reserved type `#rows`. `docs/reference/rows.md` specifies them.
+//! The host functions of `wit/rows.wit`.
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::guest::GuestCall;
 use granary_core::id::{GrainType, Lsn};
 use granary_core::rows::layout::{Members, Values};
 use granary_core::system::Row;
-use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use super::bodies::{Lookup, Page};
 use super::claimer::Claimer;
-use crate::deployed::Deployed;
 use crate::turn::scope::Scope;
 
-pub(crate) const ROWS_TYPE: &str = "#rows";
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Claim<'a> {
-    index: String,
-    #[serde(borrow)]
-    values: Vec<&'a RawValue>,
-}
-
-/// Answers a call by a turn that has seen the log up to `seen`.
-pub(crate) async fn call(scope: &Scope, call: GuestCall, seen: Lsn) -> Result<Vec<u8>, CallFailure> {
-    let (env, running, claimer) = (&*scope.env, &*scope.running, Claimer::of(scope));
-    match call.method.as_str() {
-        "find" => {
-            let kind =
-                GrainType::new(&call.key).map_err(|error| CallFailure::before(Code::UnknownType, error.to_string()))?;
-            if env.chosen().is_none() {
-                // Here grains hear replies before their commits are durable, but a lookup sees only durable rows.
-                let horizon = env.claimant().map_or(Lsn(0), |claimant| claimant.horizon());
-                env.reached(seen.max(horizon), claimer.time_left()).await?;
-            }
-            env.find(running, &kind).await?;
-            env.finder()?.find(kind, call.args, claimer.time_left()).await
-        }
-        "claim" if !scope.may_commit || call.key != env.name().kind.as_str() => {
-            let detail = "only a method that commits can claim a value, and only in its own type's indexes";
-            Err(CallFailure::before(Code::EffectNotAllowed, detail))
-        }
-        "claim" => claim(running, &call.args, claimer).await.map(|()| b"null".to_vec()),
-        other => Err(CallFailure::before(
-            Code::UnknownMethod,
-            format!("`{ROWS_TYPE}` has no function `{other:.40}`"),
-        )),
+/// Answers the lookup of a turn that has seen the log up to `seen`.
+pub(crate) async fn find(scope: &Scope, kind: &str, mut lookup: Lookup, seen: Lsn) -> Result<Page, CallFailure> {
+    let (env, claimer) = (&*scope.env, Claimer::of(scope));
+    let kind = GrainType::new(kind).map_err(|error| CallFailure::before(Code::UnknownType, error.to_string()))?;
+    if env.chosen().is_none() {
+        // Here grains hear replies before their commits are durable, but a lookup sees only durable rows.
+        let horizon = env.claimant().map_or(Lsn(0), |claimant| claimant.horizon());
+        env.reached(seen.max(horizon), claimer.time_left()).await?;
     }
+    env.find(&scope.running, &kind).await?;
+    let index = lookup.index.take().unwrap_or_default();
+    env.finder()?.find(kind, index, lookup, claimer.time_left()).await
 }
 
-async fn claim(running: &Deployed, args: &[u8], claimer: Claimer<'_>) -> Result<(), CallFailure> {
-    let env = claimer.env;
-    let invalid =
-        |why: &dyn std::fmt::Display| CallFailure::before(Code::BadArguments, format!("invalid claim: {why:.200}"));
-    let claim: Claim<'_> = serde_json::from_slice(args).map_err(|error| invalid(&error.to_string()))?;
-    let Some((_, index)) = running.contract.index(&claim.index).filter(|(spec, _)| spec.unique) else {
-        let detail = format!("`{}` has no unique index `{:.128}`", env.name().kind, claim.index);
+pub(crate) fn invalid_claim(why: impl ToString) -> CallFailure {
+    CallFailure::before(Code::BadArguments, format!("invalid claim: {:.200}", why.to_string()))
+}
+
+/// `given` has JSON for each field of the index `name`.
+pub(crate) async fn claim(scope: &Scope, kind: &str, name: &str, given: &[String]) -> Result<(), CallFailure> {
+    let (env, running) = (&*scope.env, &*scope.running);
+    if !scope.may_commit || kind != env.name().kind.as_str() {
+        let detail = "only a method that commits can claim a value, and only in its own type's indexes";
+        return Err(CallFailure::before(Code::EffectNotAllowed, detail));
+    }
+    let Some((_, index)) = running.contract.index(name).filter(|(spec, _)| spec.unique) else {
+        let detail = format!("`{}` has no unique index `{name:.128}`", env.name().kind);
         return Err(CallFailure::before(Code::UnknownIndex, detail));
     };
-    if claim.values.len() != index.fields.len() {
-        return Err(invalid(&format!("the index has {} fields", index.fields.len())));
+    if given.len() != index.fields.len() {
+        return Err(invalid_claim(format!("the index has {} fields", index.fields.len())));
     }
     let mut values = Values {
         bytes: Vec::new(),
         has_null: false,
     };
-    for (field, value) in index.fields.iter().zip(claim.values) {
-        values.push(field, value.get()).map_err(|why| invalid(&why))?;
+    for (field, value) in index.fields.iter().zip(given) {
+        let value: &RawValue = serde_json::from_str(value).map_err(invalid_claim)?;
+        values.push(field, value.get()).map_err(invalid_claim)?;
     }
     let value = index.id.unique_value(&values.bytes);
     let row = env.claimant().and_then(|claimant| claimant.row());
@@ -76,6 +58,6 @@ async fn claim(running: &Deployed, args: &[u8], claimer: Claimer<'_>) -> Result<
     let is_current = env.current().contract.indexes().any(|(_, it)| it.id == index.id);
     match values.has_null || is_own || !is_current {
         true => Ok(()),
-        false => claimer.claim(vec![value]).await,
+        false => Claimer::of(scope).claim(vec![value]).await,
     }
 }

@@ -9,7 +9,7 @@ use granary_core::rows::entries::{PageRow, Range};
 use granary_core::rows::layout::{Index, Members};
 use serde_json::value::RawValue;
 
-use super::bodies::{KeyedRow, Lookup, Missing, Page};
+use super::bodies::{KeyedRow, Lookup, Missing, Page, check_size};
 use super::cursors;
 use super::filling::{Filling, MAX_ROWS};
 use super::gaps::{Audience, Gaps, incomplete};
@@ -17,8 +17,6 @@ use super::ranges::range;
 use crate::deployed::Deployed;
 
 const DEFAULT_ROWS: usize = 100;
-/// Bytes of a lookup's JSON. Its values cannot usefully be longer than an entry.
-const LOOKUP_BYTES: usize = 32 << 10;
 
 /// A lookup that its caller may make.
 #[derive(Clone, Debug)]
@@ -36,12 +34,9 @@ pub struct Plan {
 
 /// Reads the JSON of a lookup. Nothing at all is the lookup of every row.
 pub fn parse_lookup(json: &[u8]) -> Result<Lookup, CallFailure> {
+    check_size(json.len())?;
     match json.trim_ascii() {
         [] => Ok(Lookup::default()),
-        _ if json.len() > LOOKUP_BYTES => Err(CallFailure::before(
-            Code::TooLarge,
-            format!("a lookup may have {LOOKUP_BYTES} bytes"),
-        )),
         json @ [b'{', ..] => {
             serde_json::from_slice(json).map_err(|error| bad(format!("invalid lookup: {:.300}", error.to_string())))
         }
@@ -49,12 +44,6 @@ pub fn parse_lookup(json: &[u8]) -> Result<Lookup, CallFailure> {
             r#"a lookup is a JSON object, such as {"equals": ["ann"]}"#.to_owned()
         )),
     }
-}
-
-/// Reads a guest's lookup, and the name of its index.
-pub fn parse_guest_lookup(json: &[u8]) -> Result<(String, Lookup), CallFailure> {
-    let mut lookup = parse_lookup(json)?;
-    Ok((lookup.index.take().unwrap_or_default(), lookup))
 }
 
 /// Fails with `unknown_index` unless the revision has a row.

@@ -1,109 +1,107 @@
-//! The functions `socket.*` of the reserved type `#host`. `docs/reference/handler-protocol.md` specifies them.
+//! The host functions of `wit/sockets.wit`.
 
-use std::borrow::Cow;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::sockets::{Message, Payload, Socket};
 use granary_core::system::{Audience, Offer, SOCKET_MESSAGE_LIMIT, SocketId, SocketOutput};
-use serde::Deserialize;
-use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::frames::check_close;
 use crate::staged::TurnEffects;
-use crate::turn::scope::{Scope, invalid_arguments, unknown_function};
+use crate::turn::scope::{Scope, invalid_arguments};
 
 const UNDECLARED_STATE: &str = "declare the type of a socket's state, so that deploys can check it: in TypeScript by a \
     parameter `Socket<State>` of `@onMessage` or `@onClose`, and in Rust by `#[grain(socket_state = State)]`";
 
-/// The members of all functions' arguments.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Arguments<'a> {
-    id: String,
-    offer: String,
-    #[serde(borrow)]
-    state: Option<&'a RawValue>,
-    text: Option<String>,
-    #[serde(borrow)]
-    binary: Option<Cow<'a, str>>,
-    to: Option<Vec<String>>,
-    except: Vec<String>,
-    code: u16,
-    reason: String,
+pub(crate) fn accept(
+    scope: &Scope,
+    effects: &mut TurnEffects,
+    offer: &str,
+    state: &str,
+) -> Result<String, CallFailure> {
+    let offer: Offer = offer.parse().map_err(|why| invalid_arguments("sockets.accept", why))?;
+    effects.accept_socket(offer, scope.caller.clone(), read_state(scope, "sockets.accept", state)?)?;
+    Ok(offer.id.to_string())
 }
 
-/// Returns the function's result as JSON.
-pub(crate) fn call(scope: &Scope, effects: &mut TurnEffects, name: &str, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-    let args: Arguments<'_> = serde_json::from_slice(args).map_err(|error| invalid_arguments(name, error))?;
-    let socket = || args.id.parse::<SocketId>().map_err(|why| invalid_arguments(name, why));
-    let state = || match args.state.map_or("null", RawValue::get) {
-        state if state == "null" || scope.running.contract.description.socket_state.is_some() => Ok(state.into()),
-        _ => Err(CallFailure::before(Code::EffectNotAllowed, UNDECLARED_STATE)),
+pub(crate) fn send(effects: &mut TurnEffects, message: &Message) -> Result<(), CallFailure> {
+    let audience = audience(message)?;
+    let size = match &message.payload {
+        Payload::Text(text) => text.len(),
+        Payload::Binary(bytes) => bytes.len(),
     };
-    if !matches!(name, "socket.get" | "socket.list") {
-        scope.check_commits()?;
+    if size > SOCKET_MESSAGE_LIMIT {
+        let detail = format!("a WebSocket's message may have {SOCKET_MESSAGE_LIMIT} bytes, not {size}");
+        return Err(CallFailure::before(Code::TooLarge, detail));
     }
-    let result = match name {
-        "socket.accept" => {
-            let offer: Offer = args.offer.parse().map_err(|why| invalid_arguments(name, why))?;
-            effects.accept_socket(offer, scope.caller.clone(), state()?)?;
-            json!(offer.id.to_string())
+    match &message.payload {
+        Payload::Text(text) => effects.send_to_sockets(&SocketOutput::Text(audience, text)),
+        // The stored format of an event is text.
+        Payload::Binary(bytes) => {
+            effects.send_to_sockets(&SocketOutput::Binary(audience, &BASE64_STANDARD.encode(bytes)))
         }
-        "socket.send" => json!(effects.send_to_sockets(&args.message()?)?),
-        // Whatever the code, since a close hook may pass on 1005 or 1006, which no frame may have.
-        "socket.close" if !effects.socket(socket()?).is_some_and(|it| it.is_open) => json!(null),
-        "socket.close" => {
-            check_close(args.code, &args.reason).map_err(|why| invalid_arguments(name, why))?;
-            effects.close_socket(socket()?, args.code, &args.reason);
-            json!(null)
-        }
-        "socket.set_state" => json!(effects.set_socket_state(socket()?, state()?)?),
-        "socket.get" => {
-            let Some(found) = effects.socket(socket()?) else {
-                return Ok(b"null".to_vec());
-            };
-            let user = found.caller.user().filter(|user| !user.is_anonymous());
-            // The state is JSON already, and keeps its numbers' digits this way.
-            let (state, user, is_open) = (&found.state, json!(user.map(|user| &*user.subject)), found.is_open);
-            return Ok(format!(r#"{{"state":{state},"user":{user},"is_open":{is_open}}}"#).into_bytes());
-        }
-        "socket.list" => effects.open_sockets().iter().map(SocketId::to_string).collect(),
-        _ => return Err(unknown_function(name)),
-    };
-    Ok(result.to_string().into_bytes())
+    }
 }
 
-impl Arguments<'_> {
-    fn message(&self) -> Result<SocketOutput<'_>, CallFailure> {
-        let invalid = |why| invalid_arguments("socket.send", why);
-        let ids = |ids: &[String]| ids.iter().map(|id| id.parse()).collect::<Result<Vec<SocketId>, _>>();
-        let mut except = ids(&self.except).map_err(invalid)?;
-        except.sort_unstable();
-        let audience = match self.to.as_deref().map(ids).transpose().map_err(invalid)? {
-            Some(mut only) => {
-                only.sort_unstable();
-                only.dedup();
-                only.retain(|id| except.binary_search(id).is_err());
-                Audience::Only(only)
-            }
-            None => Audience::Except(except),
-        };
-        let (size, output) = match (&self.text, &self.binary) {
-            (Some(text), None) => (text.len(), SocketOutput::Text(audience, text)),
-            (None, Some(base64)) => {
-                let bytes = BASE64_STANDARD
-                    .decode(&**base64)
-                    .map_err(|_| invalid("`binary` is not Base64"))?;
-                (bytes.len(), SocketOutput::Binary(audience, base64))
-            }
-            _ => return Err(invalid("expected either `text` or `binary`")),
-        };
-        if size > SOCKET_MESSAGE_LIMIT {
-            let detail = format!("a WebSocket's message may have {SOCKET_MESSAGE_LIMIT} bytes, not {size}");
-            return Err(CallFailure::before(Code::TooLarge, detail));
+pub(crate) fn close(effects: &mut TurnEffects, id: &str, code: u16, reason: &str) -> Result<(), CallFailure> {
+    let id = read_id("sockets.close", id)?;
+    // Whatever the code otherwise, since a close hook may pass on 1005 or 1006, which no frame may have.
+    if effects.socket(id).is_some_and(|socket| socket.is_open) {
+        check_close(code, reason).map_err(|why| invalid_arguments("sockets.close", why))?;
+        effects.close_socket(id, code, reason);
+    }
+    Ok(())
+}
+
+pub(crate) fn set_state(scope: &Scope, effects: &mut TurnEffects, id: &str, state: &str) -> Result<(), CallFailure> {
+    const NAME: &str = "sockets.set-state";
+    effects.set_socket_state(read_id(NAME, id)?, read_state(scope, NAME, state)?)
+}
+
+pub(crate) fn get(effects: &TurnEffects, id: &str) -> Result<Option<Socket>, CallFailure> {
+    Ok(effects.socket(read_id("sockets.get", id)?).map(|found| {
+        let user = found.caller.user().filter(|user| !user.is_anonymous());
+        Socket {
+            state: found.state.to_string(),
+            user: user.map(|user| user.subject.to_string()),
+            is_open: found.is_open,
         }
-        Ok(output)
+    }))
+}
+
+pub(crate) fn list_open(effects: &TurnEffects) -> Vec<String> {
+    effects.open_sockets().iter().map(SocketId::to_string).collect()
+}
+
+fn audience(message: &Message) -> Result<Audience, CallFailure> {
+    let sorted = |ids: &[String]| -> Result<Vec<SocketId>, CallFailure> {
+        let mut ids: Vec<_> = ids
+            .iter()
+            .map(|id| read_id("sockets.send", id))
+            .collect::<Result<_, _>>()?;
+        ids.sort_unstable();
+        Ok(ids)
+    };
+    let except = sorted(&message.except)?;
+    let Some(mut only) = message.to.as_deref().map(sorted).transpose()? else {
+        return Ok(Audience::Except(except));
+    };
+    only.dedup();
+    only.retain(|id| except.binary_search(id).is_err());
+    Ok(Audience::Only(only))
+}
+
+fn read_id(function: &str, id: &str) -> Result<SocketId, CallFailure> {
+    id.parse().map_err(|why| invalid_arguments(function, why))
+}
+
+fn read_state(scope: &Scope, function: &str, state: &str) -> Result<Arc<str>, CallFailure> {
+    let state: &RawValue = serde_json::from_str(state).map_err(|why| invalid_arguments(function, why))?;
+    match state.get() == "null" || scope.running.contract.description.socket_state.is_some() {
+        true => Ok(state.get().into()),
+        false => Err(CallFailure::before(Code::EffectNotAllowed, UNDECLARED_STATE)),
     }
 }

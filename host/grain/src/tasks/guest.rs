@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, FaultKind, TurnFailure};
 use granary_core::id::Revision;
 use granary_core::message::Work;
 use granary_core::system::{Signal, TASK_METHOD, TaskId, TaskView};
 
 use super::admission::Plan;
-use super::protocol::Reply;
 use super::{protocol, waits};
-use crate::environment::Guest;
+use crate::environment::{Guest, Stepped};
 use crate::turn::host::Imports;
 
 /// The guest of one turn.
@@ -85,8 +85,8 @@ impl<'a, G: Guest> TaskGuest<'a, G> {
     async fn poll(&mut self, killed: Vec<String>) -> Result<(), TurnFailure> {
         let live = self.imports.effects().live_tasks();
         if !live.is_empty() || !killed.is_empty() {
-            let reply = Reply::read(self.call(TASK_METHOD, &protocol::poll(&live, killed)).await?)?;
-            self.imports.effects().wake_tasks(reply.ready()?);
+            let report = protocol::report(self.enter(protocol::poll(&live, killed)).await?)?;
+            self.imports.effects().wake_tasks(protocol::ready(&report)?);
         }
         Ok(())
     }
@@ -101,24 +101,27 @@ impl<'a, G: Guest> TaskGuest<'a, G> {
         };
         let input = input.ok_or_else(|| TurnFailure::Abi(format!("the table of tasks lacks {task}")))?;
         self.imports.calls().is_in_step = true;
-        let answer = self.call(TASK_METHOD, &protocol::step(&live, task, &input, call)).await;
+        let answer = self.enter(protocol::step(&live, task, &input, call)).await;
         self.imports.calls().is_in_step = false;
-        let mut reply = match answer? {
+        let mut report = match answer? {
             Err(fault) if input.is_start && !matches!(fault.kind, FaultKind::GuestError | FaultKind::CallFailed) => {
                 return Ok(Err(fault));
             }
-            answer => Reply::read(answer)?,
+            answer => protocol::report(answer)?,
         };
-        let waits = waits::begin(self.imports, &input.call, std::mem::take(&mut reply.waits)).await?;
+        let waits = waits::begin(self.imports, &input.call, std::mem::take(&mut report.waits)).await?;
         let mut effects = self.imports.effects();
-        let withdrawn = reply
-            .withdrawn
-            .iter()
-            .filter_map(|number| effects.wait_id(*number))
-            .collect();
-        effects.wake_tasks(reply.ready()?);
-        let ended = effects.end_step(waits, withdrawn, reply.outcome()?);
+        let withdrawn = report.withdrawn.iter();
+        let withdrawn = withdrawn.filter_map(|number| effects.wait_id((*number).try_into().ok()?));
+        let withdrawn = withdrawn.collect();
+        effects.wake_tasks(protocol::ready(&report)?);
+        let ended = effects.end_step(waits, withdrawn, report.outcome.map(protocol::result).transpose()?);
         ended.map(|()| Ok(started(task))).map_err(TurnFailure::TooLarge)
+    }
+
+    async fn enter(&mut self, step: Step) -> Result<Stepped, TurnFailure> {
+        let key = self.imports.scope.env.name().key.as_str();
+        self.guest.step(self.imports.clone(), key, self.request_id, step).await
     }
 
     async fn call(&mut self, method: &str, args: &[u8]) -> Result<Answer, TurnFailure> {

@@ -18,14 +18,13 @@ use crate::turn::scope::Scope;
 pub const PREFIX: &str = "/v1/resume/";
 const SECRET_BYTES: usize = 16;
 
-/// A new path for the running task, as JSON.
-pub(crate) fn create(scope: &Scope, effects: &TurnEffects) -> Result<Vec<u8>, CallFailure> {
-    scope.check_commits()?;
+/// A new path for the running task.
+pub(crate) fn create(scope: &Scope, effects: &TurnEffects) -> Result<String, CallFailure> {
     let outside = || CallFailure::before(Code::EffectNotAllowed, "only a task can create a single-use URL");
     let (task, mut bytes) = (effects.running_task().ok_or_else(outside)?, vec![0; SECRET_BYTES]);
     scope.env.fill_random(&mut bytes);
     (task, scope.env.name().clone()).put(&mut bytes);
-    Ok(format!(r#""{PREFIX}{}""#, BASE64_URL_SAFE_NO_PAD.encode(bytes)).into_bytes())
+    Ok(format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(bytes)))
 }
 
 /// The task that a path claims to be for, and its grain.

@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::tasks::{TaskRequest, Wait as NewWait, WaitKind as What};
 use granary_core::guest::{GuestCall, GuestCallError, TurnFailure, TurnHost};
 use granary_core::id::GrainName;
 use granary_core::message::Principal;
 use granary_core::system::{Fetch, Message, REPLY, TIME_LIMIT_MS, TaskError, Wait, WaitId, WaitKind};
 use granary_schema::description::{Method, MethodKind};
 
-use super::protocol::{NewWait, What, invalid};
+use super::protocol::invalid;
 use super::single_use;
 use crate::arguments::by_name;
 use crate::messages::functions::target_of;
@@ -41,17 +40,21 @@ pub(super) async fn begin(
     new: Vec<NewWait>,
 ) -> Result<Vec<(WaitId, Wait)>, TurnFailure> {
     let (mut waits, mut direct) = (Vec::with_capacity(new.len()), Vec::new());
-    let has_calls = new.iter().any(|new| matches!(new.what, What::Call { .. }));
+    let has_calls = new.iter().any(|new| matches!(new.kind, What::Call(_)));
     let mut callees = if has_calls {
         imports.effects().callees()
     } else {
         BTreeSet::new()
     };
     for new in new {
-        let id = imports.effects().wait_id(new.wait);
-        let id = id.ok_or_else(|| invalid("a wait has the number 0"))?;
+        let id = new
+            .number
+            .try_into()
+            .ok()
+            .and_then(|number| imports.effects().wait_id(number));
+        let id = id.ok_or_else(|| invalid(format_args!("a wait has the number {}", new.number)))?;
         let mut wait = Wait::new(WaitKind::Condition, imports.scope.env.wall_ms());
-        wait.is_shielded = new.shielded;
+        wait.is_shielded = new.is_shielded;
         let begun = match prepare(imports, task, (id, &mut wait), new).await {
             // A read must not overtake the task's earlier calls to the same grain.
             Ok(Some(Direct { message, .. })) if callees.contains(&message.target) => send(imports, message),
@@ -92,42 +95,31 @@ async fn prepare(
     new: NewWait,
 ) -> Result<Option<Direct>, TaskError> {
     let running = &imports.scope.running;
-    match new.what {
-        What::Sleep { until_ms } => (wait.kind, wait.number) = (WaitKind::Sleep, until_ms.min(TIME_LIMIT_MS)),
+    match new.kind {
+        What::Sleep(until_ms) => (wait.kind, wait.number) = (WaitKind::Sleep, until_ms.min(TIME_LIMIT_MS)),
         What::Condition => {}
-        What::Body { request } => (wait.kind, wait.number) = (WaitKind::Body, request),
-        What::Url { path } => {
+        What::Body(request) => (wait.kind, wait.number) = (WaitKind::Body, request),
+        What::Url(path) => {
             (wait.kind, wait.name) = (WaitKind::Url, single_use::wait_name(&path));
             return Ok(None);
         }
-        What::Respond { part } => return respond(wait, part).map(|()| None),
-        What::Signal { name } => {
+        What::Respond(part) => return respond(wait, part).map(|()| None),
+        What::Signal(name) => {
             wait.kind = WaitKind::Signal;
             let found = running.contract.method(&name).filter(|(_, method)| method.signal);
             let unknown = || format!("`{}` has no signal `{name:.80}`: declare a method as one", running.kind);
             let (_, method) = found.ok_or_else(|| TaskError::new(Code::UnknownMethod.as_str(), unknown()))?;
             wait.name = method.name.as_str().into();
         }
-        What::Fetch { head, body } => return fetch(imports, task, (id, wait), (&head, &body)).map(|()| None),
-        What::Call {
-            r#type: kind,
-            key,
-            method,
-            args,
-        } => {
-            let args = args.into_bytes();
-            return call(
-                imports,
-                task,
-                (id, wait),
-                GuestCall {
-                    kind,
-                    key,
-                    method,
-                    args,
-                },
-            )
-            .await;
+        What::Fetch(request) => return fetch(imports, task, (id, wait), request).map(|()| None),
+        What::Call(made) => {
+            let made = GuestCall {
+                kind: made.grain_type,
+                key: made.key,
+                method: made.method,
+                args: made.args.into_bytes(),
+            };
+            return call(imports, task, (id, wait), made).await;
         }
     }
     if let Some(args) = new.restart {
@@ -174,11 +166,9 @@ fn fetch(
     imports: &Imports,
     task: &Message,
     (id, wait): (WaitId, &mut Wait),
-    (head, body): (&str, &str),
+    TaskRequest { head, body }: TaskRequest,
 ) -> Result<(), TaskError> {
     wait.kind = WaitKind::Fetch;
-    let body = BASE64_STANDARD.decode(body);
-    let body = body.map_err(|error| TaskError::new(Code::BadRequest.as_str(), format!("invalid body: {error}")))?;
     let origin = functions::check(&imports.scope, head.as_bytes(), &body, true);
     wait.name = origin.map_err(|refusal| TaskError::new(refusal.code, refusal.message))?;
     let callback = Message {

@@ -172,9 +172,9 @@ impl Calls {
     }
 
     /// The results of concurrent calls as the guest may see them. Each comes with whether its call is known to be a write.
-    pub(super) fn for_guest(&mut self, results: Vec<(CallResult, bool)>) -> Vec<CallResult> {
+    pub(super) fn for_guest<T>(&mut self, results: Vec<(Result<T, CallFailure>, bool)>) -> Vec<Result<T, CallFailure>> {
         let shown =
-            |(result, is_write): (CallResult, _)| result.map_err(|it| self.traps.withhold(it).for_guest(is_write));
+            |(result, is_write): (Result<T, _>, _)| result.map_err(|it| self.traps.withhold(it).for_guest(is_write));
         let results: Vec<_> = results.into_iter().map(shown).collect();
         let failures = results.iter().filter_map(|result| result.as_ref().err());
         self.statuses.note(failures.clone());

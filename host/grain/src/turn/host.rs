@@ -4,8 +4,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::Functions;
 use granary_core::guest::{
-    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, REVOKE,
+    EffectOutcome, FunctionName, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource,
     Refusal, Replies, TurnHost,
 };
 use granary_core::id::{CallId, GrainId, GrainKey, GrainName, GrainType, NameError, Seq};
@@ -15,12 +16,12 @@ use granary_core::reply_table::Window;
 use granary_core::system::Cursor;
 
 use super::calls::{CallResult, Calls};
-use super::scope::{Scope, not_allowed, unknown_function};
+use super::scope::{Scope, not_allowed};
 use crate::deployed::Deployed;
-use crate::rows::functions::ROWS_TYPE;
 use crate::staged::TurnEffects;
-use crate::tasks::single_use;
-use crate::{events, messages, requests, rows, schedules, sockets, webhooks};
+use crate::{events, messages, released, requests, schedules};
+
+mod functions;
 
 /// The host's side of one method's call.
 ///
@@ -78,20 +79,15 @@ impl Imports {
     /// Makes concurrent calls. Each result comes with whether its call is known to be a write.
     async fn call_all(&self, calls: Vec<GuestCall>) -> Vec<(CallResult, bool)> {
         let (env, count) = (&*self.scope.env, calls.len());
-        let interruption = self.calls().overtaking.interruption.clone();
-        let may_call = match interruption {
-            Some(interruption) => Err(interruption.failure()),
-            // Other grains must not see a state that this activation may yet lose.
-            None => env.settled(self.seq, self.scope.time_left()).await,
-        };
-        if let Err(failure) = may_call {
-            return vec![(Err(self.calls().unsent(failure)), false); count];
+        if let Err(failure) = self.may_call().await {
+            return vec![(Err(failure), false); count];
         }
         let chain: Arc<[GrainId]> = self.scope.waiting.iter().copied().chain([env.id()]).collect();
         let (mut results, mut prepared) = (vec![(None, false); count], Vec::with_capacity(count));
         for ((result, is_write), call) in results.iter_mut().zip(calls) {
-            if call.kind == ROWS_TYPE || (&*call.kind, &*call.method) == REVOKE {
-                *result = Some(Box::pin(self.waiting_function(call)).await);
+            if call.kind == released::calls::ROWS_TYPE {
+                let seen = self.calls().seen;
+                *result = Some(Box::pin(released::calls::answer_rows(&self.scope, call, seen)).await);
                 continue;
             }
             match self.envelope(call, &chain).await {
@@ -134,20 +130,23 @@ impl Imports {
         results.into_iter().map(or_stopped).collect()
     }
 
-    /// The host functions that wait for other hosts, and so take the way of a call.
-    async fn waiting_function(&self, call: GuestCall) -> CallResult {
-        if call.kind == ROWS_TYPE {
-            let seen = self.calls().seen;
-            return rows::functions::call(&self.scope, call, seen).await;
-        }
-        // A revocation takes effect at once, like a call of another grain.
-        match self.scope.may_commit {
-            true => self.scope.config().revoke_tokens(&call.args).await,
-            false => Err(CallFailure::before(
-                Code::EffectNotAllowed,
-                "a read method cannot revoke tokens",
-            )),
-        }
+    /// Waits until the turn may reach other grains.
+    async fn may_call(&self) -> Result<(), CallFailure> {
+        let interruption = self.calls().overtaking.interruption.clone();
+        let may_call = match interruption {
+            Some(interruption) => Err(interruption.failure()),
+            // Other grains must not see a state that this activation may yet lose.
+            None => self.scope.env.settled(self.seq, self.scope.time_left()).await,
+        };
+        may_call.map_err(|failure| self.calls().unsent(failure))
+    }
+
+    /// The results of concurrent calls, as the guest gets them.
+    fn for_guest<T>(&self, results: Vec<(Result<T, CallFailure>, bool)>) -> Vec<Result<T, GuestCallError>> {
+        let failures = results.iter().filter_map(|(result, _)| result.as_ref().err());
+        failures.for_each(|failure| self.note_failure(failure));
+        let results = self.calls().for_guest(results);
+        results.into_iter().map(|result| Ok(result?)).collect()
     }
 
     /// A call as a request that can go anywhere, and how long its callee caches replies.
@@ -229,13 +228,7 @@ impl Imports {
 
 impl TurnHost for Imports {
     fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {
-        Box::pin(async move {
-            let results = self.call_all(calls).await;
-            let failures = results.iter().filter_map(|(result, _)| result.as_ref().err());
-            failures.for_each(|failure| self.note_failure(failure));
-            let results = self.calls().for_guest(results);
-            results.into_iter().map(|result| result.map_err(call_error)).collect()
-        })
+        Box::pin(async move { self.for_guest(self.call_all(calls).await) })
     }
 
     fn call_id(&self) -> Option<CallId> {
@@ -284,30 +277,12 @@ impl TurnHost for Imports {
         self.scope.config().secret_key(name)
     }
 
-    fn function(&self, name: &str, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        let (scope, contract) = (&self.scope, &self.scope.running.contract);
-        let result = match name {
-            "token.issue" => scope.config().issue_token(args),
-            // Such a type has edition 2, and so the format level that allows these effects.
-            _ if contract.serves_http || contract.tasks.is_some() => {
-                let effects = &mut *self.staged()?;
-                match name.split_once('.') {
-                    Some(("socket", _)) => sockets::functions::call(scope, effects, name, args),
-                    Some(("delivery", _)) => webhooks::functions::call(scope, effects, name, args),
-                    Some(("url", "create")) => single_use::create(scope, effects),
-                    _ => Err(unknown_function(name)),
-                }
-            }
-            _ => {
-                let detail = format!("`{name:.40}` needs a type with an HTTP handler or a task");
-                Err(CallFailure::before(Code::EffectNotAllowed, detail))
-            }
-        };
-        match name {
-            // These are no effects, so they do not hide the failure of an earlier call.
-            "token.issue" | "socket.get" | "socket.list" if result.is_ok() => result,
-            _ => self.observed(result),
-        }
+    fn functions(&self, _: FunctionName) -> Result<&(dyn Functions + 'static), GuestCallError> {
+        Ok(self)
+    }
+
+    fn function(&self, name: &str, args: &[u8]) -> Result<Vec<u8>, GuestCallError> {
+        released::calls::answer(self, name, args).unwrap_or_else(|failure| Ok(self.observed(Err(failure))?))
     }
 
     fn schedules(&self) -> Vec<u8> {
@@ -321,13 +296,5 @@ impl TurnHost for Imports {
 
     fn log(&self, level: LogLevel, source: LogSource, message: &str) {
         self.scope.env.log(self.scope.id, level, source, message);
-    }
-}
-
-fn call_error(failure: CallFailure) -> GuestCallError {
-    GuestCallError {
-        code: failure.code.as_str().to_owned(),
-        message: failure.detail,
-        error: failure.error,
     }
 }

@@ -4,8 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use granary_core::api::Code;
-use granary_core::guest::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
+use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::Functions;
+use granary_core::guest::{
+    FunctionName, GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost, outside_own_turn,
+};
 use granary_core::system::{Cursor, Effects};
 
 use crate::environment::Config;
@@ -31,15 +34,23 @@ pub struct LogOnly {
     pub has_called: AtomicBool,
 }
 
+impl LogOnly {
+    fn refuse_call(&self) -> GuestCallError {
+        self.has_called.store(true, Ordering::Relaxed);
+        CallFailure::before(Code::Forbidden, self.refusal).into()
+    }
+}
+
 impl TurnHost for LogOnly {
     fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {
-        self.has_called.store(true, Ordering::Relaxed);
-        let refused = GuestCallError {
-            code: Code::Forbidden.as_str().to_owned(),
-            message: self.refusal.to_owned(),
-            error: None,
-        };
-        Box::pin(std::future::ready(vec![Err(refused); calls.len()]))
+        Box::pin(std::future::ready(vec![Err(self.refuse_call()); calls.len()]))
+    }
+
+    fn functions(&self, name: FunctionName) -> Result<&(dyn Functions + 'static), GuestCallError> {
+        Err(match name.waits {
+            true => self.refuse_call(),
+            false => outside_own_turn(&name.to_string()).into(),
+        })
     }
 
     fn schedules(&self) -> Vec<u8> {

@@ -84,10 +84,6 @@ pub(crate) fn not_allowed(place: &str) -> CallFailure {
     CallFailure::before(Code::EffectNotAllowed, detail)
 }
 
-pub(crate) fn unknown_function(name: &str) -> CallFailure {
-    CallFailure::before(Code::UnknownMethod, format!("the host has no function `{name:.40}`"))
-}
-
 pub(crate) fn invalid_arguments(function: &str, why: impl ToString) -> CallFailure {
     let detail = format!("invalid arguments for `{function:.40}`: {:.200}", why.to_string());
     CallFailure::before(Code::BadArguments, detail)

@@ -8,6 +8,7 @@ use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, GrainType};
 use granary_core::rows::layout::Index;
 use granary_core::system::{RowReply, SystemWork, UniqueValue};
+use granary_grain::rows::bodies::{Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
 use granary_grain::rows::rivals::{contest, rival};
 
@@ -17,10 +18,10 @@ use crate::world::Shared;
 pub(crate) struct Finder(pub(crate) Shared);
 
 impl RowFinder for Finder {
-    fn find(self: Arc<Self>, kind: GrainType, lookup: Vec<u8>, _: Duration) -> Finding<Vec<u8>> {
+    fn find(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, _: Duration) -> Finding<Page> {
         Box::pin(async move {
             let current = self.0.lock().current(&kind)?;
-            self.0.lock().tables.find(&current, &lookup, None)
+            self.0.lock().tables.find(&current, &index, &lookup, None)
         })
     }
 

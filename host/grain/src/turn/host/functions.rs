@@ -1,0 +1,142 @@
+//! Passes the generated interfaces of `wit/` to their features, and notes what each result means for the turn.
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::{rows, sockets, tokens, urls, webhooks};
+use granary_core::guest::{Answering, GuestCallError};
+
+use super::Imports;
+use crate::rows::functions as indexes;
+use crate::sockets::functions as table;
+use crate::staged::TurnEffects;
+use crate::tasks::single_use;
+use crate::turn::scope::Scope;
+use crate::webhooks::functions as deliveries;
+
+type Answered<T> = Result<T, GuestCallError>;
+
+impl Imports {
+    fn with_effects<T>(
+        &self,
+        name: &str,
+        work: impl FnOnce(&Scope, &mut TurnEffects) -> Result<T, CallFailure>,
+    ) -> Result<T, CallFailure> {
+        let contract = &self.scope.running.contract;
+        // Such a type has edition 2, and so the format level that allows these effects.
+        if !contract.serves_http && contract.tasks.is_none() {
+            let detail = format!("`{name}` needs a type with an HTTP handler or a task");
+            return Err(CallFailure::before(Code::EffectNotAllowed, detail));
+        }
+        work(&self.scope, &mut *self.staged()?)
+    }
+
+    /// Runs a function that is an effect.
+    fn change<T>(
+        &self,
+        name: &str,
+        work: impl FnOnce(&Scope, &mut TurnEffects) -> Result<T, CallFailure>,
+    ) -> Answered<T> {
+        let result = self.with_effects(name, |scope, effects| {
+            scope.check_commits()?;
+            work(scope, effects)
+        });
+        Ok(self.observed(result)?)
+    }
+
+    /// The result of a function that is no effect, so that its success does not hide the failure of an earlier call.
+    fn looked<T>(&self, result: Result<T, CallFailure>) -> Answered<T> {
+        Ok(result.or_else(|failure| self.observed(Err(failure)))?)
+    }
+
+    /// Runs a function that waits for other hosts, under the rules of a call that reads.
+    fn wait<'a, T: Send>(&'a self, work: impl Future<Output = Result<T, CallFailure>> + Send + 'a) -> Answering<'a, T> {
+        Box::pin(async move {
+            let result = match self.may_call().await {
+                Ok(()) => work.await,
+                Err(failure) => Err(failure),
+            };
+            self.for_guest(vec![(result, false)]).remove(0)
+        })
+    }
+}
+
+impl sockets::Host for Imports {
+    fn accept(&self, offer: String, state: String) -> Answered<String> {
+        self.change("sockets.accept", |scope, effects| {
+            table::accept(scope, effects, &offer, &state)
+        })
+    }
+
+    fn send(&self, message: sockets::Message) -> Answered<()> {
+        self.change("sockets.send", |_, effects| table::send(effects, &message))
+    }
+
+    fn close(&self, id: String, code: u16, reason: String) -> Answered<()> {
+        self.change("sockets.close", |_, effects| table::close(effects, &id, code, &reason))
+    }
+
+    fn set_state(&self, id: String, state: String) -> Answered<()> {
+        self.change("sockets.set-state", |scope, effects| {
+            table::set_state(scope, effects, &id, &state)
+        })
+    }
+
+    fn get(&self, id: String) -> Answered<Option<sockets::Socket>> {
+        self.looked(self.with_effects("sockets.get", |_, effects| table::get(effects, &id)))
+    }
+
+    fn list_open(&self) -> Answered<Vec<String>> {
+        self.looked(self.with_effects("sockets.list-open", |_, effects| Ok(table::list_open(effects))))
+    }
+}
+
+impl webhooks::Host for Imports {
+    fn begin(&self, id: String, keep_ms: u64) -> Answered<webhooks::Progress> {
+        self.change("webhooks.begin", |scope, effects| {
+            deliveries::begin(scope, effects, &id, keep_ms)
+        })
+    }
+
+    fn end(&self, id: String, keep_ms: u64, is_done: bool) -> Answered<()> {
+        self.change("webhooks.end", |scope, effects| {
+            effects.end_webhook(&id, is_done, keep_ms, scope.env.wall_ms())
+        })
+    }
+}
+
+impl urls::Host for Imports {
+    fn create(&self) -> Answered<String> {
+        self.change("urls.create", |scope, effects| single_use::create(scope, effects))
+    }
+}
+
+impl tokens::Host for Imports {
+    fn issue(&self, grant: tokens::Grant) -> Answered<String> {
+        self.looked(self.scope.config().issue_token(grant))
+    }
+
+    fn revoke(&self, revocation: tokens::Revocation) -> Answering<'_, ()> {
+        self.wait(async {
+            // A revocation takes effect at once, like a call of another grain.
+            if !self.scope.may_commit {
+                let detail = "a read method cannot revoke tokens";
+                return Err(CallFailure::before(Code::EffectNotAllowed, detail));
+            }
+            self.scope.config().revoke_tokens(revocation).await
+        })
+    }
+}
+
+impl rows::Host for Imports {
+    fn find(&self, grain_type: String, lookup: rows::Lookup) -> Answering<'_, rows::Page> {
+        let seen = self.calls().seen;
+        self.wait(async move {
+            Ok(indexes::find(&self.scope, &grain_type, lookup.try_into()?, seen)
+                .await?
+                .into())
+        })
+    }
+
+    fn claim(&self, grain_type: String, index: String, values: Vec<String>) -> Answering<'_, ()> {
+        self.wait(async move { indexes::claim(&self.scope, &grain_type, &index, &values).await })
+    }
+}
