@@ -1,20 +1,20 @@
 //! ECDSA on P-256, P-384 and P-521.
 
+use granary_core::guest::wit::crypto::{Curve, Format, Output, Request};
 use p256::ecdsa::signature::hazmat::{PrehashSigner, PrehashVerifier};
 use p256::elliptic_curve::Generate;
 use p256::elliptic_curve::sec1::ToSec1Point;
 use p256::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePrivateKey, EncodePublicKey};
-use serde_json::Value;
 
 use crate::key::{Jwk, Key, Pair};
-use crate::request::{Curve, Format, Request};
+use crate::request::Parameters;
 use crate::{CryptoError, Operation};
 
 /// The first byte of a point that has both coordinates.
 const UNCOMPRESSED: u8 = 4;
 
-pub(crate) fn run(operation: &Operation) -> Result<Value, CryptoError> {
-    match operation.request.named_curve {
+pub(crate) fn run(operation: &Operation) -> Result<Output, CryptoError> {
+    match operation.request.curve {
         Some(Curve::P256) => operation.with_pair::<P256>(),
         Some(Curve::P384) => operation.with_pair::<P384>(),
         Some(Curve::P521) => operation.with_pair::<P521>(),

@@ -2,10 +2,10 @@
 
 use ed25519_dalek::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePrivateKey, EncodePublicKey, KeypairBytes};
 use ed25519_dalek::{Signature, Signer, SigningKey, VerifyingKey};
+use granary_core::guest::wit::crypto::{Format, Request};
 
 use crate::CryptoError;
 use crate::key::{Jwk, Key, Pair};
-use crate::request::{Format, Request};
 
 pub(crate) struct Ed25519 {
     public: VerifyingKey,

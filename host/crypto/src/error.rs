@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use granary_core::guest::GuestCallError;
+
 /// A failure for the guest to throw. Its message contains no part of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CryptoError {
@@ -31,5 +33,12 @@ impl CryptoError {
 
     pub(crate) fn mismatch() -> CryptoError {
         CryptoError::unsupported("this operation with this algorithm and kind of key")
+    }
+}
+
+impl From<CryptoError> for GuestCallError {
+    fn from(CryptoError { name, message }: CryptoError) -> GuestCallError {
+        let (code, error) = (name.to_owned(), None);
+        GuestCallError { code, message, error }
     }
 }

@@ -4,21 +4,28 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use granary_core::guest::wit::crypto::{Format, Key as GivenKey, KeyInfo, Request, Scheme};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::CryptoError;
-use crate::request::{Bytes, Format, GivenKey, Request, Scheme};
 
 /// Above the largest RSA key, so that no parser works on more.
 const PAIR_BYTES: usize = 16 << 10;
 
-#[derive(Debug)]
+/// A key of which nothing is shown.
+pub(crate) const HIDDEN: KeyInfo = KeyInfo {
+    pkcs8: None,
+    spki: None,
+    length: None,
+    modulus_length: None,
+    public_exponent: None,
+};
+
 pub(crate) struct Key {
     pub(crate) format: Format,
-    pub(crate) data: Bytes,
+    pub(crate) data: Vec<u8>,
     pub(crate) is_secret: bool,
 }
 
@@ -38,8 +45,8 @@ pub(crate) trait Pair: Sized {
     fn verify(&self, request: &Request) -> Result<bool, CryptoError>;
 
     /// What a `CryptoKey`'s algorithm shows of it.
-    fn sizes(&self) -> Value {
-        Value::Object(serde_json::Map::new())
+    fn sizes(&self) -> KeyInfo {
+        HIDDEN
     }
 
     fn raw(&self) -> Result<Vec<u8>, CryptoError> {
@@ -55,14 +62,17 @@ pub(crate) trait Pair: Sized {
     }
 }
 
-impl GivenKey {
-    pub(crate) fn resolve(self, secret: impl FnOnce(&str) -> Result<Vec<u8>, String>) -> Result<Key, CryptoError> {
-        let (format, is_secret) = (self.format, self.secret.is_some());
-        let data = match self.secret {
-            None => self.data,
+impl Key {
+    pub(crate) fn resolve(
+        given: GivenKey,
+        secret: impl FnOnce(&str) -> Result<Vec<u8>, String>,
+    ) -> Result<Key, CryptoError> {
+        let (format, is_secret) = (given.format, given.secret.is_some());
+        let data = match given.secret {
+            None => given.data,
             Some(name) => {
                 let value = secret(&name).map_err(CryptoError::operation)?;
-                let value = match self.scheme {
+                let value = match given.scheme {
                     None => value,
                     Some(Scheme::Aws4) => [b"AWS4", &value[..]].concat(),
                     Some(Scheme::Whsec) => {
@@ -77,7 +87,7 @@ impl GivenKey {
                         "the secret `{name}` is not an unencrypted key in PEM or Base64"
                     ))
                 };
-                Bytes(decode_secret(format, value).ok_or_else(invalid)?)
+                decode_secret(format, value).ok_or_else(invalid)?
             }
         };
         Ok(Key {

@@ -1,4 +1,4 @@
-//! The algorithms behind guests' `crypto.subtle`. `docs/reference/crypto-protocol.md` specifies the requests.
+//! The algorithms behind guests' `crypto.subtle`. `wit/crypto.wit` specifies the requests.
 //!
 //! Each operation is a function of its request, so the host keeps nothing for a guest. A key comes with the request, or
 //! is one of the type's secrets, which no result contains.
@@ -10,28 +10,24 @@ mod ecdsa;
 mod ed25519;
 mod error;
 mod key;
+pub mod released;
 mod request;
 mod rsa;
 mod symmetric;
 #[cfg(test)]
 mod tests;
 
-use serde_json::{Value, json};
+use granary_core::guest::wit::crypto::{Algorithm, KeyInfo, Operation as Method, Output, Request};
 
 pub use self::error::CryptoError;
 use self::key::Key;
-use self::request::{Algorithm, Bytes, Format, Request};
-
-/// The name that a guest calls in place of a grain type. No type can have it.
-pub const TYPE: &str = "#crypto";
+use self::request::Parameters;
 
 /// Hashing more than this takes a millisecond or longer.
 const QUICK_BYTES: usize = 256 << 10;
 
-/// A request that has been read, with its key.
-#[derive(Debug)]
+/// A request with its key. It has no `Debug`, which would show that.
 pub struct Operation {
-    method: Method,
     request: Request,
     key: Option<Key>,
 }
@@ -47,100 +43,75 @@ pub enum Cost {
     Seconds,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Method {
-    Digest,
-    Sign,
-    Verify,
-    Encrypt,
-    Decrypt,
-    Derive,
-    Generate,
-    Import,
-    Export,
-}
-
 impl Operation {
     /// `secret` returns the value of one of the type's secrets, or why it cannot be used.
-    pub fn read(
-        method: &str,
-        request: &[u8],
+    pub fn new(
+        mut request: Request,
         secret: impl FnOnce(&str) -> Result<Vec<u8>, String>,
     ) -> Result<Operation, CryptoError> {
-        let method = match method {
-            "digest" => Method::Digest,
-            "sign" => Method::Sign,
-            "verify" => Method::Verify,
-            "encrypt" => Method::Encrypt,
-            "decrypt" => Method::Decrypt,
-            "derive" => Method::Derive,
-            "generate" => Method::Generate,
-            "import" => Method::Import,
-            "export" => Method::Export,
-            _ => return Err(CryptoError::unsupported(format!("the operation `{method:.40}`"))),
-        };
-        let invalid =
-            |error: serde_json::Error| CryptoError::unsupported(format!("this request ({:.200})", error.to_string()));
-        let mut request: Request = serde_json::from_slice(request).map_err(invalid)?;
-        if request.key.as_ref().is_some_and(|key| key.scheme.is_some()) && request.name != Some(Algorithm::Hmac) {
+        if request.key.as_ref().is_some_and(|key| key.scheme.is_some()) && request.algorithm != Some(Algorithm::Hmac) {
             return Err(CryptoError::mismatch());
         }
-        let key = request.key.take().map(|key| key.resolve(secret)).transpose()?;
-        if method == Method::Export && key.as_ref().is_some_and(|key| key.is_secret) {
+        let key = request.key.take().map(|key| Key::resolve(key, secret)).transpose()?;
+        let exports = matches!(request.operation, Method::ExportRaw | Method::ExportJwk);
+        if exports && key.as_ref().is_some_and(|key| key.is_secret) {
             return Err(CryptoError::data("a secret cannot be exported"));
         }
-        Ok(Operation { method, request, key })
+        Ok(Operation { request, key })
     }
 
     /// How long it may take.
     pub fn cost(&self) -> Cost {
-        use Algorithm::{Pbkdf2, RsaOaep, RsaPkcs1, RsaPss};
-        match (self.request.name, self.method) {
-            (Some(Pbkdf2), _) | (Some(RsaOaep | RsaPkcs1 | RsaPss), Method::Generate) => Cost::Seconds,
-            (Some(RsaOaep | RsaPkcs1 | RsaPss), _) => Cost::Milliseconds,
+        use Algorithm::{Pbkdf2, RsaOaep, RsaPss, RsassaPkcs1V15};
+        match (self.request.algorithm, self.request.operation) {
+            (Some(Pbkdf2), _) | (Some(RsaOaep | RsassaPkcs1V15 | RsaPss), Method::Generate) => Cost::Seconds,
+            (Some(RsaOaep | RsassaPkcs1V15 | RsaPss), _) => Cost::Milliseconds,
             _ if self.request.data.len() > QUICK_BYTES => Cost::Milliseconds,
             _ => Cost::Small,
         }
     }
 
-    /// Returns the result as JSON.
-    pub fn run(&self) -> Result<Vec<u8>, CryptoError> {
-        Ok(self.result()?.to_string().into_bytes())
-    }
-
-    fn result(&self) -> Result<Value, CryptoError> {
+    /// Computes the result.
+    pub fn run(&self) -> Result<Output, CryptoError> {
         let request = &self.request;
-        match (self.method, request.name) {
-            (Method::Digest, _) => Ok(json!(Bytes(request.digest()?))),
+        match (request.operation, request.algorithm) {
+            (Method::Digest, _) => request.digest().map(Output::Bytes),
             (_, None) => Err(CryptoError::unsupported("a request without an algorithm")),
             (_, Some(Algorithm::Ecdsa)) => ecdsa::run(self),
             (_, Some(Algorithm::Ed25519)) => self.with_pair::<ed25519::Ed25519>(),
-            (_, Some(Algorithm::RsaPkcs1 | Algorithm::RsaPss | Algorithm::RsaOaep)) => self.with_pair::<rsa::Rsa>(),
+            (_, Some(Algorithm::RsassaPkcs1V15 | Algorithm::RsaPss | Algorithm::RsaOaep)) => {
+                self.with_pair::<rsa::Rsa>()
+            }
             (method, Some(algorithm)) => symmetric::run(method, algorithm, self.key()?, request),
         }
     }
 
     /// The operations that all algorithms with key pairs have in common.
-    fn with_pair<K: key::Pair>(&self) -> Result<Value, CryptoError> {
+    fn with_pair<K: key::Pair>(&self) -> Result<Output, CryptoError> {
         let request = &self.request;
-        if self.method == Method::Generate {
-            let key = K::generate(request)?;
-            return Ok(json!({ "pkcs8": Bytes(key.pkcs8()?), "spki": Bytes(key.spki()?), "sizes": key.sizes() }));
+        let shown = |key: &K, private: bool, public: bool| {
+            Ok(Output::Key(KeyInfo {
+                pkcs8: private.then(|| key.pkcs8()).transpose()?,
+                spki: public.then(|| key.spki()).transpose()?,
+                ..key.sizes()
+            }))
+        };
+        if request.operation == Method::Generate {
+            return shown(&K::generate(request)?, true, true);
         }
         let given = self.key()?;
         let key = K::read(given)?;
-        Ok(match self.method {
-            Method::Import if given.is_secret => json!({ "sizes": key.sizes() }),
-            Method::Import if key.is_private() => json!({ "pkcs8": Bytes(key.pkcs8()?), "sizes": key.sizes() }),
-            Method::Import => json!({ "spki": Bytes(key.spki()?), "sizes": key.sizes() }),
-            Method::Export if request.format == Some(Format::Raw) => json!(Bytes(key.raw()?)),
-            Method::Export => json!(key.jwk()),
-            Method::Sign => json!(Bytes(key.sign(request)?)),
-            Method::Verify => json!(key.verify(request)?),
-            Method::Encrypt => json!(Bytes(key.encrypt(request)?)),
-            Method::Decrypt => json!(Bytes(key.decrypt(request)?)),
-            _ => return Err(CryptoError::mismatch()),
-        })
+        match request.operation {
+            Method::ImportKey if given.is_secret => shown(&key, false, false),
+            Method::ImportKey => shown(&key, key.is_private(), !key.is_private()),
+            Method::ExportRaw => key.raw().map(Output::Bytes),
+            Method::ExportJwk => Ok(Output::Jwk(serde_json::json!(key.jwk()).to_string())),
+            Method::Sign => key.sign(request).map(Output::Bytes),
+            Method::Verify => key.verify(request).map(Output::Verdict),
+            Method::Encrypt => key.encrypt(request).map(Output::Bytes),
+            Method::Decrypt => key.decrypt(request).map(Output::Bytes),
+            _ => Err(CryptoError::mismatch()),
+        }
     }
 
     fn key(&self) -> Result<&Key, CryptoError> {
@@ -154,13 +125,14 @@ impl Operation {
 pub fn fuzz_crypto(bytes: &[u8]) {
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
     let (method, request) = bytes.split_at(bytes.iter().position(|byte| *byte == b'\n').unwrap_or(0));
-    let Ok(operation) = Operation::read(&String::from_utf8_lossy(method), request, |_| Ok(SECRET.into())) else {
+    let request = released::read_request(&String::from_utf8_lossy(method), request);
+    let Ok(operation) = request.and_then(|request| Operation::new(request, |_| Ok(SECRET.into()))) else {
         return;
     };
     // Those take seconds by design.
-    if operation.method != Method::Generate && operation.request.iterations < 100 {
-        let result = operation.run().unwrap_or_else(|error| error.message.into_bytes());
-        let encoded = json!(Bytes(SECRET.into())).to_string();
+    if operation.request.operation != Method::Generate && operation.request.iterations < 100 {
+        let result = (operation.run()).map_or_else(|error| error.message.into_bytes(), released::write_output);
+        let encoded = String::from_utf8_lossy(&released::write_output(Output::Bytes(SECRET.into()))).into_owned();
         let is_asked = operation.key.is_some_and(|key| key.is_secret);
         assert!(!is_asked || !String::from_utf8_lossy(&result).contains(encoded.trim_matches(['"', '='])));
     }

@@ -3,16 +3,16 @@
 use std::ops::RangeInclusive;
 
 use getrandom::SysRng;
+use granary_core::guest::wit::crypto::{Algorithm, Format, Hash, KeyInfo, Request};
 use rsa::pkcs1::RsaPrivateKeyRef;
 use rsa::pkcs8::der::Decode;
 use rsa::pkcs8::{DecodePublicKey, EncodePrivateKey, EncodePublicKey, PrivateKeyInfoRef};
 use rsa::traits::{PrivateKeyParts, PublicKeyParts};
 use rsa::{BoxedUint, Oaep, Pkcs1v15Sign, PrivateKey, Pss, PublicKey};
-use serde_json::{Value, json};
 
 use crate::CryptoError;
-use crate::key::{Jwk, Key, Pair};
-use crate::request::{Algorithm, Bytes, Format, Hash, Request};
+use crate::key::{HIDDEN, Jwk, Key, Pair};
+use crate::request::Parameters;
 
 /// Longer keys can take minutes to generate, and an operation cannot be interrupted.
 const GENERATED_BITS: RangeInclusive<u32> = 1024..=4096;
@@ -130,9 +130,12 @@ impl Pair for Rsa {
             .into_vec())
     }
 
-    fn sizes(&self) -> Value {
-        let exponent = Bytes(trimmed(&self.public.e_bytes()).to_vec());
-        json!({ "modulusLength": self.public.n().bit_width(), "publicExponent": exponent })
+    fn sizes(&self) -> KeyInfo {
+        KeyInfo {
+            modulus_length: Some(self.public.n().bit_width()),
+            public_exponent: Some(trimmed(&self.public.e_bytes()).to_vec()),
+            ..HIDDEN
+        }
     }
 
     fn jwk(&self) -> Jwk {
@@ -160,8 +163,8 @@ impl Pair for Rsa {
 
     fn sign(&self, request: &Request) -> Result<Vec<u8>, CryptoError> {
         let (key, digest, salt) = (self.private()?, request.digest()?, request.salt_length.into());
-        let signed = with_hash!(request, D => match request.name {
-            Some(Algorithm::RsaPkcs1) => key.sign(Pkcs1v15Sign::new::<D>(), &digest),
+        let signed = with_hash!(request, D => match request.algorithm {
+            Some(Algorithm::RsassaPkcs1V15) => key.sign(Pkcs1v15Sign::new::<D>(), &digest),
             Some(Algorithm::RsaPss) => key.sign(Pss::<D>::new_blinded_with_salt(salt), &digest),
             _ => return Err(CryptoError::mismatch()),
         });
@@ -170,8 +173,8 @@ impl Pair for Rsa {
 
     fn verify(&self, request: &Request) -> Result<bool, CryptoError> {
         let (digest, salt, signature) = (request.digest()?, request.salt_length.into(), &request.signature);
-        let verified = with_hash!(request, D => match request.name {
-            Some(Algorithm::RsaPkcs1) => self.public.verify(Pkcs1v15Sign::new::<D>(), &digest, signature),
+        let verified = with_hash!(request, D => match request.algorithm {
+            Some(Algorithm::RsassaPkcs1V15) => self.public.verify(Pkcs1v15Sign::new::<D>(), &digest, signature),
             Some(Algorithm::RsaPss) => self.public.verify(Pss::<D>::new_with_salt(salt), &digest, signature),
             _ => return Err(CryptoError::mismatch()),
         });

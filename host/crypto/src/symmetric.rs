@@ -6,35 +6,38 @@ use aes_gcm::aead::consts::{U12, U16, U32};
 use aes_gcm::aead::{Aead, Payload};
 use aes_gcm::aes::{Aes128, Aes192, Aes256};
 use aes_gcm::{AesGcm, KeyInit};
+use granary_core::guest::wit::crypto::{Algorithm, Format, Hash, KeyInfo, Operation as Method, Output, Request};
 use ring::{hkdf, hmac, pbkdf2};
-use serde_json::{Value, json};
 
-use crate::key::Key;
-use crate::request::{Algorithm, Bytes, Format, Hash, Request};
-use crate::{CryptoError, Method};
+use crate::CryptoError;
+use crate::key::{HIDDEN, Key};
+use crate::request::{self, Parameters};
 
 /// Iterations times blocks of output, which is about a second. An operation cannot be interrupted.
 const PBKDF2_LIMIT: u64 = 2_000_000;
 /// The most bits that one derivation returns.
 const DERIVED_LIMIT: u32 = 1 << 17;
 
-pub(crate) fn run(method: Method, algorithm: Algorithm, key: &Key, request: &Request) -> Result<Value, CryptoError> {
+pub(crate) fn run(method: Method, algorithm: Algorithm, key: &Key, request: &Request) -> Result<Output, CryptoError> {
     if key.format != Format::Raw {
         return Err(CryptoError::mismatch());
     }
     let key = &*key.data;
     let mac = || Ok(hmac::Key::new(hmac_of(request.hash()?), key));
     let bytes = match (method, algorithm) {
-        (Method::Import, _) => return Ok(json!({ "sizes": { "length": 8 * key.len() } })),
+        (Method::ImportKey, _) => {
+            let length = (8 * key.len()).try_into().ok();
+            return Ok(Output::Key(KeyInfo { length, ..HIDDEN }));
+        }
         (Method::Verify, Algorithm::Hmac) => {
-            return mac().map(|mac| json!(hmac::verify(&mac, &request.data, &request.signature).is_ok()));
+            return mac().map(|mac| Output::Verdict(hmac::verify(&mac, &request.data, &request.signature).is_ok()));
         }
         (Method::Sign, Algorithm::Hmac) => hmac::sign(&mac()?, &request.data).as_ref().to_vec(),
         (Method::Encrypt | Method::Decrypt, Algorithm::AesGcm) => aes(method, key, request)?,
         (Method::Derive, Algorithm::Hkdf | Algorithm::Pbkdf2) => derive(algorithm, key, request)?,
         _ => return Err(CryptoError::mismatch()),
     };
-    Ok(json!(Bytes(bytes)))
+    Ok(Output::Bytes(bytes))
 }
 
 fn hmac_of(hash: Hash) -> hmac::Algorithm {
@@ -110,7 +113,7 @@ fn derive(algorithm: Algorithm, key: &[u8], request: &Request) -> Result<Vec<u8>
     }
     let iterations =
         NonZeroU32::new(request.iterations).ok_or_else(|| CryptoError::operation("`iterations` must not be 0"))?;
-    let blocks = derived.len().div_ceil(hash.algorithm().output_len()) as u64;
+    let blocks = derived.len().div_ceil(request::algorithm(hash).output_len()) as u64;
     if blocks * u64::from(iterations.get()) > PBKDF2_LIMIT {
         return Err(CryptoError::unsupported(format!(
             "more than {PBKDF2_LIMIT} iterations for all blocks of output together"

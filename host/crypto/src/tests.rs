@@ -2,13 +2,16 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use granary_core::guest::wit::crypto::Scheme;
 use serde_json::{Value, json};
 
-use super::{CryptoError, Operation};
+use super::{CryptoError, Operation, released};
 
 fn run(method: &str, request: &Value, secret: &str) -> Result<Value, CryptoError> {
-    let operation = Operation::read(method, request.to_string().as_bytes(), |_| Ok(secret.into()))?;
-    Ok(serde_json::from_slice(&operation.run()?).unwrap())
+    let operation = Operation::new(released::read_request(method, request.to_string().as_bytes())?, |_| {
+        Ok(secret.into())
+    })?;
+    Ok(serde_json::from_slice(&released::write_output(operation.run()?)).unwrap())
 }
 
 #[test]
@@ -70,25 +73,23 @@ fn degenerate_rsa_keys_are_refused() {
 
 #[test]
 fn a_scheme_derives_only_hmac_keys() {
-    let sign = |name: &str, scheme: Option<&str>, secret: &str| {
-        let key = json!({"format": "raw", "secret": "k", "scheme": scheme});
-        run(
-            "sign",
-            &json!({"name": name, "hash": "SHA-256", "key": key, "data": "aGk="}),
-            secret,
-        )
+    let sign = |name: &str, scheme: Option<Scheme>, secret: &str| {
+        let json = json!({"name": name, "hash": "SHA-256", "key": {"format": "raw", "secret": "k"}, "data": "aGk="});
+        let mut request = released::read_request("sign", json.to_string().as_bytes())?;
+        request.key.as_mut().unwrap().scheme = scheme;
+        Operation::new(request, |_| Ok(secret.into()))?.run()
     };
     for (scheme, secret, key) in [
-        ("aws4", "abc", "AWS4abc"),
-        ("whsec", "whsec_YWJj", "abc"),
-        ("whsec", "abc", "abc"),
+        (Scheme::Aws4, "abc", "AWS4abc"),
+        (Scheme::Whsec, "whsec_YWJj", "abc"),
+        (Scheme::Whsec, "abc", "abc"),
     ] {
         assert_eq!(
             sign("HMAC", Some(scheme), secret).unwrap(),
             sign("HMAC", None, key).unwrap()
         );
     }
-    assert_eq!(sign("Ed25519", Some("aws4"), "abc"), Err(CryptoError::mismatch()));
+    assert_eq!(sign("Ed25519", Some(Scheme::Aws4), "abc"), Err(CryptoError::mismatch()));
 }
 
 #[test]
