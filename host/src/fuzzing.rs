@@ -15,4 +15,4 @@ pub use granary_services::history::fuzz_bundle;
 pub use granary_services::query::fuzz_condition;
 pub use granary_services::rows::fuzz_rows;
 pub use granary_storage::fuzzing::{head_value, image_file, log_replay};
-pub use granary_wasm::fuzzing::{module, pool};
+pub use granary_wasm::fuzzing::{arguments, module, pool};

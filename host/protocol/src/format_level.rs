@@ -34,6 +34,8 @@ impl FormatLevel {
     pub const SESSIONS: FormatLevel = FormatLevel(4);
     /// Logs and journals whose groups start in sectors of their own.
     pub const ALIGNED: FormatLevel = FormatLevel(4);
+    /// The imports for tasks, rows, sockets, webhooks, tokens and cryptography.
+    pub const TYPED_IMPORTS: FormatLevel = FormatLevel(4);
     /// The highest level that this release supports. Standalone hosts and new clusters are at this level.
     pub const NEWEST: FormatLevel = FormatLevel::SESSIONS;
 

@@ -1,9 +1,12 @@
-//! Uploads and turns from any bytes. For fuzz targets.
+//! Uploads, turns and the arguments of imports from any bytes. For fuzz targets.
 
+use std::fmt::Debug;
 use std::sync::{Arc, LazyLock};
 
+use granary_core::guest::wit::{crypto, rows, sockets, tasks};
 use granary_core::id::ModuleHash;
 
+use super::abi::{Value, lift_params, lower};
 use super::{Engine, Instance, ModuleError, WasmConfig, unwrap_component};
 
 /// One of so many accepted modules is compiled and started, too, which takes a thousand times as long.
@@ -49,4 +52,40 @@ pub fn module(bytes: &[u8]) {
         };
         Instance::start(&ENGINE, &module, &[]).expect("an accepted module can be started");
     }
+}
+
+/// Lifts the arguments of imports from the bytes as a memory, whose first words are also their core values.
+///
+/// # Panics
+///
+/// When a value that was lifted changes on its way into a memory and back.
+#[doc(hidden)]
+pub fn arguments(memory: &[u8]) {
+    fn check<T: Value + Clone + Debug + PartialEq>(memory: &[u8], flat: &[u64]) {
+        if let Ok(value) = lift_params::<T>(memory, flat, 1 << 16) {
+            assert_eq!(round_trip(value.clone()), value);
+        }
+    }
+    let mut flat = [0; 16];
+    for (value, word) in flat.iter_mut().zip(memory.as_chunks().0) {
+        *value = u32::from_le_bytes(*word).into();
+    }
+    check::<tasks::Report>(memory, &flat);
+    check::<(String, rows::Lookup)>(memory, &flat);
+    check::<sockets::Message>(memory, &flat);
+    check::<crypto::Request>(memory, &flat);
+}
+
+/// Lowers a value into a memory as a guest would get it, and lifts it again.
+pub(crate) fn round_trip<T: Value>(value: T) -> T {
+    let (lowered, mut memory, mut placed) = (lower(vec![value]), Vec::new(), Vec::new());
+    for buffer in &lowered.buffers {
+        let ptr = memory.len().next_multiple_of(buffer.align);
+        memory.resize(ptr + buffer.bytes.len(), 0xaa);
+        (buffer.write(&mut memory, ptr as u32, &placed, "a buffer")).expect("the memory has room");
+        placed.push(ptr as u32);
+    }
+    let list = [placed[placed.len() - 1].into(), 1];
+    let lifted: Result<Vec<T>, _> = lift_params(&memory, &list, usize::MAX);
+    lifted.expect("a lowered value is valid").remove(0)
 }

@@ -15,7 +15,8 @@ mod last_words;
 mod log;
 mod log_rate;
 mod poll;
-mod returned;
+mod reply;
+mod typed;
 mod wasi;
 
 use std::any::Any;
@@ -23,16 +24,16 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::guest::TurnHost;
+use granary_core::guest::wit::tasks::{Report, Step};
+use granary_core::guest::{Fault, TurnFailure, TurnHost};
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
 pub(super) use self::arguments::Arguments;
-use self::calls::Reply;
 pub(super) use self::last_words::Words;
 use self::log::LogGate;
 pub(super) use self::log_rate::LogRate;
-use granary_core::guest::{Fault, TurnFailure};
+use self::reply::Reply;
 
 use super::abi::{GuestMemory, place};
 use super::config::WasmConfig;
@@ -47,6 +48,8 @@ pub(super) struct GuestState {
     pub(super) memory: Option<Memory>,
     /// The turn that is running.
     pub(super) turn: Option<Turn>,
+    /// Set if that is a step or a poll of tasks.
+    pub(super) stepping: Option<Box<Stepping>>,
     /// WASI's state, made when the guest first asks for it in a turn and dropped with the turn. The next turn begins as
     /// in a restored instance.
     wasi: Option<Box<WasiP1Ctx>>,
@@ -80,6 +83,13 @@ pub(super) struct Turn {
     pub(super) refused: Refused,
     /// Grants of memory that the guest asked for and got.
     granted: Vec<Box<dyn Any + Send>>,
+}
+
+/// How far the guest is with a step.
+pub(super) enum Stepping {
+    Given(Step),
+    Taken,
+    Ended(Report),
 }
 
 /// The functions that a turn may run, by the type that they return.
@@ -144,6 +154,7 @@ impl GuestState {
             config: Arc::clone(config),
             memory: None,
             turn: None,
+            stepping: None,
             wasi: None,
             cpu: Duration::ZERO,
             cpu_limit: config.turn_cpu,
@@ -247,7 +258,7 @@ impl ResourceLimiterAsync for GuestState {
 pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result<()> {
     let [need, put, take] = HOST_IMPORTS;
     linker.func_wrap(HOST, need, |mut caller: Caller<'_, GuestState>| {
-        calls::need(&mut caller)
+        need_buffer(&mut caller)
     })?;
     linker.func_wrap(HOST, put, |mut caller: Caller<'_, GuestState>, ptr: u32| {
         put_buffer(&mut caller, ptr)
@@ -256,6 +267,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
         take_result(&mut caller, ptr)
     })?;
     calls::add_to_linker(linker)?;
+    typed::add_to_linker(linker)?;
     ids::add_to_linker(linker)?;
     caller::add_to_linker(linker)?;
     effects::add_to_linker(linker)?;
@@ -275,6 +287,18 @@ pub(super) fn memory_and_state<'a>(
         .memory
         .ok_or_else(|| wasmtime::Error::msg("the instance is not fully initialized"))?;
     Ok(memory.data_and_store_mut(caller))
+}
+
+/// The next buffer that the guest has to allocate, as alignment and length; negative when the reply is complete.
+fn need_buffer(caller: &mut Caller<'_, GuestState>) -> wasmtime::Result<i64> {
+    let (memory, state) = memory_and_state(caller)?;
+    let turn = state.turn()?;
+    let reply = turn.reply.as_ref();
+    let reply = reply.ok_or_else(|| raise(TurnFailure::Abi("no call reply is pending".to_owned())))?;
+    Ok(reply.need(memory).map_err(raise)?.unwrap_or_else(|| {
+        turn.reply = None;
+        -1
+    }))
 }
 
 /// Fills the next buffer, which the guest has allocated at `ptr`.

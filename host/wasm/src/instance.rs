@@ -15,15 +15,16 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use granary_core::commit::Delta;
-use granary_core::guest::Answer;
-use granary_core::guest::{Fault, TurnFailure, TurnHost};
+use granary_core::guest::wit::tasks::{Report, Step};
+use granary_core::guest::{Answer, Fault, TurnFailure, TurnHost};
 use granary_core::page::PAGE_SIZE;
+use granary_core::system::TASK_METHOD;
 use wasmparser::ValType;
 use wasmtime::{Extern, Global, Memory, Store, TypedFunc, V128, Val, WasmParams};
 
 use super::engine::Engine;
 use super::failure::{Circumstances, StartError, UsedUp};
-use super::imports::{Arguments, GuestState, Turn, TurnKind};
+use super::imports::{Arguments, GuestState, Stepping, Turn, TurnKind};
 use super::module::{Entry, INIT_HOOK, Module};
 use super::slab::{KeptMemory, Slab, Slot, punch_hole};
 use super::stacks::Stacks;
@@ -195,6 +196,23 @@ impl Instance {
         let call = self.call.clone();
         self.enter(turn, &call, (lengths[0], lengths[1], lengths[2], lengths[3]))
             .await
+    }
+
+    /// Runs a step or a poll in a module that [imports `tasks`](Module::imports_tasks). It fails as a call does.
+    pub async fn step(
+        &mut self,
+        host: Arc<dyn TurnHost>,
+        key: &str,
+        request_id: &str,
+        step: Step,
+    ) -> Result<Result<Report, Fault>, TurnFailure> {
+        self.store.data_mut().stepping = Some(Box::new(Stepping::Given(step)));
+        let answer = self.call(host, key, request_id, TASK_METHOD, b"[]").await;
+        match (self.store.data_mut().stepping.take().map(|it| *it), answer?) {
+            (_, Err(fault)) => Ok(Err(fault)),
+            (Some(Stepping::Ended(report)), Ok(_)) => Ok(Ok(report)),
+            (_, Ok(_)) => Err(TurnFailure::Abi("a step returned without `tasks.end-step`".to_owned())),
+        }
     }
 
     /// Saves the whole state as bytes that `target`'s `load` understands. Nothing is lost if both modules know the

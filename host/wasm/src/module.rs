@@ -65,6 +65,8 @@ pub(super) struct Facts {
     /// Whether the module can save a state exactly, and so load one that was.
     pub(super) saves_exactly: bool,
     imports_effects: bool,
+    imports_typed: bool,
+    imports_tasks: bool,
     imports_caller: bool,
 }
 
@@ -100,6 +102,8 @@ impl CheckedModule {
                 constructs: !findings.constructors.is_empty(),
                 saves_exactly: findings.handler.exact.is_some(),
                 imports_effects: census.imports.iter().any(|import| check::is_for_effects(import.module)),
+                imports_typed: census.imports.iter().any(|import| check::is_typed(import.module)),
+                imports_tasks: census.imports.iter().any(|import| import.module == check::TASKS),
                 imports_caller: census.imports.iter().any(|import| import.module == CALLER),
             },
         })
@@ -164,6 +168,16 @@ impl Module {
     /// Whether the module imports an interface that needs format level 2.
     pub fn imports_effects(&self) -> bool {
         self.facts.imports_effects
+    }
+
+    /// Whether the module imports an interface that needs format level 4.
+    pub fn imports_typed(&self) -> bool {
+        self.facts.imports_typed
+    }
+
+    /// Whether the module gets its tasks' steps through imports. One of release 0.4.0 takes them as JSON.
+    pub fn imports_tasks(&self) -> bool {
+        self.facts.imports_tasks
     }
 
     /// Whether the module can tell who calls it. If not, its replies are the same for all callers.

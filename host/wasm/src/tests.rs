@@ -12,6 +12,7 @@ mod modules;
 mod pool;
 mod shared_cache;
 mod state;
+mod typed;
 mod wasi;
 
 /// Whether the mapping that contains `address` has the flag that `MADV_DONTDUMP` sets.

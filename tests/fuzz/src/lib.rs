@@ -17,6 +17,7 @@ pub type Target = fn(&[u8]);
 /// All targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
     ("archive", fuzzing::fuzz_archive),
+    ("arguments", fuzzing::arguments),
     ("bundle", fuzzing::fuzz_bundle),
     ("chunk", fuzzing::fuzz_chunk),
     ("commit", commit::commit),

@@ -94,6 +94,7 @@ macro_rules! replays {
 
 replays! {
     archives: "archive";
+    import_arguments: "arguments";
     bundles: "bundle";
     database_chunks: "chunk";
     commits_and_patches: "commit";

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::Refusal;
+use granary_core::guest::wit::tokens::{Grant, Revocation};
 use granary_core::id::GrainType;
 use granary_grain::environment::{Config, Pending, RequestOptions};
 use granary_outgoing::{Failure, Request};
@@ -38,12 +39,12 @@ impl Config for GuestConfig {
         self.configs.secret_key(&self.kind, &self.config, name)
     }
 
-    fn issue_token(&self, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        self.configs.issue_user_token(&self.kind, &self.config, args)
+    fn issue_token(&self, grant: Grant) -> Result<String, CallFailure> {
+        self.configs.issue_user_token(&self.kind, &self.config, grant)
     }
 
-    fn revoke_tokens<'a>(&'a self, args: &'a [u8]) -> Pending<'a, Result<Vec<u8>, CallFailure>> {
-        Box::pin(self.configs.revoke_for_guest(&self.kind, &self.config, args))
+    fn revoke_tokens(&self, revocation: Revocation) -> Pending<'_, Result<(), CallFailure>> {
+        Box::pin(self.configs.revoke_for_guest(&self.kind, &self.config, revocation))
     }
 
     fn grant_request(

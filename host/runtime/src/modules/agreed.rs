@@ -73,7 +73,11 @@ impl Modules {
 pub(super) fn check_format_level(level: FormatLevel, module: &Deployment) -> Result<(), CallFailure> {
     let (contract, description) = (&module.contract, &module.contract.description);
     let has_internal = description.methods.iter().any(|method| !method.visibility.is_public());
-    if contract.undoes_failures() {
+    if module.code().imports_typed() {
+        let what = "a TypeScript module built with this release, or one that imports its functions for tasks, rows, \
+                    sockets, webhooks, tokens or cryptography,";
+        level.require(FormatLevel::TYPED_IMPORTS, Code::BadModule, what)
+    } else if contract.undoes_failures() {
         let what = format!("a module of edition {}", description.edition);
         level.require(FormatLevel::EDITIONS, Code::BadModule, &what)
     } else if contract.has_former_names() {

@@ -12,9 +12,9 @@ use std::time::Duration;
 use granary_base::boxed;
 use granary_base::clock::wall_millis;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::tokens;
 use granary_core::id::GrainType;
 use granary_core::identity::User;
-use serde::Deserialize;
 use tokio::sync::Notify;
 
 use super::revocations::{Revocation, Revocations, user_key};
@@ -35,15 +35,6 @@ pub(super) struct Sessions {
     pending: Mutex<Vec<Revocation>>,
     /// Held during such a change, while further revocations gather.
     batch: tokio::sync::Mutex<()>,
-}
-
-/// The arguments of the host function `token.revoke`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Order {
-    subject: String,
-    session: Option<String>,
-    lifetime_ms: Option<u64>,
 }
 
 impl Default for Sessions {
@@ -157,24 +148,19 @@ impl TypeConfigs {
         wall_millis().max(latest_ms.map_or(0, |at_ms| at_ms.saturating_add(1)))
     }
 
-    /// The host function `token.revoke`.
+    /// The host function `tokens.revoke`.
     pub(crate) async fn revoke_for_guest(
         self: &Arc<Self>,
         kind: &GrainType,
         config: &TypeConfig,
-        args: &[u8],
-    ) -> Result<Vec<u8>, CallFailure> {
+        order: tokens::Revocation,
+    ) -> Result<(), CallFailure> {
         if !may_issue(config) && config.values.get(PERMISSION).is_none_or(|value| value != "true") {
             let detail =
                 format!("`{kind}` may not revoke users' tokens: run `granary config set {kind} {PERMISSION} true`");
             return Err(CallFailure::before(Code::Forbidden, detail));
         }
-        let invalid = |error: serde_json::Error| {
-            CallFailure::before(Code::BadArguments, format!("cannot revoke: {:.200}", error.to_string()))
-        };
-        let order: Order = serde_json::from_slice(args).map_err(invalid)?;
         self.revoke_user(&order.subject, order.session.as_deref(), order.lifetime_ms)
-            .await?;
-        Ok(b"null".to_vec())
+            .await
     }
 }

@@ -9,10 +9,10 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use granary_base::clock::wall_millis;
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::tokens::Grant;
 use granary_core::id::GrainType;
 use granary_core::identity::User;
 use ring::hmac;
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::revocations::{ISSUED_MS, session_id};
@@ -31,15 +31,6 @@ pub(super) const SUBJECT_LIMIT: usize = 1024;
 const TOKEN_LIMIT: usize = 4064;
 const OWN_CLAIMS: [&str; 7] = ["iss", "sub", "exp", "iat", "azp", "nbf", "aud"];
 
-/// The arguments of the host function `token.issue`.
-#[derive(Deserialize)]
-struct Order {
-    subject: String,
-    #[serde(default)]
-    claims: Map<String, Value>,
-    lifetime_ms: u64,
-}
-
 /// Whether a token claims to be one of these.
 pub fn is_own_token(token: &str) -> bool {
     token.starts_with(HEADER)
@@ -55,13 +46,13 @@ impl TypeConfigs {
         Ok((token, User::visitor(&subject, expires * 1000)))
     }
 
-    /// Returns the token as a JSON string.
+    /// The host function `tokens.issue`.
     pub(crate) fn issue_user_token(
         &self,
         kind: &GrainType,
         config: &TypeConfig,
-        args: &[u8],
-    ) -> Result<Vec<u8>, CallFailure> {
+        grant: Grant,
+    ) -> Result<String, CallFailure> {
         if !may_issue(config) {
             let detail =
                 format!("`{kind}` may not issue users' tokens: run `granary config set {kind} {PERMISSION} true`");
@@ -69,12 +60,9 @@ impl TypeConfigs {
         }
         let invalid =
             |why: &str| CallFailure::before(Code::BadArguments, format!("cannot issue the token: {why:.200}"));
-        let order: Order = serde_json::from_slice(args).map_err(|error| invalid(&error.to_string()))?;
-        let Order {
-            subject,
-            mut claims,
-            lifetime_ms,
-        } = order;
+        let (subject, lifetime_ms) = (grant.subject, grant.lifetime_ms);
+        let mut claims: Map<String, Value> =
+            serde_json::from_str(&grant.claims).map_err(|error| invalid(&format!("its claims: {error}")))?;
         if !(1..=SUBJECT_LIMIT).contains(&subject.len()) || subject.starts_with(VISITOR_PREFIX) {
             return Err(invalid(
                 "its subject must have 1 to 1024 bytes, and not begin with `visitor:`",
@@ -101,7 +89,7 @@ impl TypeConfigs {
                 "it would be longer than {TOKEN_LIMIT} bytes: use fewer claims"
             )));
         }
-        Ok(json!(token).to_string().into_bytes())
+        Ok(token)
     }
 
     /// Adds what a revocation goes by: the time of issue, and a new session unless the claims name one.

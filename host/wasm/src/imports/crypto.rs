@@ -1,11 +1,10 @@
-//! Calls of the reserved type `#crypto`, which the host answers itself.
-//!
-//! They use the import for calls, so a module that can make them still loads on hosts of earlier releases.
+//! `granary:grain/crypto`: chooses the thread of an operation, and charges its CPU time to the turn.
 
 use std::sync::{Arc, LazyLock};
 
+use granary_core::guest::wit::crypto::{Output, Request};
 use granary_core::guest::{GuestCall, GuestCallError, LogLevel, LogSource, TurnFailure};
-use granary_crypto::{Cost, CryptoError, Operation};
+use granary_crypto::{Cost, CryptoError, Operation, released};
 use tokio::sync::Semaphore;
 
 use super::GuestState;
@@ -21,11 +20,25 @@ static THREADS: LazyLock<[Semaphore; 2]> = LazyLock::new(|| {
 /// One operation costs its turn at most this part of the CPU limit. The time to find a prime is a matter of luck.
 const CHARGE_DIVISOR: u32 = 4;
 
-pub(super) async fn run(state: &mut GuestState, call: GuestCall) -> wasmtime::Result<Result<Vec<u8>, GuestCallError>> {
+/// Answers a call of the reserved type `#crypto`.
+pub(super) async fn answer_call(
+    state: &mut GuestState,
+    call: GuestCall,
+) -> wasmtime::Result<Result<Vec<u8>, GuestCallError>> {
+    Ok(match released::read_request(&call.method, &call.args) {
+        Ok(request) => perform(state, request).await?.map(released::write_output),
+        Err(error) => Err(error.into()),
+    })
+}
+
+pub(super) async fn perform(
+    state: &mut GuestState,
+    request: Request,
+) -> wasmtime::Result<Result<Output, GuestCallError>> {
     let host = Arc::clone(&state.free_turn()?.host);
     // Packages report any failure of `verify` as a wrong signature.
     let log = |why: &String| host.log(LogLevel::Warn, LogSource::Log, why);
-    let result = match Operation::read(&call.method, &call.args, |name| host.secret_key(name).inspect_err(log)) {
+    let result = match Operation::new(request, |name| host.secret_key(name).inspect_err(log)) {
         Err(error) => Err(error),
         // On this thread, whose CPU time the next tick charges to the turn.
         Ok(operation) if operation.cost() == Cost::Small => operation.run(),
@@ -50,9 +63,5 @@ pub(super) async fn run(state: &mut GuestState, call: GuestCall) -> wasmtime::Re
             result
         }
     };
-    Ok(result.map_err(|CryptoError { name, message }| GuestCallError {
-        code: name.to_owned(),
-        message,
-        error: None,
-    }))
+    Ok(result.map_err(Into::into))
 }

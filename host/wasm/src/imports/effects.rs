@@ -11,8 +11,7 @@ use granary_core::guest::TurnFailure;
 use granary_core::system::{ARGUMENT_LIMIT, Repeat, Timing};
 use wasmtime::{Caller, Linker};
 
-use super::calls::Reply;
-use super::returned::Returned;
+use super::reply::Reply;
 use super::{GuestState, memory_and_state};
 use crate::abi::GuestMemory;
 use crate::failure::raise;
@@ -48,10 +47,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
     })?;
     linker.func_wrap(EFFECTS, "schedules", |mut caller: Guest<'_>, result: u32| {
         let turn = caller.data_mut().free_turn()?;
-        turn.reply = Some(Reply::of(
-            result,
-            Returned::new(8, 4).with_buffer(0, turn.host.schedules()),
-        ));
+        turn.reply = Some(Reply::of(result, turn.host.schedules()));
         wasmtime::Result::Ok(())
     })?;
     Ok(())
@@ -72,8 +68,7 @@ async fn perform(
         Err(failure) => return Err(raise(failure)),
     };
     // `result<_, refusal>` has the layout of `result<bool, refusal>`, and ignores the value.
-    let returned = Returned::result(outcome.map(|has_changed| [u8::from(has_changed)]));
-    caller.data_mut().turn()?.reply = Some(Reply::of(result, returned));
+    caller.data_mut().turn()?.reply = Some(Reply::of_effect(result, outcome));
     Ok(())
 }
 

@@ -5,8 +5,7 @@ use granary_core::guest::GuestEvent;
 use granary_core::guest::TurnFailure;
 use wasmtime::{Caller, Linker};
 
-use super::calls::Reply;
-use super::returned::Returned;
+use super::reply::Reply;
 use super::{GuestState, memory_and_state};
 use crate::abi::GuestMemory;
 use crate::failure::raise;
@@ -42,7 +41,7 @@ fn publish(mut caller: Guest<'_>, [a, b, c, d]: [u32; 4], is_ephemeral: bool, re
         Err(TurnFailure::TooLarge(what)) => Err(CallFailure::before(Code::TooLarge, what)),
         Err(failure) => return Err(raise(failure)),
     };
-    turn.reply = Some(Reply::of(result, Returned::result(outcome.map(|()| [0]))));
+    turn.reply = Some(Reply::of_effect(result, outcome));
     Ok(())
 }
 
@@ -51,9 +50,6 @@ fn cursor(mut caller: Guest<'_>, ptr: u32, len: u32, result: u32) -> wasmtime::R
     let topic = GuestMemory::new(memory).text(ptr, len, PART_LIMIT, "a topic's name");
     let turn = state.free_turn()?;
     let cursor = turn.host.cursor(topic.map_err(raise)?).to_string();
-    turn.reply = Some(Reply::of(
-        result,
-        Returned::new(8, 4).with_buffer(0, cursor.into_bytes()),
-    ));
+    turn.reply = Some(Reply::of(result, cursor));
     Ok(())
 }

@@ -6,8 +6,7 @@ use granary_core::guest::TurnFailure;
 use granary_core::system::OUTBOX_BYTE_LIMIT;
 use wasmtime::{Caller, Linker};
 
-use super::calls::Reply;
-use super::returned::Returned;
+use super::reply::Reply;
 use super::{GuestState, memory_and_state};
 use crate::abi::GuestMemory;
 use crate::failure::raise;
@@ -24,8 +23,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
     })?;
     linker.func_wrap(HTTP, "cancel", |mut caller: Guest<'_>, id: u64, result: u32| {
         let turn = caller.data_mut().free_turn()?;
-        let outcome = turn.host.cancel_fetch(id).map(|was_pending| [u8::from(was_pending)]);
-        turn.reply = Some(Reply::of(result, Returned::result(outcome)));
+        turn.reply = Some(Reply::of_effect(result, turn.host.cancel_fetch(id)));
         wasmtime::Result::Ok(())
     })?;
     linker.func_wrap(CONFIG, "get", config)?;
@@ -48,7 +46,7 @@ fn fetch(mut caller: Guest<'_>, [a, b, c, d, e, f, g, h]: [u32; 8], result: u32)
         Err(TurnFailure::TooLarge(what)) => Err(CallFailure::before(Code::TooLarge, what).into()),
         Err(failure) => return Err(raise(failure)),
     };
-    turn.reply = Some(Reply::of(result, Returned::result(outcome.map(u64::to_le_bytes))));
+    turn.reply = Some(Reply::of_effect(result, outcome));
     Ok(())
 }
 
@@ -56,11 +54,6 @@ fn config(mut caller: Guest<'_>, ptr: u32, len: u32, result: u32) -> wasmtime::R
     let (memory, state) = memory_and_state(&mut caller)?;
     let name = GuestMemory::new(memory).text(ptr, len, PART_LIMIT, "a configuration name");
     let turn = state.free_turn()?;
-    let option = Returned::new(12, 4);
-    let option = match turn.host.config(name.map_err(raise)?) {
-        Some(value) => option.with_bytes(0, &[1]).with_buffer(4, value.into_bytes()),
-        None => option,
-    };
-    turn.reply = Some(Reply::of(result, option));
+    turn.reply = Some(Reply::of(result, turn.host.config(name.map_err(raise)?)));
     Ok(())
 }

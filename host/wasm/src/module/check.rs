@@ -11,6 +11,7 @@ use wasmparser::{DataKind, ElementItems, ElementKind, FuncType, Operator, TypeRe
 use super::census::{Census, const_i32};
 use super::stack::{self, ShadowStack, StackPointer};
 use super::{HANDLER, ModuleError, command};
+use crate::abi::IMPORTS;
 use crate::config::{ModuleLimits, WasmConfig};
 use crate::snapshot::BaseImage;
 /// The optional export of a state that loses nothing.
@@ -25,27 +26,8 @@ pub(crate) const EFFECTS: &str = "granary:grain/effects@0.1.0";
 pub(crate) const HTTP: &str = "granary:grain/http@0.1.0";
 pub(crate) const EVENTS: &str = "granary:grain/events@0.1.0";
 pub(crate) const CONFIG: &str = "granary:grain/config@0.1.0";
+pub(super) const TASKS: &str = "granary:grain/tasks@0.1.0";
 
-/// The imports of the world and their parameters, `i` for i32 and `L` for i64; none returns anything in the canonical
-/// ABI.
-const IMPORTS: &[(&str, &str, &str)] = &[
-    (CALLS, "invoke", "iiiiiiiii"),
-    (CALLS, "invoke-all", "iii"),
-    (IDS, "get", "ii"),
-    (CALLER, "get", "i"),
-    (LOG, "write", "iii"),
-    (EFFECTS, "send", "iiiiiiiiLi"),
-    (EFFECTS, "schedule", "iiiLiiiiiiiii"),
-    (EFFECTS, "cancel", "iii"),
-    (EFFECTS, "schedules", "i"),
-    (EFFECTS, "delete-self", "i"),
-    (HTTP, "fetch", "iiiiiiiii"),
-    (HTTP, "cancel", "Li"),
-    (CONFIG, "get", "iii"),
-    (EVENTS, "publish", "iiiii"),
-    (EVENTS, "publish-ephemeral", "iiiii"),
-    (EVENTS, "cursor", "iii"),
-];
 /// WASI preview 1.
 pub(crate) const WASI: &str = "wasi_snapshot_preview1";
 /// WASI functions that the host answers. Functions for files and sockets are among them and find none.
@@ -251,6 +233,11 @@ pub(super) fn returns_buffers(module: &str) -> bool {
 /// Whether an imported interface is one that release 8bdc53f lacks.
 pub(super) fn is_for_effects(module: &str) -> bool {
     ![WASI, LOG, CALLS].contains(&module)
+}
+
+/// Whether an imported interface is one that release 0.4.0 lacks.
+pub(super) fn is_typed(module: &str) -> bool {
+    ![WASI, LOG, CALLS, IDS, CALLER, EFFECTS, HTTP, EVENTS, CONFIG].contains(&module)
 }
 
 fn check_imports(census: &Census<'_>) -> Result<(), ModuleError> {

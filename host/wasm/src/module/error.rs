@@ -45,8 +45,7 @@ pub enum ModuleError {
     /// An import that no host has.
     #[error(
         "the module imports `{module}` `{name}`, which the host does not provide: a grain may import only \
-         `granary:grain/calls@0.1.0`, `granary:grain/ids@0.1.0`, `granary:grain/log@0.1.0` and the functions of \
-         `wasi_snapshot_preview1`"
+         the functions of `granary:grain` and of `wasi_snapshot_preview1`"
     )]
     UnknownImport {
         /// The import's module name.

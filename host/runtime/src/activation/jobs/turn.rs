@@ -7,9 +7,12 @@ use std::sync::Arc;
 use granary_base::spans::{OpenSpan, SpanKind};
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
+use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, TurnFailure, TurnHost};
 use granary_core::message::{Caller, Request, Work};
+use granary_grain::environment::Stepped;
 use granary_grain::environment::{Environment, Guest};
+use granary_grain::released;
 use granary_grain::turn::{self, Ended, Start, TurnEnd};
 use granary_wasm::Instance;
 
@@ -62,6 +65,10 @@ impl Guest for Tracked<'_> {
         self.resident.instance.call(host, key, request_id, method, args)
     }
 
+    async fn step(&mut self, host: Arc<dyn TurnHost>, key: &str, id: &str, step: Step) -> Result<Stepped, TurnFailure> {
+        Untracked(&mut self.resident.instance).step(host, key, id, step).await
+    }
+
     fn keep_changes(&mut self, may_commit: bool) -> Result<(), CallFailure> {
         near_limit::note_growth(self.grain, self.memory_before, self.resident.memory_bytes());
         self.changes = may_commit
@@ -88,6 +95,13 @@ impl Guest for Untracked<'_> {
         args: &[u8],
     ) -> impl Future<Output = Result<Answer, TurnFailure>> {
         self.0.call(host, key, request_id, method, args)
+    }
+
+    async fn step(&mut self, host: Arc<dyn TurnHost>, key: &str, id: &str, step: Step) -> Result<Stepped, TurnFailure> {
+        match self.0.module().imports_tasks() {
+            true => self.0.step(host, key, id, step).await,
+            false => released::tasks::step(self, host, key, id, step).await,
+        }
     }
 }
 

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
-use granary_core::guest::{Fault, GuestCall, LogLevel, LogSource, Replies, TurnFailure, TurnHost};
+use granary_core::guest::wit::Functions;
+use granary_core::guest::{
+    Fault, FunctionName, GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnFailure, TurnHost,
+};
 use granary_core::id::GrainName;
 use granary_wasm::Instance;
 use serde::de::DeserializeOwned;
@@ -216,6 +219,10 @@ struct Silent(Arc<dyn TurnHost>);
 impl TurnHost for Silent {
     fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {
         self.0.clone().invoke(calls)
+    }
+
+    fn functions(&self, name: FunctionName) -> Result<&(dyn Functions + 'static), GuestCallError> {
+        self.0.functions(name)
     }
 
     fn config(&self, name: &str) -> Option<String> {
