@@ -218,7 +218,7 @@ impl Context {
         self.link.invoke_all(&self.request_id, calls)
     }
 
-    fn begin_call(&self) {
+    pub(crate) fn begin_call(&self) {
         if cfg!(not(target_arch = "wasm32")) && self.grain_type.get().is_none() {
             crate::current_turn::begin_outside_call();
         }

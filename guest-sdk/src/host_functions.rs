@@ -1,40 +1,84 @@
-//! Calls of the reserved types `#host` and `#crypto`, which the host answers within the turn, also in a task's step.
-//! `docs/reference/handler-protocol.md` and `docs/reference/crypto-protocol.md` specify them.
+//! The host's functions for tasks' URLs, rows, sockets, webhooks and tokens, as `wit/` declares them.
 //!
 //! They are not calls of grains, so nothing here tells `cause` about them. Each function of the SDK decides that: one
 //! that changes something is an effect, and one that only reads must not make an earlier failure look handled.
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+// A module's records are those of wit-bindgen, and a test's are the engine's. They have the same names.
+#[cfg(target_arch = "wasm32")]
+pub(crate) use crate::bindings::granary::grain as wit;
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) use granary_core::guest::wit;
 
+use crate::Context;
+use crate::call::Failure;
 use crate::effects::EffectError;
-use crate::{Context, RawCall};
 
-pub(crate) const HOST: &str = "#host";
+/// Declares a function for each import: its name here, its place in `wit/`, and the engine's constant for it.
+macro_rules! functions {
+    ($(
+        $(#[$attribute:meta])*
+        $name:ident = $interface:ident::{$import:ident, $constant:ident}($($param:ident: $type:ty),*) -> $result:ty;
+    )*) => {$(
+        $(#[$attribute])*
+        #[cfg(target_arch = "wasm32")]
+        pub(crate) fn $name(_: &Context, $($param: $type),*) -> Result<$result, Failure> {
+            Ok(wit::$interface::$import($($param),*)?)
+        }
+
+        $(#[$attribute])*
+        #[cfg(not(target_arch = "wasm32"))]
+        pub(crate) fn $name(ctx: &Context, $($param: $type),*) -> Result<$result, Failure> {
+            ctx.link.function(wit::$interface::$constant, ($($param.to_owned(),)*))
+        }
+    )*};
+}
+
+functions! {
+    #[cfg(target_arch = "wasm32")]
+    find = rows::{find, FIND}(grain_type: &str, lookup: &wit::rows::Lookup) -> wit::rows::Page;
+    claim = rows::{claim, CLAIM}(grain_type: &str, index: &str, values: &[String]) -> ();
+    issue_token = tokens::{issue, ISSUE}(grant: &wit::tokens::Grant) -> String;
+    revoke_tokens = tokens::{revoke, REVOKE}(revocation: &wit::tokens::Revocation) -> ();
+}
+
 #[cfg(feature = "http")]
-pub(crate) const CRYPTO: &str = "#crypto";
+functions! {
+    #[cfg(target_arch = "wasm32")]
+    create_url = urls::{create, CREATE}() -> String;
+    #[cfg(target_arch = "wasm32")]
+    perform = crypto::{perform, PERFORM}(request: &wit::crypto::Request) -> wit::crypto::Output;
+    accept_socket = sockets::{accept, ACCEPT}(offer: &str, state: &str) -> String;
+    send_to_sockets = sockets::{send, SEND}(message: &wit::sockets::Message) -> ();
+    close_socket = sockets::{close, CLOSE}(id: &str, code: u16, reason: &str) -> ();
+    set_socket_state = sockets::{set_state, SET_STATE}(id: &str, state: &str) -> ();
+    get_socket = sockets::{get, GET}(id: &str) -> Option<wit::sockets::Socket>;
+    open_sockets = sockets::{list_open, LIST_OPEN}() -> Vec<String>;
+    begin_delivery = webhooks::{begin, BEGIN}(id: &str, keep_ms: u64) -> wit::webhooks::Progress;
+    end_delivery = webhooks::{end, END}(id: &str, keep_ms: u64, is_done: bool) -> ();
+}
+
+/// A test may also look rows up outside any turn.
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) fn find(ctx: &Context, grain_type: &str, lookup: &wit::rows::Lookup) -> Result<wit::rows::Page, Failure> {
+    ctx.link.find(grain_type, lookup.clone())
+}
+
+#[cfg(all(feature = "http", not(target_arch = "wasm32")))]
+pub(crate) fn create_url(ctx: &Context) -> Result<String, Failure> {
+    ctx.link.create_url()
+}
+
+#[cfg(all(feature = "http", not(target_arch = "wasm32")))]
+pub(crate) fn perform(ctx: &Context, request: &wit::crypto::Request) -> Result<wit::crypto::Output, Failure> {
+    ctx.link.perform(request)
+}
+
+/// The error of a function that is no call.
+pub(crate) fn refusal(failure: Failure) -> EffectError {
+    EffectError::new(&failure.code, failure.message)
+}
 
 impl Context {
-    /// Calls a function of one of the reserved types. `argument` must serialize to a JSON object.
-    pub(crate) fn call_host<T: DeserializeOwned>(
-        &self,
-        (reserved_type, function): (&str, &str),
-        argument: &impl Serialize,
-    ) -> Result<T, EffectError> {
-        let call = RawCall {
-            grain_type: reserved_type.to_owned(),
-            key: "any".to_owned(),
-            method: function.to_owned(),
-            args: serde_json::to_vec(argument).expect("the SDK's arguments can be represented in JSON"),
-        };
-        let reply = self.link.invoke(self.request_id(), call);
-        let json = reply.map_err(|failure| EffectError::new(&failure.code, failure.message))?;
-        serde_json::from_slice(&json).map_err(|error| {
-            let why = format!("the host's result of `{function}` is invalid: {error}");
-            EffectError::new("bad_reply", why)
-        })
-    }
-
     /// Notes the failure of a function that changes nothing, as the possible cause of the method's error.
     pub(crate) fn note_failure<T>(&self, result: Result<T, EffectError>) -> Result<T, EffectError> {
         result.or_else(|error| self.causes.effect(Err(error)))

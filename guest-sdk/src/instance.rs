@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::drops::Drops;
 use crate::saved::{Encoded, SavedState, read_as_it_is};
 use crate::tasks::executor::{self, Suspended};
-use crate::tasks::protocol;
+use crate::tasks::protocol::{Report, Step};
 use crate::{Context, Fault, Grain};
 
 /// A module's one grain, with its state or without one yet.
@@ -57,19 +57,28 @@ impl<G: Grain> Instance<G> {
     /// # Errors
     /// As [`Grain::dispatch`], and `activate`'s own error.
     pub fn call(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault> {
+        let _turn = self.begin_turn(ctx)?;
+        let state = self.state.as_mut().expect("the turn has made the state");
+        ctx.ids.begin_method();
+        with_cause::<G, _>(ctx, || state.dispatch(ctx, method, args))
+    }
+
+    /// Runs a step or a poll of the tasks. Makes the state first if there is none.
+    pub(crate) fn step(&mut self, ctx: &Context, step: Step) -> Result<Report, Fault> {
+        let _turn = self.begin_turn(ctx)?;
+        executor::serve(&mut self.tasks, &mut self.state, ctx, step)
+    }
+
+    /// The turn lasts until the result is dropped.
+    fn begin_turn(&mut self, ctx: &Context) -> Result<impl Sized + use<G>, Fault> {
         #[cfg(not(target_arch = "wasm32"))]
         run_init_hook::<G>();
         ctx.grain_type.get_or_init(|| G::NAME);
-        let _turn = crate::current_turn::enter(G::EDITION);
-        let state = match &mut self.state {
-            Some(state) => state,
-            none => none.insert(with_cause::<G, _>(ctx, || G::activate_first(ctx))?),
-        };
-        if const { G::TASKS.is_some() } && method == protocol::METHOD {
-            return executor::serve(&mut self.tasks, &mut self.state, ctx, args);
+        let turn = crate::current_turn::enter(G::EDITION);
+        if self.state.is_none() {
+            self.state = Some(with_cause::<G, _>(ctx, || G::activate_first(ctx))?);
         }
-        ctx.ids.begin_method();
-        with_cause::<G, _>(ctx, || state.dispatch(ctx, method, args))
+        Ok(turn)
     }
 
     /// The state as JSON, for a revision that reads nothing else; empty when there is none.

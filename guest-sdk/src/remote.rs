@@ -87,5 +87,5 @@ pub fn guest_error<E: CalleeError>(json: &[u8], message: &str) -> serde_json::Re
 /// # Errors
 /// A message that names the row that is not an `R`.
 pub fn page<R: DeserializeOwned>(json: &[u8]) -> Result<Page<R>, String> {
-    Page::from_json(json, "client")
+    Page::decode(crate::testing::read_page(json)?, "client")
 }

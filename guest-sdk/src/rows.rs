@@ -62,14 +62,12 @@ mod lookup;
 mod page;
 
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::call::Failure;
-use crate::{CallError, Context, Grain, RawCall, finite};
+use crate::{CallError, Context, Grain, finite, host_functions};
 pub use lookup::{Lookup, Rows};
 pub use page::{Found, Missing, Page};
-
-/// The reserved type whose functions the host answers. `docs/reference/rows.md` specifies them.
-pub(crate) const ROWS: &str = "#rows";
 
 /// A grain type with a [`#[row]`](macro@crate::row) method, which implements this trait. Use it as a bound:
 ///
@@ -165,17 +163,6 @@ impl Context {
     pub fn claim<G: Indexed>(&self) -> G::Claims<'_> {
         G::claims(self)
     }
-
-    fn call_rows(&self, grain_type: &str, function: &str, argument: &impl Serialize) -> Result<Vec<u8>, CallError> {
-        let args = finite::to_json(argument, 2).map_err(|error| <CallError>::bad_arguments(unwritable(&error)))?;
-        let reply = self.invoke(RawCall {
-            grain_type: ROWS.to_owned(),
-            key: grain_type.to_owned(),
-            method: function.to_owned(),
-            args,
-        });
-        reply.map_err(Failure::read)
-    }
 }
 
 /// Claims the values of a unique index. `values` is a tuple.
@@ -184,14 +171,14 @@ impl Context {
 /// `duplicate`, or any failure of a call.
 #[doc(hidden)]
 pub fn claim(ctx: &Context, grain_type: &str, index: &str, values: &impl Serialize) -> Result<(), CallError> {
-    #[derive(Serialize)]
-    struct Claim<'a, V> {
-        index: &'a str,
-        values: V,
-    }
-
-    let reply = ctx.call_rows(grain_type, "claim", &Claim { index, values });
-    ctx.causes.call(reply.map(drop))
+    let json = finite::to_json(values, 1);
+    let values = json.and_then(|json| serde_json::from_slice::<Vec<Box<RawValue>>>(&json));
+    let values = values.map_err(|error| <CallError>::bad_arguments(unwritable(&error)));
+    ctx.causes.call(values.and_then(|values| {
+        let values = Vec::from_iter(values.iter().map(|value| value.get().to_owned()));
+        ctx.begin_call();
+        host_functions::claim(ctx, grain_type, index, &values).map_err(Failure::read)
+    }))
 }
 
 fn unwritable(error: &serde_json::Error) -> String {

@@ -33,12 +33,10 @@
 
 mod aws;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
+use crate::Context;
 use crate::effects::EffectError;
-use crate::host_functions::CRYPTO;
-use crate::{Bytes, Context, bytes};
+use crate::host_functions::wit::crypto::{Algorithm, Format, Hash, Key, Operation, Output, Request, Scheme};
+use crate::host_functions::{perform, refusal};
 
 pub use aws::Aws;
 
@@ -47,8 +45,7 @@ pub use aws::Aws;
 /// # Errors
 /// `unknown_secret` if the type has no such secret, or if it was set without `--crypto`.
 pub fn sign(ctx: &Context, secret_name: &str, data: impl AsRef<[u8]>) -> Result<Vec<u8>, EffectError> {
-    let signed = Signable::new(data.as_ref()).sign(ctx, Key::secret(secret_name, None));
-    ctx.note_failure(signed)
+    ctx.note_failure(hmac(ctx, secret(secret_name, None), data.as_ref()))
 }
 
 /// Returns whether `signature` is that of `data`. The comparison takes constant time.
@@ -61,95 +58,79 @@ pub fn verify(
     data: impl AsRef<[u8]>,
     signature: impl AsRef<[u8]>,
 ) -> Result<bool, EffectError> {
-    ctx.note_failure(Signable::new(data.as_ref()).verify(ctx, Key::secret(secret_name, None), signature.as_ref()))
+    ctx.note_failure(is_signed(
+        ctx,
+        secret(secret_name, None),
+        data.as_ref(),
+        signature.as_ref(),
+    ))
 }
 
-/// Data that is encoded once, however many keys and signatures are tried.
-pub(crate) struct Signable {
-    base64: String,
-}
-
-#[derive(Serialize)]
-struct Operation<'a> {
-    name: &'a str,
-    hash: &'a str,
-    key: Key<'a>,
-    data: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    signature: Option<String>,
-}
-
-/// A secret, or bytes in Base64.
-#[derive(Clone, Copy, Default, Serialize)]
-pub(crate) struct Key<'a> {
-    format: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    secret: Option<&'a str>,
-    /// How the key derives from the secret.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    scheme: Option<&'a str>,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    data: &'a str,
-}
-
-impl<'a> Key<'a> {
-    pub(crate) fn secret(name: &'a str, scheme: Option<&'a str>) -> Self {
-        let secret = Some(name);
-        Self {
-            secret,
-            scheme,
-            ..Self::base64("")
-        }
-    }
-
-    fn base64(data: &'a str) -> Self {
-        let format = "raw";
-        Self {
-            format,
-            data,
-            ..Self::default()
-        }
+/// The key that derives from a secret.
+pub(crate) fn secret(name: &str, scheme: Option<Scheme>) -> Key {
+    Key {
+        secret: Some(name.to_owned()),
+        scheme,
+        ..raw_key(Vec::new())
     }
 }
 
-impl Signable {
-    pub(crate) fn new(data: &[u8]) -> Self {
-        let base64 = bytes::encode(data);
-        Self { base64 }
+fn raw_key(data: Vec<u8>) -> Key {
+    Key {
+        format: Format::Raw,
+        data,
+        secret: None,
+        scheme: None,
     }
+}
 
-    pub(crate) fn verify(&self, ctx: &Context, key: Key<'_>, signature: &[u8]) -> Result<bool, EffectError> {
-        self.run(ctx, "verify", key, Some(signature))
-    }
+pub(crate) fn is_signed(ctx: &Context, key: Key, data: &[u8], signature: &[u8]) -> Result<bool, EffectError> {
+    let output = run(ctx, Operation::Verify, Some(key), data, signature)?;
+    Ok(matches!(output, Output::Verdict(true)))
+}
 
-    fn sign(&self, ctx: &Context, key: Key<'_>) -> Result<Vec<u8>, EffectError> {
-        self.run(ctx, "sign", key, None).map(|Bytes(signature)| signature)
-    }
+fn hmac(ctx: &Context, key: Key, data: &[u8]) -> Result<Vec<u8>, EffectError> {
+    run(ctx, Operation::Sign, Some(key), data, &[]).and_then(bytes_of)
+}
 
-    fn digest(&self, ctx: &Context) -> Result<Vec<u8>, EffectError> {
-        self.run(ctx, "digest", Key::base64(""), None)
-            .map(|Bytes(digest)| digest)
-    }
+fn sha256(ctx: &Context, data: &[u8]) -> Result<Vec<u8>, EffectError> {
+    run(ctx, Operation::Digest, None, data, &[]).and_then(bytes_of)
+}
 
-    fn run<T: DeserializeOwned>(
-        &self,
-        ctx: &Context,
-        function: &str,
-        key: Key<'_>,
-        signature: Option<&[u8]>,
-    ) -> Result<T, EffectError> {
-        let operation = Operation {
-            name: "HMAC",
-            hash: "SHA-256",
-            key,
-            data: &self.base64,
-            signature: signature.map(bytes::encode),
-        };
-        // The host's codes are those of the Web Crypto API, which a method could not pass on to its caller.
-        ctx.call_host((CRYPTO, function), &operation)
-            .map_err(|error| match error.code.as_str() {
-                "OperationError" => EffectError::new("unknown_secret", error.message),
-                _ => error,
-            })
+fn bytes_of(output: Output) -> Result<Vec<u8>, EffectError> {
+    match output {
+        Output::Bytes(bytes) => Ok(bytes),
+        _ => Err(EffectError::new("bad_reply", "the host has returned no bytes")),
     }
+}
+
+/// Runs an operation of HMAC with SHA-256.
+fn run(
+    ctx: &Context,
+    operation: Operation,
+    key: Option<Key>,
+    data: &[u8],
+    signature: &[u8],
+) -> Result<Output, EffectError> {
+    let request = Request {
+        operation,
+        algorithm: Some(Algorithm::Hmac),
+        hash: Some(Hash::Sha256),
+        curve: None,
+        key,
+        data: data.to_vec(),
+        signature: signature.to_vec(),
+        iv: Vec::new(),
+        context: Vec::new(),
+        salt: Vec::new(),
+        salt_length: 0,
+        iterations: 0,
+        length: 0,
+        public_exponent: Vec::new(),
+    };
+    // The host's codes are those of the Web Crypto API, which a method could not pass on to its caller.
+    perform(ctx, &request).map_err(|failure| match failure.code.as_str() {
+        "OperationError" => EffectError::new("unknown_secret", failure.message),
+        _ => refusal(failure),
+    })
 }

@@ -55,12 +55,12 @@ use std::borrow::Borrow;
 use http::HeaderValue;
 use http::header::{SEC_WEBSOCKET_PROTOCOL, UPGRADE};
 use serde::Serialize;
-use serde_json::value::RawValue;
 
 use crate::Context;
 use crate::effects::EffectError;
 use crate::handlers::{Request, Response};
-use crate::host_functions::HOST;
+use crate::host_functions::wit::sockets::{self as wit, Payload};
+use crate::host_functions::{accept_socket, open_sockets, refusal, send_to_sockets};
 
 pub use message::{Close, Message};
 pub use socket::Socket;
@@ -118,8 +118,9 @@ pub fn protocols<B>(request: &Request<B>) -> Vec<&str> {
 /// # Panics
 /// If the grain's type has no handler, socket hook or task.
 pub fn all(ctx: &Context) -> Vec<Socket> {
-    let listed = ctx.call_host((HOST, "socket.list"), &serde_json::Map::new());
-    listed.unwrap_or_else(|error| panic!("cannot list the sockets: {error}"))
+    let listed = open_sockets(ctx).map_err(refusal);
+    let ids = listed.unwrap_or_else(|error| panic!("cannot list the sockets: {error}"));
+    ids.iter().map(|id| Socket::of(id)).collect()
 }
 
 /// Sends a message to all open sockets. It costs the grain the same for any number of them.
@@ -127,7 +128,7 @@ pub fn all(ctx: &Context) -> Vec<Socket> {
 /// # Errors
 /// As for [`Socket::send`].
 pub fn broadcast(ctx: &Context, message: impl Into<Message>) -> Result<(), EffectError> {
-    send(ctx, &message.into(), &[], &[])
+    send(ctx, message.into(), None, Vec::new())
 }
 
 /// Sends a message to all open sockets but one, which is usually its author's.
@@ -135,7 +136,7 @@ pub fn broadcast(ctx: &Context, message: impl Into<Message>) -> Result<(), Effec
 /// # Errors
 /// As for [`Socket::send`].
 pub fn broadcast_except(ctx: &Context, message: impl Into<Message>, except: &Socket) -> Result<(), EffectError> {
-    send(ctx, &message.into(), &[], &[except.id()])
+    send(ctx, message.into(), None, vec![except.id().to_owned()])
 }
 
 /// Sends a message to those of `sockets` that are open.
@@ -147,28 +148,20 @@ pub fn send_to(
     sockets: impl IntoIterator<Item = impl Borrow<Socket>>,
     message: impl Into<Message>,
 ) -> Result<(), EffectError> {
-    let sockets = Vec::from_iter(sockets);
-    let to = Vec::from_iter(sockets.iter().map(|socket| socket.borrow().id()));
-    // Without recipients, the host would send it to everybody.
+    let to = Vec::from_iter(sockets.into_iter().map(|socket| socket.borrow().id().to_owned()));
     match to.is_empty() {
         true => Ok(()),
-        false => send(ctx, &message.into(), &to, &[]),
+        false => send(ctx, message.into(), Some(to), Vec::new()),
     }
 }
 
-fn send(ctx: &Context, message: &Message, to: &[&str], except: &[&str]) -> Result<(), EffectError> {
-    #[derive(Serialize)]
-    struct Frame<'a> {
-        #[serde(flatten)]
-        message: &'a Message,
-        #[serde(skip_serializing_if = "<[_]>::is_empty")]
-        to: &'a [&'a str],
-        #[serde(skip_serializing_if = "<[_]>::is_empty")]
-        except: &'a [&'a str],
-    }
-
-    let frame = Frame { message, to, except };
-    ctx.causes.effect(ctx.call_host((HOST, "socket.send"), &frame))
+fn send(ctx: &Context, message: Message, to: Option<Vec<String>>, except: Vec<String>) -> Result<(), EffectError> {
+    let payload = match message {
+        Message::Text(text) => Payload::Text(text),
+        Message::Binary(bytes) => Payload::Binary(bytes),
+    };
+    let sent = send_to_sockets(ctx, &wit::Message { payload, to, except });
+    ctx.causes.effect(sent.map_err(refusal))
 }
 
 fn open<B>(
@@ -177,12 +170,6 @@ fn open<B>(
     protocol: Option<&str>,
     state: &(impl Serialize + ?Sized),
 ) -> Result<(Socket, Response), EffectError> {
-    #[derive(Serialize)]
-    struct Acceptance<'a> {
-        offer: &'a str,
-        state: Box<RawValue>,
-    }
-
     let offer = offer(request)?;
     let mut response = Response::default();
     let headers = response.headers_mut();
@@ -196,8 +183,8 @@ fn open<B>(
         headers.insert(SEC_WEBSOCKET_PROTOCOL, protocol);
     }
     let state = socket::encode_state(state)?;
-    let socket = ctx.call_host((HOST, "socket.accept"), &Acceptance { offer, state })?;
-    Ok((socket, response))
+    let id = accept_socket(ctx, offer, &state).map_err(refusal)?;
+    Ok((Socket::of(&id), response))
 }
 
 fn offer<B>(request: &Request<B>) -> Result<&str, EffectError> {

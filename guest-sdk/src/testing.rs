@@ -51,6 +51,7 @@ mod events;
 mod fail;
 mod failures;
 mod fiber;
+mod functions;
 mod guest;
 #[cfg(feature = "http")]
 mod handlers;
@@ -82,5 +83,6 @@ pub use revision::{load, save, upgrade};
 pub use seeds::{seeds, simulate};
 pub use tasks::{TaskHandle, Waiting};
 
+pub(crate) use functions::read_page;
 pub(crate) use link::Link;
 pub(crate) use records::write_log;

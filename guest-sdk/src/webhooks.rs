@@ -61,12 +61,12 @@ use std::fmt;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
-use serde::{Deserialize, Serialize};
 
 use crate::Context;
 use crate::effects::{EffectError, millis};
 use crate::handlers::Request;
-use crate::host_functions::HOST;
+use crate::host_functions::wit::webhooks::Progress;
+use crate::host_functions::{begin_delivery, end_delivery, refusal};
 
 use self::schemes::Scheme;
 
@@ -94,21 +94,10 @@ enum Check {
     Custom(Box<Verifier>),
 }
 
-/// The argument of `delivery.begin` and `delivery.end`.
-#[derive(Serialize)]
+/// A delivery that has begun.
 struct Record {
     id: String,
     keep_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    is_done: Option<bool>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Progress {
-    New,
-    Done,
-    Running,
 }
 
 impl Webhook {
@@ -295,10 +284,9 @@ impl Webhook {
             // Recorded IDs outlive a revision, so this format must not change. The TypeScript SDK has the same.
             id: format!("{scheme}:{sender}:{}", delivery.id),
             keep_ms: millis(self.keep),
-            is_done: None,
         };
-        match ctx.call_host((HOST, "delivery.begin"), &record) {
-            Ok(Progress::New) => Ok((delivery, record)),
+        match begin_delivery(ctx, &record.id, record.keep_ms).map_err(refusal) {
+            Ok(Progress::Unseen) => Ok((delivery, record)),
             Ok(Progress::Done) => Err(Rejection::new(StatusCode::OK, "the delivery was already processed")),
             Ok(Progress::Running) => Err(Rejection::new(StatusCode::CONFLICT, "the delivery is being processed")),
             Err(error) => Err(Rejection::failure(&error)),
@@ -307,9 +295,8 @@ impl Webhook {
 }
 
 impl Record {
-    fn end<O: Outcome>(mut self, ctx: &Context, outcome: O) -> O::Output {
-        self.is_done = Some(outcome.is_success());
-        let ended: Result<(), EffectError> = ctx.call_host((HOST, "delivery.end"), &self);
+    fn end<O: Outcome>(self, ctx: &Context, outcome: O) -> O::Output {
+        let ended = end_delivery(ctx, &self.id, self.keep_ms, outcome.is_success()).map_err(refusal);
         // Without the record, the turn's changes must not commit either.
         ended.unwrap_or_else(|error| panic!("cannot record the webhook's delivery: {error}"));
         outcome.into_output()

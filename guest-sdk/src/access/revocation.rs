@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
-
 use crate::Context;
 use crate::effects::{EffectError, millis};
-use crate::host_functions::HOST;
+use crate::host_functions::{refusal, revoke_tokens, wit};
 
 /// Ends all sessions of a user, or one, on every host: their tokens so far are refused, and their connections are closed.
 ///
@@ -34,7 +32,7 @@ use crate::host_functions::HOST;
 /// let [old, new] = [(); 2].map(|()| host.grain::<Account>("alice").start_over().unwrap());
 /// assert!(host.user_of(&old).is_none() && host.user_of(&new).is_some());
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "nothing happens until `apply` is called"]
 pub struct Revocation {
     subject: String,
@@ -69,6 +67,11 @@ impl Revocation {
     /// # Errors
     /// `forbidden` unless the type may revoke tokens, `effect_not_allowed` in a read, and `no_quorum`.
     pub fn apply(&self, ctx: &Context) -> Result<(), EffectError> {
-        ctx.note_failure(ctx.call_host((HOST, "token.revoke"), self))
+        let revocation = wit::tokens::Revocation {
+            subject: self.subject.clone(),
+            session: self.session.clone(),
+            lifetime_ms: self.lifetime_ms,
+        };
+        ctx.note_failure(revoke_tokens(ctx, &revocation).map_err(refusal))
     }
 }

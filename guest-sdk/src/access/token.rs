@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::Context;
 use crate::effects::{EffectError, millis};
-use crate::host_functions::HOST;
+use crate::host_functions::wit::tokens::Grant;
+use crate::host_functions::{issue_token, refusal};
 
 /// Builds a token for one of the application's own users, for example after a login. The host signs it, and accepts it
 /// like a token of an identity provider.
@@ -43,7 +43,7 @@ use crate::host_functions::HOST;
 #[must_use = "nothing happens until `issue` is called"]
 pub struct Token(Request);
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Request {
     subject: String,
     claims: Map<String, Value>,
@@ -81,6 +81,11 @@ impl Token {
     /// # Errors
     /// `forbidden` unless the type may issue tokens, and `bad_arguments` for an invalid subject, claim or lifetime.
     pub fn issue(&self, ctx: &Context) -> Result<String, EffectError> {
-        ctx.note_failure(ctx.call_host((HOST, "token.issue"), &self.0))
+        let grant = Grant {
+            subject: self.0.subject.clone(),
+            claims: serde_json::to_string(&self.0.claims).expect("claims are JSON"),
+            lifetime_ms: self.0.lifetime_ms,
+        };
+        ctx.note_failure(issue_token(ctx, &grant).map_err(refusal))
     }
 }

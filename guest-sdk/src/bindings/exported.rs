@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::thread::LocalKey;
 
+use super::generated::granary::grain::tasks;
 use super::generated::granary::grain::types::{Context, Fault, FaultKind};
 use super::{begin, init_hook};
 use crate::Grain;
@@ -10,6 +11,9 @@ use crate::instance::Instance;
 
 /// `granary dev` finds this text in a module with all types, and overwrites it with a name and spaces.
 static TYPE_NAME: [u8; 63] = *b"granary dev writes the name of the module's grain type here....";
+
+/// The method through which the host runs tasks. No method of a grain can have this name.
+const STEP: &str = "#task";
 
 /// What the exported functions do for one grain type.
 pub trait Exported {
@@ -43,7 +47,13 @@ impl<G: Grain> Exported for LocalKey<RefCell<Instance<G>>> {
                 begin();
                 init_hook::prepare::<G>();
             }
-            let reply = instance.call(&context.into(), method, args);
+            // The condition is a constant, so that a module without tasks does not import their functions.
+            let reply = if const { G::TASKS.is_some() } && method == STEP {
+                let report = instance.step(&context.into(), tasks::take_step());
+                report.map(|report| tasks::end_step(&report)).map(|()| b"null".to_vec())
+            } else {
+                instance.call(&context.into(), method, args)
+            };
             reply.map_err(|fault| {
                 let mut fault = Fault::from(fault);
                 if G::EDITION >= 2 && !instance.is_made() {

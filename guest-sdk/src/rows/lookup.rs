@@ -4,10 +4,11 @@ use std::marker::PhantomData;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
 
 use super::{Found, Page, unwritable};
-use crate::{CallError, Context, finite};
+use crate::call::Failure;
+use crate::host_functions::wit::rows::{Lookup as Request, Order};
+use crate::{CallError, Context, finite, host_functions};
 
 /// The most rows that the host returns in a page.
 const MAX_PAGE_ROWS: usize = 1000;
@@ -44,22 +45,6 @@ pub struct Lookup<'c, R> {
     row: PhantomData<fn() -> R>,
 }
 
-/// The host takes a `null` for an absent field.
-#[derive(Debug, Clone, Default, Serialize)]
-struct Request {
-    index: String,
-    equals: Vec<Box<RawValue>>,
-    prefix: Option<String>,
-    gt: Option<Box<RawValue>>,
-    gte: Option<Box<RawValue>>,
-    lt: Option<Box<RawValue>>,
-    lte: Option<Box<RawValue>>,
-    order: Option<&'static str>,
-    limit: Option<usize>,
-    cursor: Option<String>,
-    partial: bool,
-}
-
 /// The iterator of [`Lookup::rows`], which has an example. It ends after an error.
 #[derive(Debug)]
 #[must_use = "a lookup's rows are not read until you iterate"]
@@ -78,7 +63,16 @@ impl<'c, R> Lookup<'c, R> {
             grain_type: grain_type.to_owned(),
             request: Request {
                 index: index.to_owned(),
-                ..Request::default()
+                equals: Vec::new(),
+                prefix: None,
+                gt: None,
+                gte: None,
+                lt: None,
+                lte: None,
+                order: Order::Asc,
+                limit: None,
+                cursor: None,
+                partial: false,
             },
             mistake: None,
             row: PhantomData,
@@ -182,7 +176,7 @@ impl<'c, R> Lookup<'c, R> {
     /// # Ok::<(), CallError>(())
     /// ```
     pub fn descending(mut self) -> Self {
-        self.request.order = Some("desc");
+        self.request.order = Order::Desc;
         self
     }
 
@@ -194,7 +188,7 @@ impl<'c, R> Lookup<'c, R> {
     /// # Ok::<(), CallError>(())
     /// ```
     pub fn limit(mut self, rows: usize) -> Self {
-        self.request.limit = Some(rows);
+        self.request.limit = Some(rows as u64);
         self
     }
 
@@ -242,8 +236,8 @@ impl<'c, R> Lookup<'c, R> {
     }
 
     /// Refuses NaN in every edition, because it would become `null` and so lift a bound.
-    fn encode(&mut self, value: &impl Serialize) -> Option<Box<RawValue>> {
-        let json = finite::check(value).and_then(|()| serde_json::value::to_raw_value(value));
+    fn encode(&mut self, value: &impl Serialize) -> Option<String> {
+        let json = finite::check(value).and_then(|()| serde_json::to_string(value));
         json.map_err(|error| self.mistake = Some(unwritable(&error))).ok()
     }
 }
@@ -318,7 +312,7 @@ impl<'c, R: DeserializeOwned> Lookup<'c, R> {
     /// ```
     pub fn rows(self) -> Rows<'c, R> {
         Rows {
-            left: self.request.limit,
+            left: self.request.limit.map(|rows| rows as usize),
             next: Some(self),
             page: Vec::new().into_iter(),
         }
@@ -345,10 +339,13 @@ impl<'c, R: DeserializeOwned> Lookup<'c, R> {
     pub fn page(&self) -> Result<Page<R>, CallError> {
         let reply = match &self.mistake {
             Some(mistake) => Err(CallError::bad_arguments(mistake.clone())),
-            None => self.ctx.call_rows(&self.grain_type, "find", &self.request),
+            None => {
+                self.ctx.begin_call();
+                host_functions::find(self.ctx, &self.grain_type, &self.request).map_err(Failure::read)
+            }
         };
         // A lookup changes nothing, so its success must not make an earlier failure look handled.
-        let page = reply.and_then(|json| Page::decode(&json));
+        let page = reply.and_then(|page| Page::decode(page, "grain").map_err(CallError::bad_reply));
         page.or_else(|error| self.ctx.causes.call(Err(error)))
     }
 }
@@ -371,7 +368,7 @@ impl<R: DeserializeOwned> Iterator for Rows<'_, R> {
         // An empty page is not the end if it has a cursor.
         while self.page.len() == 0 {
             let mut lookup = self.next.take().filter(|_| self.left != Some(0))?;
-            lookup.request.limit = self.left.map(|left| left.min(MAX_PAGE_ROWS));
+            lookup.request.limit = self.left.map(|left| left.min(MAX_PAGE_ROWS) as u64);
             let page = match lookup.page() {
                 Ok(page) => page,
                 Err(error) => return Some(Err(error)),

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::CallError;
+use crate::host_functions::wit::rows as wit;
 
 /// One page of a lookup. [`Lookup::page`](super::Lookup::page) has an example.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -49,33 +49,31 @@ pub struct Missing {
 }
 
 impl<R: DeserializeOwned> Page<R> {
-    pub(super) fn decode(json: &[u8]) -> Result<Self, CallError> {
-        Self::from_json(json, "grain").map_err(CallError::bad_reply)
-    }
-
-    /// `reader` is what has asked for the page.
-    pub(crate) fn from_json(json: &[u8], reader: &str) -> Result<Self, String> {
-        let page: Page<Box<RawValue>> =
-            serde_json::from_slice(json).map_err(|error| format!("the host's result of `find` is invalid: {error}"))?;
-        let rows = page.rows.into_iter().map(|Found { key, row }| match decode_row(&row) {
-            Ok(row) => Ok(Found { key, row }),
-            Err(error) => Err(format!(
-                "the row of `{key}` does not match the type this {reader} was compiled with: {error}"
-            )),
-        });
+    /// `reader` is what the error calls the code that expects an `R`.
+    pub(crate) fn decode(page: wit::Page, reader: &str) -> Result<Self, String> {
+        let missing = |wit::Missing { reason, detail, keys }| Missing { reason, detail, keys };
+        let rows = page
+            .rows
+            .into_iter()
+            .map(|wit::Found { key, row }| match decode_row(&row) {
+                Ok(row) => Ok(Found { key, row }),
+                Err(error) => Err(format!(
+                    "the row of `{key}` does not match the type this {reader} was compiled with: {error}"
+                )),
+            });
         Ok(Self {
             rows: rows.collect::<Result<_, String>>()?,
             cursor: page.cursor,
-            complete: page.complete,
-            missing: page.missing,
+            complete: page.missing.is_empty(),
+            missing: page.missing.into_iter().map(missing).collect(),
         })
     }
 }
 
 /// The host adds a property that `skip_serializing_if` has left out as `null`, which a `Vec` with a default refuses.
-fn decode_row<R: DeserializeOwned>(row: &RawValue) -> serde_json::Result<R> {
-    serde_json::from_str(row.get()).or_else(|error| {
-        let mut properties: BTreeMap<String, &RawValue> = serde_json::from_str(row.get())?;
+fn decode_row<R: DeserializeOwned>(row: &str) -> serde_json::Result<R> {
+    serde_json::from_str(row).or_else(|error| {
+        let mut properties: BTreeMap<String, &RawValue> = serde_json::from_str(row)?;
         properties.retain(|_, value| value.get() != "null");
         serde_json::from_str(&serde_json::to_string(&properties)?).map_err(|_| error)
     })

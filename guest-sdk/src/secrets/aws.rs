@@ -5,10 +5,11 @@ use std::time::UNIX_EPOCH;
 
 use http::Uri;
 
-use super::{Key, Signable};
+use super::{hmac, raw_key, secret, sha256};
+use crate::Context;
 use crate::effects::request::percent_encode;
 use crate::effects::{EffectError, Request};
-use crate::{Context, bytes};
+use crate::host_functions::wit::crypto::Scheme;
 
 /// Signs requests to AWS, or to a service with its API, such as R2 or MinIO.
 ///
@@ -56,7 +57,7 @@ impl Aws<'_> {
             .ok_or_else(invalid)?;
         // What is sent must be what is signed.
         request.url = url.text();
-        let digest = |data: &[u8]| Signable::new(data).digest(ctx).map(|digest| hex(&digest));
+        let digest = |data: &[u8]| sha256(ctx, data).map(|digest| hex(&digest));
         let payload = digest(&request.body)?;
         request = request
             .header("x-amz-date", time)
@@ -98,14 +99,14 @@ impl Aws<'_> {
             },
         ) = (&time[..8], *self);
         let scope = format!("{date}/{region}/{service}/aws4_request");
-        let mut signature = Signable::new(date.as_bytes()).sign(ctx, Key::secret(self.secret_name, Some("aws4")))?;
+        let mut signature = hmac(ctx, secret(self.secret_name, Some(Scheme::Aws4)), date.as_bytes())?;
         for part in [
             region,
             service,
             "aws4_request",
             &format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{canonical}"),
         ] {
-            signature = Signable::new(part.as_bytes()).sign(ctx, Key::base64(&bytes::encode(&signature)))?;
+            signature = hmac(ctx, raw_key(signature), part.as_bytes())?;
         }
         let credentials = format!(
             "Credential={access_key_id}/{scope}, SignedHeaders={names}, Signature={}",

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use crate::effects::EffectError;
-use crate::host_functions::HOST;
+use crate::host_functions::wit::sockets::Socket as Details;
+use crate::host_functions::{close_socket, get_socket, refusal, set_socket_state};
 use crate::tasks::protocol::text;
 use crate::{Context, finite};
 
@@ -23,15 +23,11 @@ use super::Message;
 #[schemars(description = "The ID of a WebSocket.")]
 pub struct Socket(Arc<str>);
 
-/// What the host knows about a socket.
-#[derive(Deserialize)]
-struct Details {
-    state: Box<RawValue>,
-    user: Option<String>,
-    is_open: bool,
-}
-
 impl Socket {
+    pub(super) fn of(id: &str) -> Self {
+        Self(id.into())
+    }
+
     /// Returns the ID, which no other socket of the grain has.
     pub fn id(&self) -> &str {
         &self.0
@@ -42,7 +38,7 @@ impl Socket {
     /// # Errors
     /// `too_large` above 2 MiB, and `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn send(&self, ctx: &Context, message: impl Into<Message>) -> Result<(), EffectError> {
-        super::send(ctx, &message.into(), &[self.id()], &[])
+        super::send(ctx, message.into(), Some(vec![self.id().to_owned()]), Vec::new())
     }
 
     /// Closes the socket after the messages that were sent to it. [`#[on_close]`](macro@crate::on_close) runs in a later
@@ -52,16 +48,8 @@ impl Socket {
     /// `bad_arguments` unless `code` is from 1000 to 1003, 1007 to 1014 or 3000 to 4999, and `reason` has at most 123
     /// bytes. `effect_not_allowed` as for [`send`](Self::send).
     pub fn close(&self, ctx: &Context, code: u16, reason: &str) -> Result<(), EffectError> {
-        #[derive(Serialize)]
-        struct Closing<'a> {
-            id: &'a str,
-            code: u16,
-            reason: &'a str,
-        }
-
-        let id = self.id();
-        let closed = ctx.call_host((HOST, "socket.close"), &Closing { id, code, reason });
-        ctx.causes.effect(closed)
+        ctx.causes
+            .effect(close_socket(ctx, self.id(), code, reason).map_err(refusal))
     }
 
     /// Returns the state that [`accept`](super::accept) or [`set_state`](Self::set_state) has stored.
@@ -74,7 +62,7 @@ impl Socket {
     pub fn state<T: DeserializeOwned>(&self, ctx: &Context) -> Result<T, EffectError> {
         let state = self.details(ctx).and_then(|details| {
             let gone = || EffectError::new("not_found", format!("the socket {} is gone", self.0));
-            serde_json::from_str(details.ok_or_else(gone)?.state.get()).map_err(|error| {
+            serde_json::from_str(&details.ok_or_else(gone)?.state).map_err(|error| {
                 let why = format!("the socket's state does not match the type that the grain expects: {error}");
                 EffectError::new("bad_reply", why)
             })
@@ -88,14 +76,7 @@ impl Socket {
     /// `not_found` once the socket's close hook has run, `bad_arguments` if the state cannot be serialized as JSON,
     /// `too_large` above 16 KiB, and `effect_not_allowed` without the option `socket_state`, or as for [`send`](Self::send).
     pub fn set_state(&self, ctx: &Context, state: &(impl Serialize + ?Sized)) -> Result<(), EffectError> {
-        #[derive(Serialize)]
-        struct Update<'a> {
-            id: &'a str,
-            state: Box<RawValue>,
-        }
-
-        let id = self.id();
-        let set = |state| ctx.call_host((HOST, "socket.set_state"), &Update { id, state });
+        let set = |state: String| set_socket_state(ctx, self.id(), &state).map_err(refusal);
         ctx.causes.effect(encode_state(state).and_then(set))
     }
 
@@ -122,17 +103,12 @@ impl Socket {
     }
 
     fn details(&self, ctx: &Context) -> Result<Option<Details>, EffectError> {
-        #[derive(Serialize)]
-        struct Lookup<'a> {
-            id: &'a str,
-        }
-
-        ctx.call_host((HOST, "socket.get"), &Lookup { id: self.id() })
+        get_socket(ctx, self.id()).map_err(refusal)
     }
 }
 
-pub(super) fn encode_state(state: &(impl Serialize + ?Sized)) -> Result<Box<RawValue>, EffectError> {
-    let json = finite::to_json(state, 2).and_then(|json| RawValue::from_string(text(json)));
+pub(super) fn encode_state(state: &(impl Serialize + ?Sized)) -> Result<String, EffectError> {
+    let json = finite::to_json(state, 2).map(text);
     json.map_err(|error| {
         let why = format!("the socket's state cannot be serialized as JSON: {error}");
         EffectError::new("bad_arguments", why)

@@ -1,10 +1,10 @@
-//! Keeps a grain's suspended tasks, and runs one of them when the host calls `#task`.
+//! Keeps a grain's suspended tasks, and runs one of them in each step.
 //!
 //! A waker only sets a flag, which the next reply reports as `ready`. So no task runs outside its own step.
 
 use std::any::Any;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use std::task::{self, Poll, Wake, Waker};
 use crate::{Context, Fault, Grain};
 
 use super::Task;
-use super::protocol::{Outcome, Report, Step};
+use super::protocol::{Report, Step, empty_report, outcome};
 use super::scope::{Restore, Scope, reword_for_caller};
 
 /// A running task method, with its result encoded.
@@ -57,15 +57,13 @@ impl Wake for Woken {
     }
 }
 
-/// Answers a call of `#task` to a grain that has a state.
+/// Runs a step or a poll in a grain that has a state.
 pub(crate) fn serve<G: Grain>(
     suspended: &mut Suspended,
     state: &mut Option<G>,
     ctx: &Context,
-    args: &[u8],
-) -> Result<Vec<u8>, Fault> {
-    let [mut step]: [Step; 1] = serde_json::from_slice(args)
-        .map_err(|error| Fault::bad_arguments(format!("invalid request for `#task`: {error}")))?;
+    mut step: Step,
+) -> Result<Report, Fault> {
     let executor = suspended.get_or_insert_with(|| {
         Box::new(Executor::<G> {
             state: Rc::default(),
@@ -74,14 +72,15 @@ pub(crate) fn serve<G: Grain>(
         })
     });
     let executor: &mut Executor<G> = executor.downcast_mut().expect("a grain keeps its type");
-    let killed = executor.tasks.extract_if(.., |id, _| !step.live.contains(id));
+    let live = BTreeSet::from_iter(mem::take(&mut step.live));
+    let killed = executor.tasks.extract_if(.., |id, _| !live.contains(id));
     executor.killed.extend(killed);
-    for id in &step.drop {
+    for id in &step.killed {
         executor.drop_killed(id, state, ctx);
     }
     let mut report = match step.task.take() {
         Some(id) => executor.step(id, step, state, ctx)?,
-        None => Report::default(),
+        None => empty_report(),
     };
     let state = state.as_ref().expect("the grain has been activated");
     for (id, running) in &executor.tasks {
@@ -90,7 +89,7 @@ pub(crate) fn serve<G: Grain>(
             report.ready.push(id.clone());
         }
     }
-    Ok(serde_json::to_vec(&report).expect("a report is made of strings and numbers"))
+    Ok(report)
 }
 
 /// Removes a task without running its destructors, as the rollback of a module's memory would.
@@ -103,8 +102,8 @@ pub(crate) fn forget<G: Grain>(suspended: &mut Suspended, id: &str) {
 
 impl<G: Grain> Executor<G> {
     fn step(&mut self, id: String, step: Step, state: &mut Option<G>, ctx: &Context) -> Result<Report, Fault> {
-        if let Some(method) = &step.method {
-            let running = self.start(&id, method, step.args.as_deref().unwrap_or("[]"), ctx)?;
+        if let Some(start) = &step.start {
+            let running = self.start(&id, &start.method, &start.args, ctx)?;
             self.tasks.insert(id.clone(), running);
         }
         let Some(running) = self.tasks.get_mut(&id) else {
@@ -123,7 +122,7 @@ impl<G: Grain> Executor<G> {
             if let Err(fault) = &mut result {
                 reword_for_caller(&mut fault.message);
             }
-            report.outcome = Some(Outcome::from(result));
+            report.outcome = Some(outcome(result));
         }
         Ok(report)
     }
@@ -157,7 +156,7 @@ impl<G: Grain> Executor<G> {
 
 impl Running {
     fn advance<G: Any>(&mut self, step: Step, state: &RefCell<Option<G>>) -> Poll<Result<Vec<u8>, Fault>> {
-        let is_cancelled = self.scope.note_cancels(step.cancels);
+        let is_cancelled = self.scope.note_cancellation(step.is_cancelled);
         // One result at a time, so that the older one wins a race whichever future is polled first.
         let mut results = step.results.into_iter();
         loop {

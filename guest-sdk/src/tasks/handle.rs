@@ -12,10 +12,10 @@ use serde::de::DeserializeOwned;
 
 use crate::call::CallTo;
 use crate::effects::{Request, millis};
-use crate::{Bytes, Call, Context, Grain};
+use crate::{Call, Context, Grain};
 
 use super::futures::{PendingCall, PendingFetch, Shield, Signal, Sleep, Timeout, Until};
-use super::protocol::Kind;
+use super::protocol::{Kind, TaskCall, TaskRequest};
 use super::scope::{Scope, failure};
 use super::wait::Wait;
 
@@ -165,7 +165,7 @@ impl<G: Grain> Task<G> {
         // The start of the year 9999, so that `Duration::MAX` is a time that the host accepts.
         const LATEST_MS: u64 = 253_370_764_800_000;
         let until_ms = until_ms.min(LATEST_MS);
-        Sleep(Wait::new(&self.scope, Ok(Kind::Sleep { until_ms })))
+        Sleep(Wait::new(&self.scope, Ok(Kind::Sleep(until_ms))))
     }
 
     /// Waits for the next value of the [`#[signal]`](macro@crate::signal) method of this name. A signal that arrived
@@ -182,7 +182,7 @@ impl<G: Grain> Task<G> {
     /// a `T`.
     #[track_caller]
     pub fn signal<T: DeserializeOwned>(&self, name: impl Into<String>) -> Signal<T> {
-        let kind = Kind::Signal { name: name.into() };
+        let kind = Kind::Signal(name.into());
         Signal(Wait::new(&self.scope, Ok(kind)), PhantomData)
     }
 
@@ -266,9 +266,11 @@ impl<G: Grain> Task<G> {
     #[track_caller]
     pub fn fetch(&self, request: Request) -> PendingFetch {
         let checked = request.check(self).map_err(|error| failure(&error.code, error.message));
-        let kind = checked.map(|()| Kind::Fetch {
-            head: serde_json::to_string(&request).expect("a request is made of strings and numbers"),
-            body: Bytes(request.body),
+        let kind = checked.map(|()| {
+            Kind::Fetch(TaskRequest {
+                head: serde_json::to_string(&request).expect("a request is made of strings and numbers"),
+                body: request.body,
+            })
         });
         PendingFetch(Wait::new(&self.scope, kind))
     }
@@ -354,12 +356,12 @@ impl TaskTarget {
 #[track_caller]
 fn pending_call<T, E>(scope: &Rc<Scope>, call: Call<T, E>) -> PendingCall<T, E> {
     let kind = call.into_raw(&scope.ctx).and_then(|call| {
-        Ok(Kind::Call {
+        Ok(Kind::Call(TaskCall {
             grain_type: call.grain_type,
             key: call.key,
             method: call.method,
             args: String::from_utf8(call.args).map_err(|_| "the arguments must be UTF-8 JSON")?,
-        })
+        }))
     });
     let kind = kind.map_err(|why| failure("bad_arguments", why));
     PendingCall(Wait::new(scope, kind), PhantomData)

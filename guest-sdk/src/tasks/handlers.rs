@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::Grain;
 use crate::handlers::Request;
 use crate::handlers::wire::WireRequest;
-use crate::host_functions::HOST;
+use crate::host_functions::create_url;
 
 use super::protocol::Kind;
 use super::wait::Wait;
@@ -72,17 +72,17 @@ impl<G: Grain> Task<G> {
             let why = format!("`{given:.200}` is not an absolute http or https URL");
             return Err(WaitError::new("bad_arguments", why));
         };
-        let path: String = self.call_host((HOST, "url.create"), &serde_json::Map::new())?;
+        let path = create_url(self).map_err(WaitError::of)?;
         Ok(SingleUseUrl {
             url: format!("{origin}{path}"),
-            wait: Wait::begun(&self.scope, Kind::Url { path }).map_err(WaitError::of)?,
+            wait: Wait::begun(&self.scope, Kind::Url(path)).map_err(WaitError::of)?,
         })
     }
 
     /// Passes a part of the response to the host, and waits until that wants the next one.
     pub(crate) fn respond<P: Serialize>(&self, part: &P) -> impl Future<Output = Result<(), WaitError>> + use<G, P> {
         let part = serde_json::to_string(part).expect("a part is made of strings and numbers");
-        let mut wait = Wait::new(&self.scope, Ok(Kind::Respond { part }));
+        let mut wait = Wait::new(&self.scope, Ok(Kind::Respond(part)));
         poll_fn(move |cx| wait.poll(cx.waker(), None).map_ok(drop).map_err(WaitError::of))
     }
 }

@@ -13,7 +13,7 @@ use crate::call::Failure;
 use crate::error::{CANCELLED, CANCELLED_COMMITTED, CANCELLED_IN_DOUBT, CANCELLED_NO_EFFECT, NOT_SENT};
 use crate::{Committed, Context};
 
-use super::protocol::{Kind, NewWait, Report, WaitResult};
+use super::protocol::{EndedWait, Kind, NewWait, Outcome, Report, empty_report};
 
 const WAS_CANCELLED: &str = "the task was cancelled";
 const SHIELD_ADVICE: &str =
@@ -32,7 +32,7 @@ pub(super) struct Scope {
     pub(super) is_running: Cell<bool>,
     /// Whether a [`Shield`](super::Shield) is being polled.
     pub(super) is_shielded: Cell<bool>,
-    cancels: Cell<u64>,
+    was_cancelled: Cell<bool>,
     /// Whether the task has yet to see a cancellation.
     is_cancelling: Cell<bool>,
     /// Whether `is_cancelled` has returned true, so that the next wait may be meant to compensate.
@@ -80,7 +80,7 @@ impl Scope {
             ctx,
             is_running: Cell::new(false),
             is_shielded: Cell::new(false),
-            cancels: Cell::new(0),
+            was_cancelled: Cell::new(false),
             is_cancelling: Cell::new(false),
             has_seen_flag: Cell::new(false),
             last_number: Cell::new(0),
@@ -101,7 +101,7 @@ impl Scope {
     }
 
     pub(super) fn is_cancelled(&self) -> bool {
-        self.has_seen_flag.set(self.cancels.get() > 0);
+        self.has_seen_flag.set(self.was_cancelled.get());
         self.has_seen_flag.get()
     }
 
@@ -113,7 +113,7 @@ impl Scope {
         condition: Option<Condition>,
     ) -> Result<u64, Failure> {
         let shielded = self.is_shielded.get();
-        let is_call = matches!(kind, Kind::Call { .. });
+        let is_call = matches!(kind, Kind::Call(_));
         if !shielded && self.is_cancelling.take() {
             if self.has_seen_flag.get() {
                 log::warn!("Task {} {SHIELD_ADVICE}", self.id);
@@ -125,17 +125,17 @@ impl Scope {
         let entry = Entry {
             is_listed: false,
             is_call,
-            is_signal: matches!(kind, Kind::Signal { .. }),
+            is_signal: matches!(kind, Kind::Signal(_)),
             is_shielded: shielded,
             is_awaited: false,
             condition,
             ending: None,
             waker: None,
             unreported: Some(NewWait {
-                wait,
+                number: wait,
                 kind,
                 restart,
-                shielded,
+                is_shielded: shielded,
             }),
         };
         self.waits.borrow_mut().insert(wait, entry);
@@ -171,31 +171,29 @@ impl Scope {
     }
 
     /// Hands over the result of a wait, unless the task has given it up.
-    pub(super) fn deliver(&self, WaitResult { wait, value, error }: WaitResult) {
+    pub(super) fn deliver(&self, EndedWait { number, outcome }: EndedWait) {
         let mut waits = self.waits.borrow_mut();
-        let Some(entry) = waits.get_mut(&wait).filter(|entry| entry.ending.is_none()) else {
+        let Some(entry) = waits.get_mut(&number).filter(|entry| entry.ending.is_none()) else {
             return;
         };
-        entry.ending = Some(match error {
+        entry.ending = Some(match outcome {
             // With the call's own error, a retry loop would miss the cancellation. If that stayed pending instead, it
             // would fail the first wait of the compensation.
-            Some(error) if entry.is_call && !entry.is_shielded && self.is_cancelling.take() => {
+            Outcome::Error(error) if entry.is_call && !entry.is_shielded && self.is_cancelling.take() => {
                 Err(cancelled_call(&error.into()))
             }
-            Some(error) => Err(error.into()),
-            None => Ok(value.unwrap_or_else(|| "null".to_owned())),
+            Outcome::Error(error) => Err(error.into()),
+            Outcome::Value(value) => Ok(value),
         });
         let waker = entry.waker.take();
         drop(waits);
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Requests that arrive before the task has seen the first count as one, so a repeated request spares the
-    /// compensation. Returns whether there is a new one.
-    pub(super) fn note_cancels(&self, cancels: u64) -> bool {
-        let is_new = cancels > self.cancels.get();
+    /// A task is cancelled only once, so a repeated request spares the compensation. Returns whether this step brings it.
+    pub(super) fn note_cancellation(&self, is_cancelled: bool) -> bool {
+        let is_new = is_cancelled && !self.was_cancelled.replace(true);
         if is_new {
-            self.cancels.set(cancels);
             self.is_cancelling.set(true);
         }
         is_new
@@ -250,7 +248,7 @@ impl Scope {
     pub(super) fn report(&self, has_ended: bool) -> Report {
         let mut report = Report {
             withdrawn: self.withdrawn.take(),
-            ..Report::default()
+            ..empty_report()
         };
         for (number, entry) in &mut *self.waits.borrow_mut() {
             if has_ended && entry.is_signal {

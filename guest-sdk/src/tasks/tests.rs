@@ -1,4 +1,4 @@
-//! The guest's side of the protocol, with the JSON written out, so that the test host cannot hide a mistake.
+//! The guest's side of the protocol, step by step, so that the test host cannot hide a mistake.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -141,31 +141,65 @@ impl Probe {
 struct Guest(Host, Instance<Probe>);
 
 impl Guest {
-    fn try_call(&mut self, method: &str, argument: Value) -> Result<Value, Fault> {
-        let args = json!([argument]).to_string();
-        let reply = self.1.call(&self.0.context("a"), method, args.as_bytes())?;
-        Ok(serde_json::from_slice(&reply).unwrap())
+    fn set(&mut self, open: bool) {
+        let args = json!([open]).to_string();
+        self.1.call(&self.0.context("a"), "set", args.as_bytes()).unwrap();
     }
 
-    fn call(&mut self, request: Value) -> Value {
-        self.try_call("#task", request).unwrap()
+    /// Takes the fields of the step that matter, and returns those of the report that are not empty.
+    fn try_call(&mut self, fields: Value) -> Result<Value, Fault> {
+        let mut step = json!({"live": [], "results": [], "isCancelled": false, "killed": []});
+        step.as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
+        let report = self
+            .1
+            .step(&self.0.context("a"), serde_json::from_value(step).unwrap())?;
+        Ok(without_empty_fields(json!(report)))
+    }
+
+    fn call(&mut self, fields: Value) -> Value {
+        self.try_call(fields).unwrap()
     }
 
     fn start(&mut self, method: &str, args: &str) -> Value {
-        self.call(json!({"live": [], "task": A, "method": method, "args": args}))
+        self.call(json!({"live": [], "task": A, "start": {"method": method, "args": args}}))
     }
 
     fn step(&mut self, results: Value, cancels: u32) -> Value {
-        self.call(json!({"live": [A], "task": A, "results": results, "cancels": cancels}))
+        self.call(json!({"live": [A], "task": A, "results": results, "isCancelled": cancels > 0}))
     }
 }
 
 fn done(wait: u64) -> Value {
-    json!({"wait": wait, "value": "null"})
+    json!({"number": wait, "outcome": value("null")})
+}
+
+fn failed(wait: u64, error: &Value) -> Value {
+    json!({"number": wait, "outcome": failure(error)})
+}
+
+fn value(json: &str) -> Value {
+    json!({"kind": "value", "value": json})
+}
+
+fn failure(error: &Value) -> Value {
+    json!({"kind": "error", "value": error})
+}
+
+fn without_empty_fields(value: Value) -> Value {
+    let is_empty = |value: &Value| [json!(null), json!(false), json!([])].contains(value);
+    match value {
+        Value::Array(items) => items.into_iter().map(without_empty_fields).collect(),
+        Value::Object(fields) => (fields.into_iter().filter(|(_, it)| !is_empty(it)))
+            .map(|(name, it)| (name, without_empty_fields(it)))
+            .collect(),
+        other => other,
+    }
 }
 
 fn sleep(wait: u64) -> Value {
-    json!({"wait": wait, "kind": "sleep", "until_ms": NOW_MS})
+    json!({"number": wait, "kind": {"kind": "sleep", "value": NOW_MS}})
 }
 
 #[test]
@@ -182,18 +216,17 @@ fn the_description_marks_tasks_and_signals() {
 #[test]
 fn each_wait_has_the_documented_format() {
     let mut guest = Guest::default();
-    let sleep = json!({"wait": 1, "kind": "sleep", "until_ms": NOW_MS + 5, "restart": "[7]"});
+    let sleep = json!({"number": 1, "kind": {"kind": "sleep", "value": NOW_MS + 5}, "restart": "[7]"});
     assert_eq!(guest.start("tour", "[7]"), json!({"waits": [sleep]}));
-    let call = json!({
-        "wait": 2, "kind": "call", "type": "probe", "key": "b", "method": "set", "args": "[true]", "shielded": true,
-    });
+    let call = json!({"grainType": "probe", "key": "b", "method": "set", "args": "[true]"});
+    let call = json!({"number": 2, "kind": {"kind": "call", "value": call}, "isShielded": true});
     assert_eq!(guest.step(json!([done(1)]), 0), json!({"waits": [call]}));
     let head = r#"{"method":"POST","url":"https://a.example/","headers":[]}"#;
-    let fetch = json!({"wait": 3, "kind": "fetch", "head": head, "body": "aGk="});
+    let fetch = json!({"number": 3, "kind": {"kind": "fetch", "value": {"head": head, "body": "aGk="}}});
     assert_eq!(guest.step(json!([done(1), done(2)]), 0), json!({"waits": [fetch]}));
     let response = r#"{"Ok": {"status": 200, "headers": [], "body": "b2s="}}"#;
-    let reply = guest.step(json!([{"wait": 3, "value": response}]), 0);
-    assert_eq!(reply, json!({"outcome": {"value": "\"ok\""}}));
+    let reply = guest.step(json!([{"number": 3, "outcome": value(response)}]), 0);
+    assert_eq!(reply, json!({"outcome": value("\"ok\"")}));
     assert_eq!(executor::size::<Probe>(&guest.1.tasks), 0);
 }
 
@@ -201,19 +234,19 @@ fn each_wait_has_the_documented_format() {
 fn an_outcome_has_its_own_error_or_the_code_that_it_passes_on() {
     let mut guest = Guest::default();
     let own = json!({"code": "guest_error", "message": "no", "error": "\"no\""});
-    assert_eq!(guest.start("refuse", "[]"), json!({"outcome": {"error": own}}));
+    assert_eq!(guest.start("refuse", "[]"), json!({"outcome": failure(&own)}));
     guest.start("tour", "[7]");
     let error = json!({"code": "quota", "message": "too many"});
-    let reply = guest.step(json!([{"wait": 1, "error": error}]), 0);
-    assert_eq!(reply, json!({"outcome": {"error": error}}));
+    let reply = guest.step(json!([failed(1, &error)]), 0);
+    assert_eq!(reply, json!({"outcome": failure(&error)}));
 }
 
 #[test]
 fn a_wrong_start_is_a_fault() {
     let mut guest = Guest::default();
     for (method, kind) in [("tour", FaultKind::BadArguments), ("set", FaultKind::UnknownMethod)] {
-        let request = json!({"live": [], "task": A, "method": method, "args": "[true]"});
-        assert_eq!(guest.try_call("#task", request).unwrap_err().kind, kind);
+        let request = json!({"live": [], "task": A, "start": {"method": method, "args": "[true]"}});
+        assert_eq!(guest.try_call(request).unwrap_err().kind, kind);
     }
 }
 
@@ -221,23 +254,23 @@ fn a_wrong_start_is_a_fault() {
 fn a_poll_reports_a_task_until_it_has_run_and_the_step_evaluates_the_condition_again() {
     let mut guest = Guest::default();
     let poll = |guest: &mut Guest, open: bool| {
-        guest.try_call("set", json!(open)).unwrap();
+        guest.set(open);
         guest.call(json!({"live": [A]}))
     };
     assert_eq!(
         guest.start("gate", "[]"),
-        json!({"waits": [{"wait": 1, "kind": "condition"}]})
+        json!({"waits": [{"number": 1, "kind": {"kind": "condition"}}]})
     );
     assert_eq!(poll(&mut guest, false), json!({}));
     assert_eq!(poll(&mut guest, true), json!({"ready": [A]}));
     assert_eq!(poll(&mut guest, false), json!({"ready": [A]}));
     assert_eq!(guest.step(json!([]), 0), json!({}));
     assert_eq!(poll(&mut guest, true), json!({"ready": [A]}));
-    let other = guest.call(json!({"live": [A], "task": B, "method": "refuse", "args": "[]"}));
+    let other = guest.call(json!({"live": [A], "task": B, "start": {"method": "refuse", "args": "[]"}}));
     assert_eq!((&other["ready"], DROPS.get()), (&json!([A]), 0));
     assert_eq!(
         guest.step(json!([]), 0),
-        json!({"withdrawn": [1], "outcome": {"value": "null"}})
+        json!({"withdrawn": [1], "outcome": value("null")})
     );
     assert_eq!(DROPS.get(), 1);
 }
@@ -248,7 +281,7 @@ fn a_killed_task_is_dropped_only_on_request() {
     guest.start("gate", "[]");
     STOLEN.take();
     assert_eq!((guest.call(json!({"live": []})), DROPS.get()), (json!({}), 0));
-    assert_eq!(guest.call(json!({"live": [], "drop": [A, B]})), json!({}));
+    assert_eq!(guest.call(json!({"live": [], "killed": [A, B]})), json!({}));
     assert_eq!((DROPS.get(), executor::size::<Probe>(&guest.1.tasks)), (1, 0));
 }
 
@@ -256,7 +289,7 @@ fn a_killed_task_is_dropped_only_on_request() {
 fn a_forgotten_task_runs_no_destructor() {
     let mut guest = Guest::default();
     guest.start("gate", "[]");
-    guest.try_call("set", json!(true)).unwrap();
+    guest.set(true);
     assert_eq!(guest.call(json!({"live": []})), json!({}));
     drop(guest);
     assert_eq!(DROPS.get(), 0);
@@ -273,13 +306,13 @@ fn a_handle_fails_outside_its_task() {
 fn a_delivered_signal_that_is_dropped_unread_is_withdrawn() {
     let mut guest = Guest::default();
     guest.start("distracted", "[]");
-    let reply = guest.step(json!([done(3), {"wait": 1, "value": "5"}, done(2)]), 0);
+    let reply = guest.step(json!([done(3), {"number": 1, "outcome": value("5")}, done(2)]), 0);
     assert_eq!(reply, json!({"waits": [sleep(4)], "withdrawn": [1]}));
 }
 
 #[test]
 fn a_cancellation_waits_for_a_call_and_is_delivered_once() {
-    let failed = json!({"wait": 1, "error": {"code": "trap", "message": ""}});
+    let failed = failed(1, &json!({"code": "trap", "message": ""}));
     for (result, later, codes) in [
         (done(1), vec![2], r#"["","cancelled",""]"#),
         (failed, vec![2, 3], r#"["cancelled","",""]"#),
@@ -296,7 +329,7 @@ fn a_cancellation_waits_for_a_call_and_is_delivered_once() {
                 assert_eq!(reply, json!({"waits": [sleep(*wait)]}));
                 reply = guest.step(json!([done(*wait)]), 1);
             }
-            assert_eq!(reply, json!({"outcome": {"value": codes}}));
+            assert_eq!(reply, json!({"outcome": value(codes)}));
         }
     }
 }
@@ -312,10 +345,10 @@ fn a_cancellation_replaces_the_error_of_a_call_and_keeps_what_it_says() {
         ("killed", "", "unknown"),
     ] {
         let message = format!("{prefix}sorry");
-        let failed = |wait: u64| json!([{"wait": wait, "error": {"code": code, "message": message}}]);
+        let failed = |wait: u64| json!([failed(wait, &json!({"code": code, "message": message}))]);
         let mut guest = Guest::default();
         guest.start("insist", "[]");
-        assert_eq!(guest.step(failed(1), 0)["waits"][0]["wait"], 2);
+        assert_eq!(guest.step(failed(1), 0)["waits"][0]["number"], 2);
         let reply = guest.step(failed(2), 1);
         let seen: [String; 2] = serde_json::from_str(reply["outcome"]["value"].as_str().unwrap()).unwrap();
         assert_eq!(seen[0], committed, "{code}: {message}");
@@ -327,8 +360,8 @@ fn a_cancellation_replaces_the_error_of_a_call_and_keeps_what_it_says() {
 fn a_replaced_error_that_is_passed_on_does_not_deny_the_effects_of_its_task() {
     let mut guest = Guest::default();
     guest.start("forward", "[false]");
-    let reply = guest.step(json!([{"wait": 1, "error": {"code": "trap", "message": "sorry"}}]), 1);
-    let [code, message] = ["code", "message"].map(|field| reply["outcome"]["error"][field].as_str().unwrap());
+    let reply = guest.step(json!([failed(1, &json!({"code": "trap", "message": "sorry"}))]), 1);
+    let [code, message] = ["code", "message"].map(|field| reply["outcome"]["value"][field].as_str().unwrap());
     assert_eq!(
         (code, Committed::of_failure(code, message)),
         ("cancelled", Committed::Unknown)
@@ -341,8 +374,8 @@ fn a_shielded_call_keeps_its_error() {
     let mut guest = Guest::default();
     guest.start("forward", "[true]");
     let error = json!({"code": "trap", "message": "sorry"});
-    let reply = guest.step(json!([{"wait": 1, "error": error}]), 1);
-    assert_eq!(reply, json!({"outcome": {"error": error}}));
+    let reply = guest.step(json!([failed(1, &error)]), 1);
+    assert_eq!(reply, json!({"outcome": failure(&error)}));
 }
 
 #[test]
@@ -352,7 +385,7 @@ fn a_cancellation_withdraws_only_unshielded_waits() {
     assert_eq!(guest.step(json!([]), 1), json!({"withdrawn": [1]}));
     assert_eq!(
         guest.step(json!([done(2)]), 1),
-        json!({"outcome": {"value": "[true,true]"}})
+        json!({"outcome": value("[true,true]")})
     );
 }
 
@@ -360,10 +393,7 @@ fn a_cancellation_withdraws_only_unshielded_waits() {
 fn a_cancellation_that_comes_with_a_result_reaches_every_branch() {
     let mut guest = Guest::default();
     guest.start("branches", "[]");
-    assert_eq!(
-        guest.step(json!([done(2)]), 1)["outcome"],
-        json!({"value": "[true,true]"})
-    );
+    assert_eq!(guest.step(json!([done(2)]), 1)["outcome"], value("[true,true]"));
 }
 
 #[test]

@@ -11,14 +11,13 @@ use granary_schema::description::{Method, MethodKind};
 
 use crate::call::Failure;
 use crate::effects::EffectError;
-use crate::host_functions::HOST;
-use crate::rows::ROWS;
 use crate::{Grain, RawCall};
 
-use super::link::no_turn;
 use super::notebook::Notebook;
 use super::wording::{failure, refusal};
 
+/// The type and method of the call that stands for a lookup outside a turn, also on a [`Transport`](super::Transport).
+pub(super) const LOOKUP: (&str, &str) = ("#rows", "find");
 /// The ID of all requests of a test, which grains see as `test`.
 const REQUEST_ID: RequestId = RequestId(*b"granary-sdk test");
 
@@ -34,14 +33,10 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn invoke(&self, call: RawCall) -> Result<Vec<u8>, Failure> {
-        let result = match (&*call.grain_type, &*call.method) {
-            (ROWS, "find") => return self.find(&call).map_err(failure),
-            (ROWS | HOST, _) => Err(no_turn()),
-            #[cfg(feature = "http")]
-            (crate::host_functions::CRYPTO, _) => return super::handlers::call_crypto(&call, |_| Err(no_turn())),
-            _ => return self.invoke_all(vec![call]).remove(0),
-        };
-        result.map_err(Failure::from_refusal)
+        match (&*call.grain_type, &*call.method) {
+            LOOKUP => self.find(&call).map_err(failure),
+            _ => self.invoke_all(vec![call]).remove(0),
+        }
     }
 
     pub(super) fn invoke_all(&self, calls: Vec<RawCall>) -> Vec<Result<Vec<u8>, Failure>> {

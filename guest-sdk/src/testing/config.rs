@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use granary_core::api::CallFailure;
 use granary_core::guest::Refusal;
+use granary_core::guest::wit::tokens::{Grant, Revocation};
 use granary_core::id::GrainType;
 use granary_grain::environment::{Config, Pending, RequestOptions};
 use granary_local::Configs;
@@ -60,12 +61,12 @@ impl Config for OneType {
         key.ok_or_else(|| format!("the secret `{name}` of `{}` is not set: call `host.set_secret`", self.1))
     }
 
-    fn issue_token(&self, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        self.0.lock().issue_token(self.1.as_str(), args)
+    fn issue_token(&self, grant: Grant) -> Result<String, CallFailure> {
+        self.0.lock().issue_token(self.1.as_str(), grant)
     }
 
-    fn revoke_tokens<'a>(&'a self, args: &'a [u8]) -> Pending<'a, Result<Vec<u8>, CallFailure>> {
-        Box::pin(ready(self.0.lock().revoke_tokens(self.1.as_str(), args)))
+    fn revoke_tokens(&self, revocation: Revocation) -> Pending<'_, Result<(), CallFailure>> {
+        Box::pin(ready(self.0.lock().revoke_tokens(self.1.as_str(), &revocation)))
     }
 
     fn grant_request(

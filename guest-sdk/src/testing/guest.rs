@@ -15,11 +15,13 @@ use std::sync::Arc;
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::{self, Answer, TurnFailure, TurnHost};
 use granary_core::id::GrainName;
+use granary_core::system::TASK_METHOD;
+use granary_grain::environment::Stepped;
 use granary_local::{Instance, Memory, Program, Running};
 
 use crate::call::Failure;
 use crate::tasks::executor::Suspended;
-use crate::tasks::protocol::{self, Step, WaitResult};
+use crate::tasks::protocol::{EndedWait, Outcome, Step};
 use crate::{Context, Fault, FaultKind};
 
 use super::imports::Imports;
@@ -61,7 +63,7 @@ struct Futures {
     /// The tasks whose last step has not committed.
     lost: BTreeSet<String>,
     /// The results of each task's last step, for [`Host::crash_at_every_await`](super::Host::crash_at_every_await).
-    consumed: BTreeMap<String, Vec<WaitResult>>,
+    consumed: BTreeMap<String, Vec<EndedWait>>,
 }
 
 impl Program for NativeProgram {
@@ -86,20 +88,21 @@ impl Instance for NativeInstance {
         method: &'a str,
         args: &'a [u8],
     ) -> Running<'a, Result<Answer, TurnFailure>> {
+        let (ctx, name, args) = (self.context(host, request_id), method.to_owned(), args.to_vec());
+        Box::pin(self.run_turn(ctx, method, move |instance, ctx| instance.call(ctx, &name, &args)))
+    }
+
+    fn step<'a>(
+        &'a mut self,
+        host: Arc<dyn TurnHost>,
+        request_id: &'a str,
+        mut step: Step,
+    ) -> Running<'a, Result<Stepped, TurnFailure>> {
         Box::pin(async move {
-            let args = match method {
-                protocol::METHOD => self.prepare_step(args).map_err(trap)?,
-                _ => args.to_vec(),
-            };
-            let (ctx, name) = (self.context(host, request_id), method.to_owned());
-            let call = move |instance: &mut dyn AnyInstance, ctx: &Context| instance.call(ctx, &name, &args);
-            let answer = self.run(ctx, method, call).await.map_err(trap)?;
-            // Without an instance, the state could not be loaded.
-            let has_no_state = (self.live.as_ref()).is_none_or(|it| self.program.kind.edition >= 2 && !it.is_made());
-            Ok(answer.map_err(|fault| {
-                self.program.notebook.lock().turn(&self.grain).fault = Some(fault.clone());
-                engine_fault(fault, has_no_state)
-            }))
+            self.prepare_step(&mut step).map_err(trap)?;
+            let ctx = self.context(host, request_id);
+            self.run_turn(ctx, TASK_METHOD, move |instance, ctx| instance.step(ctx, step))
+                .await
         })
     }
 
@@ -148,17 +151,16 @@ impl NativeInstance {
         Context::new(self.grain.key.as_str().to_owned(), client::shown_id(request_id), link)
     }
 
-    /// Returns the arguments for a step or a poll, after removing the futures that must not run.
-    fn prepare_step(&mut self, args: &[u8]) -> Result<Vec<u8>, String> {
-        let [mut step]: [Step; 1] = serde_json::from_slice(args).expect("the engine has written the request");
+    /// Removes the futures that must not run, and adapts the results of a step to the test.
+    fn prepare_step(&mut self, step: &mut Step) -> Result<(), String> {
         let futures = &mut *self.memory.futures.borrow_mut();
         for task in &futures.lost {
             (self.program.kind.forget_task)(&mut futures.suspended, task);
         }
         let Some(task) = step.task.clone() else {
-            return Ok(args.to_vec());
+            return Ok(());
         };
-        if step.method.is_some() {
+        if step.start.is_some() {
             // An earlier start under this ID may have run to its end before its host crashed.
             (self.program.kind.forget_task)(&mut futures.suspended, &task);
         } else if futures.lost.contains(&task) {
@@ -166,7 +168,10 @@ impl NativeInstance {
         }
         futures.lost.insert(task.clone());
         self.stepped = Some(task.clone());
-        for error in step.results.iter_mut().filter_map(|result| result.error.as_mut()) {
+        for result in &mut step.results {
+            let Outcome::Error(error) = &mut result.outcome else {
+                continue;
+            };
             let value = error.error.clone().map(String::into_bytes);
             let Failure { code, message, .. } = reworded(&error.code, mem::take(&mut error.message), value);
             (error.code, error.message) = (code, message);
@@ -175,7 +180,23 @@ impl NativeInstance {
             let repeated = futures.consumed.insert(task, step.results.clone());
             step.results.splice(..0, repeated.into_iter().flatten());
         }
-        Ok(serde_json::to_vec(&[step]).expect("a step is made of strings and numbers"))
+        Ok(())
+    }
+
+    /// Runs a method or a step.
+    async fn run_turn<T: 'static>(
+        &mut self,
+        ctx: Context,
+        name: &str,
+        code: impl FnOnce(&mut dyn AnyInstance, &Context) -> Result<T, Fault> + 'static,
+    ) -> Result<Result<T, guest::Fault>, TurnFailure> {
+        let answer = self.run(ctx, name, code).await.map_err(trap)?;
+        // Without an instance, the state could not be loaded.
+        let has_no_state = (self.live.as_ref()).is_none_or(|it| self.program.kind.edition >= 2 && !it.is_made());
+        Ok(answer.map_err(|fault| {
+            self.program.notebook.lock().turn(&self.grain).fault = Some(fault.clone());
+            engine_fault(fault, has_no_state)
+        }))
     }
 
     /// Runs the grain's code, all of which may block or panic. The outer error is a panic's message.

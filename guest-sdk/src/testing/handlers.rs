@@ -27,7 +27,7 @@ use super::wording::failure;
 
 pub(super) use clients::Clients;
 pub use response::PendingResponse;
-pub(super) use secrets::call_crypto;
+pub(super) use secrets::perform;
 pub use sockets::{ConnectError, SocketClient};
 
 // The limits of a real host.

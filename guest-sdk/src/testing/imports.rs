@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::guest::{GuestCall, GuestEffect, GuestEvent, GuestFetch, HOST_TYPE, REVOKE, Refusal, TurnHost};
+use granary_core::guest::{GuestCall, GuestEffect, GuestEvent, GuestFetch, Refusal, TurnHost};
 use granary_core::id::GrainName;
 use granary_core::system::{self, Cursor, Repeat};
 
@@ -23,27 +23,6 @@ pub(super) struct Imports {
 }
 
 impl Imports {
-    pub(super) fn invoke(&self, call: RawCall) -> Result<Vec<u8>, Failure> {
-        match (&*call.grain_type, &*call.method) {
-            #[cfg(feature = "http")]
-            (crate::host_functions::CRYPTO, _) => {
-                let secret = |name: &str| {
-                    self.host
-                        .secret_key(name)
-                        .map_err(|it| EffectError::new("OperationError", it))
-                };
-                super::handlers::call_crypto(&call, secret)
-            }
-            (HOST_TYPE, "url.create") => {
-                let path = self.host.function(&call.method, &call.args).map_err(failure)?;
-                self.notebook.lock().tasks.note_url(&path);
-                Ok(path)
-            }
-            (HOST_TYPE, name) if name != REVOKE.1 => self.host.function(name, &call.args).map_err(failure),
-            _ => self.invoke_all(vec![call]).remove(0),
-        }
-    }
-
     pub(super) fn invoke_all(&self, calls: Vec<RawCall>) -> Vec<Result<Vec<u8>, Failure>> {
         let count = calls.len();
         if count == 0 {
@@ -173,6 +152,6 @@ fn refused(Refusal { code, message }: Refusal) -> EffectError {
     EffectError::new(code, reworded(code, message, None).message)
 }
 
-fn unwinding() -> CallFailure {
+pub(super) fn unwinding() -> CallFailure {
     CallFailure::before(Code::Trap, "the turn has already failed")
 }

@@ -8,6 +8,7 @@ use granary_schema::description::Contract;
 
 use crate::instance::Instance;
 use crate::tasks::executor::{self, Suspended};
+use crate::tasks::protocol::{Report, Step};
 use crate::{Context, Fault, Grain, describe};
 
 #[derive(Debug, Clone, Copy)]
@@ -47,6 +48,7 @@ pub(super) fn contract_of<G: Grain>() -> Result<Contract, String> {
 
 pub(super) trait AnyInstance: Any {
     fn call(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault>;
+    fn step(&mut self, ctx: &Context, step: Step) -> Result<Report, Fault>;
     fn is_made(&self) -> bool;
     fn tasks(&mut self) -> &mut Suspended;
     /// The state for this very revision.
@@ -60,6 +62,10 @@ pub(super) trait AnyInstance: Any {
 impl<G: Grain> AnyInstance for Instance<G> {
     fn call(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault> {
         Self::call(self, ctx, method, args)
+    }
+
+    fn step(&mut self, ctx: &Context, step: Step) -> Result<Report, Fault> {
+        Self::step(self, ctx, step)
     }
 
     fn is_made(&self) -> bool {

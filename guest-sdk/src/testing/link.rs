@@ -117,7 +117,7 @@ impl Link {
 
     pub(crate) fn invoke(&self, _request_id: &str, call: RawCall) -> Result<Vec<u8>, Failure> {
         match self.way() {
-            Way::Turn(imports) => imports.invoke(call),
+            Way::Turn(imports) => imports.invoke_all(vec![call]).remove(0),
             Way::Test(client) => client.invoke(call),
             Way::Elsewhere(transport) => transport.call(&call).map_err(written),
         }

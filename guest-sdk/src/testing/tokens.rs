@@ -1,8 +1,7 @@
 //! The tokens that the test host issues. They are keys of a table, and no JSON Web Tokens.
 
 use granary_core::api::{CallFailure, Code};
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use granary_core::guest::wit::tokens::{Grant, Revocation};
 use serde_json::{Map, Value};
 
 use crate::access::User;
@@ -25,19 +24,6 @@ pub(super) struct Issued {
     expires_ms: u64,
 }
 
-#[derive(Deserialize)]
-struct Order {
-    subject: String,
-    claims: Map<String, Value>,
-    lifetime_ms: u64,
-}
-
-#[derive(Deserialize)]
-struct Revocation {
-    subject: String,
-    session: Option<String>,
-}
-
 impl Host {
     /// Returns the user of a token that a grain has [issued](crate::access::Token), which has an example. `None` if it
     /// is no such token, if it has expired or was revoked, or if its type may no longer issue tokens.
@@ -50,28 +36,26 @@ impl Host {
 }
 
 impl Notes {
-    pub(super) fn issue_token(&mut self, issuer: &str, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        let order: Order = argument(args)?;
+    pub(super) fn issue_token(&mut self, issuer: &str, grant: Grant) -> Result<String, CallFailure> {
         if !self.may_issue(issuer) {
             let why = format!("`{issuer}` may not issue users' tokens: set its configuration `{PERMISSION}` to `true`");
             return Err(CallFailure::before(Code::Forbidden, why));
         }
-        let lifetime_ms = order.lifetime_ms;
-        let user = order.into_user(issuer, self.now_ms(), self.settings.tokens.len());
+        let lifetime_ms = grant.lifetime_ms;
+        let user = user_of(grant, issuer, self.now_ms(), self.settings.tokens.len());
         let user =
             user.map_err(|why| CallFailure::before(Code::BadArguments, format!("cannot issue the token: {why}")))?;
-        Ok(Value::from(self.add_token(user, lifetime_ms)).to_string().into_bytes())
+        Ok(self.add_token(user, lifetime_ms))
     }
 
-    pub(super) fn revoke_tokens(&mut self, kind: &str, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        let order: Revocation = argument(args)?;
+    pub(super) fn revoke_tokens(&mut self, kind: &str, order: &Revocation) -> Result<(), CallFailure> {
         if !self.may_issue(kind) && !self.is_set(kind, REVOKE_PERMISSION) {
             let why =
                 format!("`{kind}` may not revoke users' tokens: set its configuration `{REVOKE_PERMISSION}` to `true`");
             return Err(CallFailure::before(Code::Forbidden, why));
         }
         self.revoke(&order.subject, order.session.as_deref());
-        Ok(b"null".to_vec())
+        Ok(())
     }
 
     pub(super) fn add_token(&mut self, user: User, lifetime_ms: u64) -> String {
@@ -103,32 +87,27 @@ impl Notes {
     }
 }
 
-impl Order {
-    fn into_user(self, issuer: &str, now_ms: u64, number: usize) -> Result<User, String> {
-        if !(1..=SUBJECT_BYTES).contains(&self.subject.len()) || self.subject.starts_with("visitor:") {
-            return Err("its subject must have 1 to 1024 bytes, and not begin with `visitor:`".to_owned());
-        }
-        if !(1..=LIFETIME_LIMIT_MS).contains(&self.lifetime_ms) {
-            return Err("its lifetime must be above zero, and at most 400 days".to_owned());
-        }
-        if let Some(name) = HOST_CLAIMS.iter().find(|name| self.claims.contains_key(**name)) {
-            return Err(format!("the host sets the claim `{name}`"));
-        }
-        let mut user = User::new(self.subject)
-            .with_claim("iss", "granary")
-            .with_claim("azp", issuer)
-            .with_claim("sid", format!("{number:016}"))
-            .with_claim("iat", now_ms / 1000)
-            .with_claim("iat_ms", now_ms)
-            .with_claim("exp", (now_ms + self.lifetime_ms).div_ceil(1000));
-        user.claims.extend(self.claims);
-        match Value::Object(user.claims.clone()).to_string().len() > CLAIMS_BYTES {
-            true => Err("it would be longer than 4064 bytes: use fewer claims".to_owned()),
-            false => Ok(user),
-        }
+fn user_of(grant: Grant, issuer: &str, now_ms: u64, number: usize) -> Result<User, String> {
+    if !(1..=SUBJECT_BYTES).contains(&grant.subject.len()) || grant.subject.starts_with("visitor:") {
+        return Err("its subject must have 1 to 1024 bytes, and not begin with `visitor:`".to_owned());
     }
-}
-
-fn argument<T: DeserializeOwned>(args: &[u8]) -> Result<T, CallFailure> {
-    serde_json::from_slice(args).map_err(|error| CallFailure::before(Code::BadArguments, error.to_string()))
+    if !(1..=LIFETIME_LIMIT_MS).contains(&grant.lifetime_ms) {
+        return Err("its lifetime must be above zero, and at most 400 days".to_owned());
+    }
+    let claims: Map<String, Value> = serde_json::from_str(&grant.claims).map_err(|error| error.to_string())?;
+    if let Some(name) = HOST_CLAIMS.iter().find(|name| claims.contains_key(**name)) {
+        return Err(format!("the host sets the claim `{name}`"));
+    }
+    let mut user = User::new(grant.subject)
+        .with_claim("iss", "granary")
+        .with_claim("azp", issuer)
+        .with_claim("sid", format!("{number:016}"))
+        .with_claim("iat", now_ms / 1000)
+        .with_claim("iat_ms", now_ms)
+        .with_claim("exp", (now_ms + grant.lifetime_ms).div_ceil(1000));
+    user.claims.extend(claims);
+    match Value::Object(user.claims.clone()).to_string().len() > CLAIMS_BYTES {
+        true => Err("it would be longer than 4064 bytes: use fewer claims".to_owned()),
+        false => Ok(user),
+    }
 }

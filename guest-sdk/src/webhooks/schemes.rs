@@ -8,7 +8,8 @@ use http::StatusCode;
 use serde::Deserialize;
 
 use crate::handlers::Request;
-use crate::secrets::{Key, Signable};
+use crate::host_functions::wit::crypto;
+use crate::secrets::{is_signed, secret};
 use crate::{Context, bytes};
 
 use super::Rejection;
@@ -82,19 +83,22 @@ impl Claim<'_> {
         secrets: &[String],
         scheme: Scheme,
     ) -> Result<(), Rejection> {
-        let signed = Signable::new(&[self.prefix.as_bytes(), body].concat());
+        let signed = [self.prefix.as_bytes(), body].concat();
         let mut failure = None;
         // The key of Standard Webhooks may have been set as its text, or decoded.
         let schemes: &[_] = if matches!(scheme, Scheme::Standard) {
-            &[None, Some("whsec")]
+            &[None, Some(crypto::Scheme::Whsec)]
         } else {
             &[None]
         };
         for key in secrets
             .iter()
-            .flat_map(|name| schemes.iter().map(|it| Key::secret(name, *it)))
+            .flat_map(|name| schemes.iter().map(|it| secret(name, *it)))
         {
-            let mut results = self.signatures.iter().map(|it| signed.verify(ctx, key, it));
+            let mut results = self
+                .signatures
+                .iter()
+                .map(|it| is_signed(ctx, key.clone(), &signed, it));
             match results.find(|result| *result != Ok(false)) {
                 Some(Ok(_)) => return Ok(()),
                 Some(Err(error)) => failure = Some(error),

@@ -1,33 +1,13 @@
-//! Secrets on the test host: the HMAC of `#crypto`, and webhooks signed as their senders do.
+//! Secrets on the test host: the HMAC of `wit/crypto.wit`, and webhooks signed as their senders do.
 
+use granary_core::guest::wit::crypto::{self, Operation, Output, Scheme};
 use hmac::{Hmac, KeyInit, Mac};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::call::Failure;
 use crate::effects::EffectError;
 use crate::handlers::Request;
 use crate::testing::Host;
-use crate::{Bytes, Grain, RawCall, bytes};
-
-#[derive(Deserialize)]
-struct Operation {
-    name: String,
-    hash: String,
-    key: Key,
-    data: Bytes,
-    #[serde(default)]
-    signature: Bytes,
-}
-
-#[derive(Deserialize)]
-struct Key {
-    secret: Option<String>,
-    scheme: Option<String>,
-    #[serde(default)]
-    data: Bytes,
-}
+use crate::{Grain, bytes};
 
 impl Host {
     /// Sets a key for the [`secrets`](crate::secrets) and [`webhooks`](crate::webhooks) of grains of type `G`, as
@@ -82,40 +62,29 @@ impl Host {
     }
 }
 
-/// Answers a call of `#crypto`, as far as the SDK uses it. `secret` finds a secret's value.
-pub(in crate::testing) fn call_crypto(
-    call: &RawCall,
+/// Runs one of the SDK's operations, all of which use HMAC and SHA-256. `secret` finds a secret's value.
+pub(in crate::testing) fn perform(
+    request: &crypto::Request,
     secret: impl FnOnce(&str) -> Result<Vec<u8>, EffectError>,
-) -> Result<Vec<u8>, Failure> {
-    let result = compute(call, secret).map_err(Failure::from_refusal)?;
-    Ok(result.to_string().into_bytes())
-}
-
-fn compute(call: &RawCall, secret: impl FnOnce(&str) -> Result<Vec<u8>, EffectError>) -> Result<Value, EffectError> {
-    let why = "the test host can only sign and verify with HMAC, SHA-256 and a secret";
-    let unsupported = || EffectError::new("NotSupportedError", why);
-    let operation = serde_json::from_slice::<Operation>(&call.args).ok();
-    let operation = operation.filter(|it| it.name == "HMAC" && it.hash == "SHA-256");
-    let Operation {
-        key, data, signature, ..
-    } = operation.ok_or_else(unsupported)?;
-    let key = match &key.secret {
-        Some(name) => in_scheme(key.scheme.as_deref(), secret(name)?),
-        None => key.data.0,
+) -> Result<Output, EffectError> {
+    let Some(key) = &request.key else {
+        return Ok(Output::Bytes(Sha256::digest(&request.data).to_vec()));
     };
-    let expected = Bytes(sign(&key, "", &data));
-    match call.method.as_str() {
-        "sign" => Ok(json!(expected)),
-        "verify" => Ok(json!(expected == signature)),
-        "digest" => Ok(json!(Bytes(Sha256::digest(&*data).to_vec()))),
-        _ => Err(unsupported()),
-    }
+    let key = match &key.secret {
+        Some(name) => in_scheme(key.scheme, secret(name)?),
+        None => key.data.clone(),
+    };
+    let expected = sign(&key, "", &request.data);
+    Ok(match request.operation {
+        Operation::Verify => Output::Verdict(expected == request.signature),
+        _ => Output::Bytes(expected),
+    })
 }
 
-fn in_scheme(scheme: Option<&str>, key: Vec<u8>) -> Vec<u8> {
+fn in_scheme(scheme: Option<Scheme>, key: Vec<u8>) -> Vec<u8> {
     match (scheme, key.strip_prefix(b"whsec_")) {
-        (Some("aws4"), _) => [b"AWS4", &key[..]].concat(),
-        (Some("whsec"), Some(encoded)) => bytes::decode(encoded).into_iter().next().unwrap_or(key),
+        (Some(Scheme::Aws4), _) => [b"AWS4", &key[..]].concat(),
+        (Some(Scheme::Whsec), Some(encoded)) => bytes::decode(encoded).into_iter().next().unwrap_or(key),
         _ => key,
     }
 }

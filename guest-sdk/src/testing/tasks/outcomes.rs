@@ -6,7 +6,6 @@ use std::sync::Arc;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
 use granary_core::system::{Effects, EventKind, Message, Progress, TaskEdit, TaskId, WaitId, WaitKind};
-use granary_grain::tasks::single_use;
 
 use crate::call::Failure;
 use crate::error::{CANCELLED, PROPAGATED};
@@ -56,9 +55,10 @@ impl Outcomes {
     }
 
     /// Takes the result of `url.create`.
-    pub(in crate::testing) fn note_url(&mut self, json: &[u8]) {
-        let path: String = serde_json::from_slice(json).expect("the engine has written the path");
-        self.urls.insert(single_use::wait_name(&path), path);
+    #[cfg(feature = "http")]
+    pub(in crate::testing) fn note_url(&mut self, path: String) {
+        self.urls
+            .insert(granary_grain::tasks::single_use::wait_name(&path), path);
     }
 
     fn record(&mut self, task: &TaskName) -> &mut Record {
