@@ -46,7 +46,16 @@ const OWN_SOURCES = [
   'check.c',
   'exports.c',
   'imports.c',
+  'canonical.c',
 ];
+/**
+ * What a source includes besides headers.
+ * @type {Record<string, string[]>}
+ */
+const INCLUDED = {
+  'internals.c': ['cycles.c', 'jobs.c', 'objects.c', 'resolvers.c'],
+  'canonical.c': ['generated.inc'],
+};
 const QUICKJS_SOURCES = ['dtoa.c', 'libunicode.c'];
 const TARGET = ['-target', 'wasm32-wasi', '-O2', '-g0', '-mbulk-memory'];
 const COMPILE = [
@@ -70,7 +79,7 @@ const cache = path.resolve(process.env.GRANARY_ENGINE_CACHE || path.join(caches,
  * @returns {string}
  */
 export function findEngine(packaged) {
-  const sources = fs.readdirSync(here).filter((name) => /\.[ch]$/.test(name));
+  const sources = fs.readdirSync(here).filter((name) => /\.(c|h|inc)$/.test(name));
   const name = `quickjs-${digest(sources.sort(), [LINK, PATCHES])}.wasm`;
   const found = [...packaged, cache].map((directory) => path.join(directory, name)).find(fs.existsSync);
   return found ?? build(path.join(cache, name));
@@ -100,8 +109,7 @@ function build(engine) {
     const objects = [...QUICKJS_SOURCES, ...OWN_SOURCES].map((source) => {
       const isOwn = OWN_SOURCES.includes(source);
       const file = path.join(isOwn ? here : quickjs, source);
-      const included = source === 'internals.c' ? ['cycles.c', 'jobs.c', 'objects.c', 'resolvers.c'] : [];
-      const inputs = isOwn ? [source, ...included, ...headers.sort()] : [];
+      const inputs = isOwn ? [source, ...(INCLUDED[source] ?? []), ...headers.sort()] : [];
       const hash = digest(inputs, source === 'internals.c' ? PATCHES : source);
       const object = path.join(cache, `${path.parse(source).name}-${hash}.o`);
       if (!fs.existsSync(object)) {

@@ -83,6 +83,9 @@ IMPORT("events", "publish") void host_publish(TEXT, TEXT, Outcome *);
 IMPORT("events", "publish-ephemeral") void host_publish_ephemeral(TEXT, TEXT, Outcome *);
 IMPORT("events", "cursor") void host_cursor(TEXT, Bytes *);
 
+// canonical.c: calls a generated import, such as `sockets.send`, with an array of arguments.
+JSValue granary_call_import(JSContext *ctx, const char *name, JSValueConst args);
+
 enum { LOG_ERROR = 4 };
 
 void granary_abort(const char *message, size_t length) {
@@ -148,6 +151,8 @@ NATIVE(invoke) {
     }
     return array;
 }
+
+NATIVE(call_import) { return granary_call_import(ctx, text(ctx, argv[0]).at, argv[1]); }
 
 NATIVE(send) {
     Bytes type = text(ctx, argv[0]), key = text(ctx, argv[1]), method = text(ctx, argv[2]), args = text(ctx, argv[3]);
@@ -359,6 +364,7 @@ static const struct {
     JSCFunction *function;
 } natives[] = {
     {"invoke", 1, invoke},
+    {"callImport", 2, call_import},
     {"send", 5, send},
     {"schedule", 7, schedule},
     {"cancelSchedule", 1, cancel_schedule},

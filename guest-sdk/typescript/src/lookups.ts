@@ -1,10 +1,6 @@
 // Lookups and their pages, for `ctx` and the test host alike. runtime/rows.ts makes the calls.
 
 import { CallError } from './errors.ts';
-import { stringify } from './json.ts';
-
-/** The reserved type of docs/reference/rows.md. */
-export const ROWS = '#rows';
 
 /** A value of an indexed field, or an element of one that is a list. `null` also stands for a row's `undefined`. */
 export type IndexValue = string | number | bigint | boolean | Date | Uint8Array | null;
@@ -67,8 +63,7 @@ export const BOUNDS = ['gt', 'gte', 'lt', 'lte'] as const;
 
 type Finder<Row> = (lookup: Lookup) => Promise<Page<Row>>;
 
-/** The arguments of the method `find`. */
-export function encodeLookup(index: string, lookup: Lookup): string {
+export function checkLookup(lookup: Lookup): void {
   if (typeof lookup !== 'object' || lookup === null || Array.isArray(lookup)) {
     throw new TypeError('a lookup is an object, such as `{ equals: [value] }`');
   }
@@ -76,7 +71,6 @@ export function encodeLookup(index: string, lookup: Lookup): string {
   for (const name of [...BOUNDS, 'limit'] as const) {
     if (lookup[name] !== undefined) requireValue(lookup[name], `\`${name}\``);
   }
-  return stringify({ ...lookup, index });
 }
 
 export function requireValues(values: readonly unknown[], what: string): void {

@@ -11,15 +11,16 @@ export function declareSocketState(decoder: Decoder): void {
   decode = decoder;
 }
 
-/** Returns what the host is to store. */
-export function checkedState(given: unknown): unknown {
+/** Returns the JSON that the host is to store. */
+export function checkedState(given: unknown): string {
   const state = given ?? null;
+  const json = JSON.stringify(state, requireJson);
   // The decoder changes its input, so it gets a copy.
-  decoded(JSON.parse(JSON.stringify(state, requireJson)), (mismatch) => {
+  decoded(JSON.parse(json), (mismatch) => {
     const hint = state === null ? '. Pass `state` to `ctx.accept`, or declare `Socket<State | null>`' : '';
     return new TypeError(`the socket's state is not the one that the grain's hooks declare: ${mismatch}${hint}`);
   });
-  return state;
+  return json;
 }
 
 /** Decoding also turns `null` into `undefined` where the type says so, and drops the fields of earlier revisions. */

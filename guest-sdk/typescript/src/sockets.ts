@@ -5,11 +5,11 @@
 import { type Class, serializable } from './classes.ts';
 import { EffectError } from './errors.ts';
 import { SOCKET_HEADER } from './handler-protocol.ts';
-import { toBase64 } from './json.ts';
 import { refusalError } from './refusals.ts';
 import { callHost } from './runtime/host-functions.ts';
 import { checkedState, readState } from './socket-state.ts';
 import { bytesOf } from './web/idl.ts';
+import type { Socket as Details, Payload } from './wit/generated.ts';
 
 /** So that a grain with few sockets does not search for closed ones at every `accept`. */
 const SPARE_HANDLES = 16;
@@ -29,12 +29,6 @@ export interface BroadcastOptions {
   except?: Socket | Iterable<Socket> | undefined;
   /** Sends only to these sockets. */
   to?: Socket | Iterable<Socket> | undefined;
-}
-
-interface Details {
-  state: unknown;
-  user: string | null;
-  is_open: boolean;
 }
 
 /** One handle for each socket makes `===`, maps and sets work. They are kept, or each turn would allocate and log them again. */
@@ -59,25 +53,25 @@ export class Socket<State = unknown> {
    * `socket.state = { ...socket.state, count: socket.state.count + 1 }`.
    */
   get state(): Readonly<State> {
-    return readState(detailsOf(this.id).state) as State;
+    return readState(JSON.parse(detailsOf(this.id).state)) as State;
   }
 
   set state(state: Readonly<State>) {
-    callHost('socket.set_state', { id: this.id, state: checkedState(state) });
+    callHost('sockets.set-state', this.id, checkedState(state));
   }
 
   /** The subject of the user or visitor who has connected, until `@onClose` has run. */
   get user(): string | undefined {
-    return detailsOf(this.id).user ?? undefined;
+    return detailsOf(this.id).user;
   }
 
   get isOpen(): boolean {
-    return findDetails(this.id)?.is_open === true;
+    return findDetails(this.id)?.isOpen === true;
   }
 
   /** The message leaves after this turn's commit. It is dropped if the socket is not open. */
   send(data: SocketData): void {
-    callHost('socket.send', { ...encodeMessage(data), to: [this.id] });
+    callHost('sockets.send', { payload: payloadOf(data), to: [this.id], except: [] });
   }
 
   /**
@@ -85,7 +79,7 @@ export class Socket<State = unknown> {
    * Does nothing if the socket is not open, whatever the code.
    */
   close(code = 1000, reason = ''): void {
-    callHost('socket.close', { id: this.id, code, reason: `${reason}`.toWellFormed() });
+    callHost('sockets.close', this.id, code, `${reason}`.toWellFormed());
   }
 
   toJSON(): string {
@@ -111,14 +105,14 @@ export function acceptSocket<State>(
     throw refusalError(400, `the client has not offered the subprotocol \`${protocol}\``);
   }
   if (handles.size >= nextSweepSize) sweepHandles();
-  const id = callHost<string>('socket.accept', { offer, state: checkedState(state) });
+  const id = callHost('sockets.accept', offer, checkedState(state));
   const response = new Response(null, { headers: [[SOCKET_HEADER, 'accepted']] });
   if (protocol !== undefined) response.headers.set('sec-websocket-protocol', protocol);
   return { socket: handleOf(id), response };
 }
 
 export function openSockets<State>(): Socket<State>[] {
-  return callHost<string[]>('socket.list').map(handleOf<State>);
+  return callHost('sockets.list-open').map(handleOf<State>);
 }
 
 export function findSocket<State>(id: string): Socket<State> | undefined {
@@ -132,12 +126,12 @@ export function findSocket<State>(id: string): Socket<State> | undefined {
 }
 
 export function broadcast(data: SocketData, options: BroadcastOptions): void {
-  const message = encodeMessage(data);
-  const [except, to] = [idsOf(options.except), idsOf(options.to)];
-  if (!to) return void callHost('socket.send', { ...message, except });
+  const payload = payloadOf(data);
+  const [except = [], to] = [idsOf(options.except), idsOf(options.to)];
+  if (!to) return void callHost('sockets.send', { payload, except });
   const omitted = new Set(except);
   const rest = [...new Set(to)].filter((id) => !omitted.has(id));
-  if (rest.length > 0) callHost('socket.send', { ...message, to: rest });
+  if (rest.length > 0) callHost('sockets.send', { payload, to: rest, except: [] });
 }
 
 export function handleOf<State>(id: string): Socket<State> {
@@ -154,14 +148,14 @@ export function takeHandle(id: string): Socket {
 
 /** A type without `@onClose` does not hear of a socket's end. Doubling the threshold amortizes the search. */
 function sweepHandles(): void {
-  const open = new Set(callHost<string[]>('socket.list'));
+  const open = new Set(callHost('sockets.list-open'));
   // A socket that is closed but not gone still needs its handle for `@onClose`.
   for (const id of handles.keys()) if (!open.has(id) && !findDetails(id)) handles.delete(id);
   nextSweepSize = 2 * handles.size + SPARE_HANDLES;
 }
 
-function findDetails(id: string): Details | null {
-  return callHost('socket.get', { id });
+function findDetails(id: string): Details | undefined {
+  return callHost('sockets.get', id);
 }
 
 function detailsOf(id: string): Details {
@@ -178,9 +172,9 @@ function idsOf(sockets: BroadcastOptions['to']): string[] | undefined {
   });
 }
 
-function encodeMessage(data: SocketData): { text: string } | { binary: string } {
-  if (typeof data === 'string') return { text: data.toWellFormed() };
+function payloadOf(data: SocketData): Payload {
+  if (typeof data === 'string') return { kind: 'text', value: data.toWellFormed() };
   const bytes = bytesOf(data);
   if (!bytes) throw new TypeError("a socket's message must be a string or bytes: use `JSON.stringify` for an object");
-  return { binary: toBase64(bytes) };
+  return { kind: 'binary', value: bytes };
 }

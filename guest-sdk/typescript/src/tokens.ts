@@ -35,13 +35,13 @@ export function revokeTokens(options: RevokeOptions): void {
     throw new TypeError('`subject` and `session` must be strings');
   }
   const lifetimeMs = lifetime === undefined ? undefined : boundedMs(lifetime, 'lifetime', LIFETIME_LIMIT_DAYS);
-  callHost('token.revoke', { subject, session, lifetime_ms: lifetimeMs });
+  callHost('tokens.revoke', { subject, session, lifetimeMs });
 }
 
 export function issueToken({ subject, claims = {}, lifetime = DEFAULT_LIFETIME_MS }: TokenOptions): string {
   if (typeof subject !== 'string') throw new TypeError("a token's `subject` must be a string");
   const lifetimeMs = boundedMs(lifetime, 'lifetime', LIFETIME_LIMIT_DAYS);
-  return callHost('token.issue', { subject, claims, lifetime_ms: lifetimeMs });
+  return callHost('tokens.issue', { subject, claims: JSON.stringify(claims), lifetimeMs });
 }
 
 /**

@@ -2,15 +2,18 @@
 //
 // **Not here:** making a delivery take effect once (webhooks.ts).
 
-import { toBase64 } from './json.ts';
+import { EffectError } from './errors.ts';
+import { fromBase64 } from './json.ts';
+import { NO_BYTES, perform } from './runtime/crypto.ts';
 import { host, LOG_ERROR, LOG_WARN } from './runtime/host.ts';
 import { concatenate } from './web/idl.ts';
+import type { Scheme } from './wit/generated.ts';
 
 /** Bounds how long a captured request can be replayed. The senders' own libraries allow the same. */
 const TOLERANCE_MS = 300_000;
 /** Each costs a pass over the body, and anybody can list thousands. A sender has two while it rotates its secret. */
 const SIGNATURE_LIMIT = 8;
-/** As Base64, a longer body could exceed the size of a call's arguments, which ends the turn. */
+/** A longer body could exceed the size of a host function's arguments, which ends the turn. */
 const BODY_LIMIT = 4 << 20;
 
 export interface Refusal {
@@ -23,8 +26,8 @@ export type Verifier = (request: Request, body: Uint8Array) => Promise<{ id: unk
 
 /** What a request claims, before it is verified. */
 interface Signed {
-  /** HMAC-SHA-256 in Base64, of `prefix` and the body. */
-  signatures: string[];
+  /** HMAC-SHA-256 of `prefix` and the body. */
+  signatures: Uint8Array[];
   prefix: string;
   /** In seconds, if the scheme has one. */
   timestamp?: string;
@@ -48,8 +51,8 @@ export const SCHEMES = {
     const family = headers.has('webhook-signature') ? 'webhook' : 'svix';
     const [id, timestamp] = [headers.get(`${family}-id`) ?? '', headers.get(`${family}-timestamp`) ?? ''];
     const listed = valuesIn(headers.get(`${family}-signature`), ' ', 'v1,');
-    // The last character has two unused bits, and the host's decoder refuses them unless they are zero.
-    const signatures = listed.filter((text) => /^[A-Za-z\d+/]{42}[AEIMQUYcgkosw048]=$/.test(text));
+    // The last character has two unused bits, and a canonical encoding has zeros there.
+    const signatures = listed.filter((text) => /^[A-Za-z\d+/]{42}[AEIMQUYcgkosw048]=$/.test(text)).map(fromBase64);
     return { signatures, prefix: `${id}.${timestamp}.`, timestamp, id: () => id };
   },
 };
@@ -63,9 +66,9 @@ export function verifierOf(scheme: keyof typeof SCHEMES, secrets: readonly strin
     }
     if (body.length > BODY_LIMIT) return { status: 413, reason: 'the body has more than 4 MiB' };
     // Each character of a header stands for one byte.
-    const data = toBase64(concatenate([Uint8Array.from(prefix, (it) => it.charCodeAt(0)), body]));
+    const data = concatenate([Uint8Array.from(prefix, (it) => it.charCodeAt(0)), body]);
     // The key of Standard Webhooks may have been set as its text, or decoded.
-    const schemes = scheme === 'standard' ? [undefined, 'whsec'] : [undefined];
+    const schemes = scheme === 'standard' ? [undefined, 'whsec' as const] : [undefined];
     return checkSignatures(signatures, data, secrets, schemes) ?? { id: id(body) };
   };
 }
@@ -84,22 +87,25 @@ export function parseJson(text: string): unknown {
 }
 
 function checkSignatures(
-  signatures: string[],
-  data: string,
+  signatures: Uint8Array[],
+  data: Uint8Array,
   secrets: readonly string[],
-  schemes: (string | undefined)[],
+  schemes: (Scheme | undefined)[],
 ): Refusal | undefined {
   const problems: string[] = [];
   const isSignedWith = (secret: string) => {
-    for (const [scheme, signature] of schemes.flatMap((it) => signatures.map((signature) => [it, signature]))) {
-      const request = { name: 'HMAC', hash: 'SHA-256', key: { format: 'raw', secret, scheme }, signature, data };
-      const [reply = ''] = host.invoke(['#crypto', '', 'verify', JSON.stringify(request)]);
-      if (reply === 'true') return true;
-      if (typeof reply === 'string') continue;
-      problems.push(`A webhook cannot be verified with the secret \`${secret}\`: ${reply[1]}`);
-      break;
+    const verify = (scheme: Scheme | undefined, signature: Uint8Array) => {
+      const key = { format: 'raw', data: NO_BYTES, secret, scheme } as const;
+      const inputs = { operation: 'verify', algorithm: 'hmac', hash: 'sha-256', key, signature, data } as const;
+      return perform<boolean>(inputs, ({ code, message }) => new EffectError(code, message));
+    };
+    try {
+      return schemes.some((scheme) => signatures.some((signature) => verify(scheme, signature)));
+    } catch (error) {
+      if (!(error instanceof EffectError)) throw error;
+      problems.push(`A webhook cannot be verified with the secret \`${secret}\`: ${error.message}`);
+      return false;
     }
-    return false;
   };
   const isAuthentic = secrets.some(isSignedWith);
   for (const problem of problems) host.log(isAuthentic ? LOG_WARN : LOG_ERROR, problem);
@@ -120,8 +126,8 @@ function valuesIn(header: string | null, separator: string, prefix: string): str
   return found.map((item) => item.slice(prefix.length));
 }
 
-/** Converts signatures to Base64, and drops malformed ones. */
-function fromHex(signatures: string[]): string[] {
+/** Decodes signatures, and drops malformed ones. */
+function fromHex(signatures: string[]): Uint8Array[] {
   const bytes = (hex: string) => Uint8Array.from(hex.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
-  return signatures.filter((hex) => /^[\da-f]{64}$/i.test(hex)).map((hex) => toBase64(bytes(hex)));
+  return signatures.filter((hex) => /^[\da-f]{64}$/i.test(hex)).map(bytes);
 }

@@ -76,8 +76,8 @@ export class Webhook {
     const delivery = await this.#check(request);
     if ('status' in delivery) return delivery;
     // Without the secret's name, which changes in a rotation.
-    const record = { id: `${this.#scheme}:${this.#sender}:${delivery.id}`, keep_ms: this.#keepMs };
-    const progress = callHost<'new' | 'done' | 'running'>('delivery.begin', record);
+    const id = `${this.#scheme}:${this.#sender}:${delivery.id}`;
+    const progress = callHost('webhooks.begin', id, this.#keepMs);
     if (progress === 'done') return new Response('the delivery was received earlier');
     if (progress === 'running') return { status: 409, reason: 'the delivery is being handled' };
     let isDone = false;
@@ -88,7 +88,7 @@ export class Webhook {
       isDone = response.ok;
       return response;
     } finally {
-      callHost('delivery.end', { ...record, is_done: isDone });
+      callHost('webhooks.end', id, this.#keepMs, isDone);
     }
   }
 

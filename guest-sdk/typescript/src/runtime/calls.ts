@@ -8,11 +8,13 @@ import { refuseIfLeftover } from './tasks.ts';
 /** The host's limit on concurrent calls. */
 const AT_ONCE = 256;
 
+type Call = [type: string, key: string, method: string, args: string];
+
 interface Pending {
-  call: [type: string, key: string, method: string, args: string];
+  /** A call of a grain, or of a host function that waits for other hosts. */
+  call: Call | (() => unknown);
   /** Made where the call was, for its stack trace. */
   origin: Error;
-  decode: ((reply: string) => unknown) | undefined;
   resolve(value: unknown): void;
   reject(error: unknown): void;
 }
@@ -24,34 +26,25 @@ export const resultDecoders = new Map<string, Decoder>();
 /** Likewise. */
 export const parameterNames = new Map<string, string[]>();
 
-export function call(...call: Pending['call']): Promise<unknown> {
-  return callWith(undefined, call);
+export function call(...call: Call): Promise<unknown> {
+  return callLater(call);
 }
 
-/** `decode` gets the reply's JSON in place of the method's own decoder. It must not throw. */
-export function callWith(decode: Pending['decode'], call: Pending['call']): Promise<unknown> {
+export function callLater(call: Pending['call']): Promise<unknown> {
   refuseAtTopLevel();
   refuseIfLeftover('call');
   const origin = new Error();
   return new Promise((resolve, reject) => {
     pending ??= [];
-    pending.push({ call, origin, decode, resolve, reject });
+    pending.push({ call, origin, resolve, reject });
   });
 }
 
-/** Makes a call by itself, at once, and returns the reply's JSON. */
-export function callNow(call: Pending['call']): string {
-  refuseAtTopLevel();
-  const [reply = ''] = host.invoke(call);
-  if (typeof reply === 'string') return reply;
-  throw errorOf(reply);
-}
-
-function refuseAtTopLevel(): void {
+export function refuseAtTopLevel(): void {
   if (!host.handler) throw new Error('top-level code cannot call grains: do that in `activate` or in a method');
 }
 
-function errorOf([code, message, error]: Failure): CallError {
+export function errorOf([code, message, error]: Failure): CallError {
   return new CallError(code, message, error === undefined ? undefined : host.parseExactly(error));
 }
 
@@ -60,18 +53,32 @@ export function drain(watcher?: JobWatcher): void {
   for (host.runJobs(watcher); pending; host.runJobs(watcher)) {
     const batch = pending.splice(0, AT_ONCE);
     if (pending.length === 0) pending = undefined;
-    const replies = host.invoke(batch.flatMap(({ call }) => call));
-    for (const [index, { call, origin, decode, resolve, reject }] of batch.entries()) {
-      const reply = replies[index] ?? '';
-      if (typeof reply === 'string') {
-        resolve(decode ? decode(reply) : decodeResult(`${call[0]}/${call[2]}`, reply));
-        continue;
-      }
-      const error = errorOf(reply);
-      Object.defineProperty(error, 'stack', { get: () => origin.stack, configurable: true });
-      reject(error);
+    const grains: Pending[] = [];
+    for (const entry of batch) {
+      if (typeof entry.call !== 'function') grains.push(entry);
+      else settle(entry, entry.call);
+    }
+    const replies = grains.length > 0 ? host.invoke(grains.flatMap(({ call }) => call as Call)) : [];
+    for (const [index, entry] of grains.entries()) {
+      const [reply = '', [type, , method]] = [replies[index], entry.call as Call];
+      if (typeof reply === 'string') entry.resolve(decodeResult(`${type}/${method}`, reply));
+      else fail(entry, errorOf(reply));
     }
   }
+}
+
+function settle(entry: Pending, work: () => unknown): void {
+  try {
+    entry.resolve(work());
+  } catch (error) {
+    if (!(error instanceof CallError)) throw error;
+    fail(entry, error);
+  }
+}
+
+function fail({ origin, reject }: Pending, error: CallError): void {
+  Object.defineProperty(error, 'stack', { get: () => origin.stack, configurable: true });
+  reject(error);
 }
 
 export function decodeResult(method: string, reply: string): unknown {

@@ -111,7 +111,7 @@ function call(name: string, json: string): string | Fault {
   if (typeof args === 'string') return [BAD_ARGUMENTS, args];
   try {
     instance ??= activate();
-    if (!method && hasTasks && name === '#task') return stepOrPoll(instance, json);
+    if (!method && hasTasks && name === '#task') return stepOrPoll(instance);
     // Only now, because a host measures a new grain by calling a method that does not exist.
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
     if (method.isRow) return evaluateRow(instance, method);

@@ -4,6 +4,7 @@ import type { Class } from '../classes.ts';
 import type { hideFields } from '../private.ts';
 import type { Decoder } from '../schema.ts';
 import type { Shape, StateType } from '../state-types.ts';
+import type { Functions } from '../wit/generated.ts';
 import type { Converter } from './conversions.ts';
 import type { Drops } from './drops.ts';
 import type { Step } from './paths.ts';
@@ -17,7 +18,7 @@ export const LOG_INFO = 2;
 export const LOG_WARN = 3;
 export const LOG_ERROR = 4;
 
-export type Failure = [code: string, message: string, error?: string];
+export type Failure = [code: string, message: string, error?: string | undefined];
 
 // A job passes a result on unchanged, or calls a callback of `then` or `catch`, which may be the same for both outcomes.
 export const JOB_RELAY = 1;
@@ -74,6 +75,8 @@ type Loaded = [
 interface Host {
   /** Takes the type, key, method and arguments of each call, in one array. */
   invoke(calls: string[]): (string | Failure)[];
+  /** Throws a `TypeError` if an argument does not have its type. */
+  callImport<Name extends keyof Functions>(name: Name, args: Parameters<Functions[Name]>): ReturnType<Functions[Name]>;
   send(type: string, key: string, method: string, args: string, delay: number): boolean | Failure;
   schedule(
     name: string,

@@ -1,14 +1,16 @@
-// Runs the row method, and calls the reserved type `#rows`: see docs/reference/rows.md.
+// Runs the row method, and calls the functions of `wit/rows.wit`.
 
 import { stringify } from '../json.ts';
-import { encodeLookup, type Lookup, type Page, ROWS, requireValues } from '../lookups.ts';
+import { checkLookup, type Lookup, type Page, requireValues } from '../lookups.ts';
 import { writeOutput } from '../output.ts';
 import { rowDecoder } from '../row-schema.ts';
 import type { Decoder, Schema } from '../schema.ts';
-import { callNow, callWith } from './calls.ts';
+import type * as wit from '../wit/generated.ts';
+import { callLater, errorOf, refuseAtTopLevel } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import type { Method } from './description.ts';
 import { host } from './host.ts';
+import { callImport } from './host-functions.ts';
 import type { Grain } from './steps.ts';
 import { currentTask, ROW_OWNER, refuseIfLeftover, requireTask, runAs } from './tasks.ts';
 
@@ -36,31 +38,60 @@ export function evaluateRow(grain: Grain, { name, hasPlainResult }: Method): str
 }
 
 export function findPage<Row>(type: string, index: string, lookup: Lookup): Promise<Page<Row>> {
-  const call: Parameters<typeof callNow>[0] = [ROWS, type, 'find', encodeLookup(index, lookup)];
-  if (!currentTask()) return callWith((reply) => decodePage(type, reply), call) as Promise<Page<Row>>;
+  const find = prepareLookup(type, index, lookup) as () => Page<Row>;
+  if (!currentTask()) return callLater(find) as Promise<Page<Row>>;
   // The host answers within the step, so this is no wait: nothing is left for a race, a cancellation or a handover.
   requireTask('a lookup');
-  return new Promise((resolve) => resolve(decodePage(type, callNow(call)) as Page<Row>));
+  return new Promise((resolve) => resolve(find()));
 }
 
 export function claimValues(type: string, index: string, values: unknown[]): void {
   requireValues(values, '`ctx.claim`');
   if (currentTask()) requireTask('`ctx.claim`');
   else refuseIfLeftover('`ctx.claim`');
-  callNow([ROWS, type, 'claim', stringify({ index, values })]);
+  refuseAtTopLevel();
+  callImport('rows.claim', [type, index, values.map((value) => stringify(value))], callErrorOf);
 }
 
-function decodePage(type: string, reply: string): Page<unknown> {
-  const read = (decode: Decoder | undefined) => {
-    const page = host.parseExactly(reply) as Page<unknown>;
-    if (decode) for (const found of page.rows) found.row = decode(found.row);
-    return page;
+/** Reads the lookup now, because its caller may change it before it is made. */
+function prepareLookup(type: string, index: string, lookup: Lookup): () => Page<unknown> {
+  checkLookup(lookup);
+  const { equals = [], prefix, gt, gte, lt, lte, order, limit, cursor, partial, ...others } = lookup;
+  const json = (value: unknown) => (value === undefined ? undefined : stringify(value));
+  const request: wit.Lookup = {
+    index,
+    equals: equals.map((value) => stringify(value)),
+    prefix,
+    gt: json(gt),
+    gte: json(gte),
+    lt: json(lt),
+    lte: json(lte),
+    order: order ?? 'asc',
+    limit: typeof limit === 'bigint' ? Number(limit) : limit,
+    cursor: cursor ?? undefined,
+    partial: partial ?? false,
   };
-  const { exact, lenient } = decoders.get(type) ?? {};
+  // A misspelt option would otherwise find all rows.
+  const [unknown] = Object.entries(others).find(([, value]) => value !== undefined) ?? [];
+  return () => {
+    if (unknown !== undefined) throw errorOf(['bad_arguments', `invalid lookup: unknown field \`${unknown}\``]);
+    const { rows, cursor = null, missing } = callImport('rows.find', [type, request], callErrorOf);
+    const found = rows.map(({ key, row }) => ({ key, row: decodeRow(type, row) }));
+    return { rows: found, cursor, complete: missing.length === 0, missing: missing as Page<unknown>['missing'] };
+  };
+}
+
+function callErrorOf({ code, message, error }: wit.CallError): Error {
+  return errorOf([code, message, error && host.decodeUtf8(error, false)]);
+}
+
+function decodeRow(type: string, json: string): unknown {
+  const known = decoders.get(type);
+  if (!known) return host.parseExactly(json);
   try {
-    return read(exact);
+    return known.exact(host.parseExactly(json));
   } catch {
     // The native decoder has changed its input, so this starts from the text.
-    return read(lenient);
+    return known.lenient(host.parseExactly(json));
   }
 }

@@ -1,12 +1,14 @@
-// The method `#task`: the steps and polls of docs/reference/task-protocol.md.
+// The steps and polls of `wit/tasks.wit`: see docs/reference/task-protocol.md.
 
 import { methodOptions } from '../decorators.ts';
 import { CallError, CancelledError, EffectError, errorValue, GrainError, outcomeOf } from '../errors.ts';
 import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import type { Signatures } from '../schema.ts';
+import type * as wit from '../wit/generated.ts';
 import { abort } from './abort.ts';
 import { bystandersOf, hasOwnWait, isBlocked, isCompensating, isInterruptible, watchBystanders } from './bystanders.ts';
+import { errorOf } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
 import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
@@ -28,26 +30,13 @@ import { drainWatching, passMark } from './receipt.ts';
 import { abortIfRejected, logLeftoverRejections, logRejections, warnOfRejections } from './rejections.ts';
 import { warnOfSecretReads } from './secret-reads.ts';
 import { noteLeftover, warnIfStuck } from './stuck.ts';
-import { endedError, runAs, step, Task, tasks, type Wait, warnOfRefusal } from './tasks.ts';
+import { endedError, runAs, step, Task, tasks, type Wait, type WaitRequest, warnOfRefusal } from './tasks.ts';
 import { current } from './waiters.ts';
 import { signalDecoders } from './waits.ts';
 
 export type Grain = Record<string, (...args: unknown[]) => unknown>;
 
-interface Request {
-  live?: string[];
-  task?: string;
-  method?: string;
-  args?: string;
-  results?: Result[];
-  cancels?: number;
-}
-
-interface Result {
-  wait: number;
-  value?: string;
-  error?: { code: string; message: string; error?: string | null };
-}
+type Results = readonly wit.EndedWait[];
 
 const taskMethods = new Map<string, Method>();
 
@@ -65,22 +54,22 @@ export function prepareTasks(prototype: Grain, { methods }: Signatures, prepared
   return taskMethods.size > 0;
 }
 
-export function stepOrPoll(grain: Grain, json: string): string | Fault {
-  const request: Request = JSON.parse(json)[0];
+export function stepOrPoll(grain: Grain): string | Fault {
+  const request = host.callImport('tasks.take-step', []);
   current.grain = grain;
   let task = forgetOthers(request);
   if (!request.task) {
     resumeTimers();
     const ready = findReady();
     warnIfStuck();
-    return JSON.stringify({ ready });
+    return report({ ready, waits: [], withdrawn: [] });
   }
   let args: unknown[] | string | undefined;
-  if (typeof request.method === 'string') {
-    const method = taskMethods.get(request.method);
-    if (!method) return [UNKNOWN_METHOD, `no task method \`${request.method}\``];
+  if (request.start) {
+    const method = taskMethods.get(request.start.method);
+    if (!method) return [UNKNOWN_METHOD, `no task method \`${request.start.method}\``];
     if (method.respond) host.watchGarbage();
-    args = decodeArguments(method, request.args ?? '[]');
+    args = decodeArguments(method, request.start.args);
     if (typeof args === 'string') return [BAD_ARGUMENTS, args];
     task = new Task(request.task, method);
   }
@@ -88,15 +77,15 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   if (task.method.respond) host.watchGarbage();
   step.task = task;
   host.setOwner(task.owner);
-  if (request.cancels && !task.isCancelled && !task.heldOutcome) {
+  if (request.isCancelled && !task.isCancelled && !task.heldOutcome) {
     task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
     [task.receipt, task.isInFunction] = ['awaited', args !== undefined];
   }
   catchUp(task);
   if (args) start(task, grain, args as unknown[]);
-  if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results ?? []);
-  else advance(task, request.results ?? []);
-  if (tasks.size > 1 || task.heldOutcome) shareWaits(task, request.results ?? []);
+  if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results);
+  else advance(task, request.results);
+  if (tasks.size > 1 || task.heldOutcome) shareWaits(task, request.results);
   // Already here, so that a step which traps logs nothing about the task's end.
   abortIfRejected();
   if (!task.outcome) resumeTimers(task);
@@ -110,19 +99,23 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   host.setOwner(0);
   step.task = undefined;
   abortIfRejected();
-  const { withdrawn = '', outcome } = task;
+  const { withdrawn = [], outcome } = task;
   task.withdrawn = undefined;
   const ready = findReady(task);
   if (task.isReady || task.hasHeardServer) task.isReady = task.hasHeardServer = false;
   if (task.refusals) task.refusals = undefined;
   warnIfStuck();
   warnOfSecretReads();
-  const rest = outcome ? `,"outcome":${JSON.stringify(outcome)}` : '';
-  return `{"ready":${ready.length > 0 ? JSON.stringify(ready) : '[]'},"waits":[${waits}],"withdrawn":[${withdrawn}]${rest}}`;
+  return report({ ready, waits, withdrawn, outcome });
+}
+
+function report(report: wit.Report): string {
+  host.callImport('tasks.end-step', [report]);
+  return 'null';
 }
 
 /** Forgets the tasks that are not live, and returns the one to run. */
-function forgetOthers({ live = [], task: id }: Request): Task | undefined {
+function forgetOthers({ live, task: id }: wit.Step): Task | undefined {
   if (tasks.size === 0) return undefined;
   // Every live task is in this memory, so there are others only if it has more.
   const kept = tasks.size > live.length ? new Set(live) : undefined;
@@ -165,7 +158,10 @@ function start(task: Task, grain: Grain, args: unknown[]): void {
 function succeed(value: unknown): void {
   const task = step.task as Task;
   try {
-    task.outcome = { value: writeOutput(value, task.method.hasPlainResult, 'the result', task.method.name) };
+    task.outcome = {
+      kind: 'value',
+      value: writeOutput(value, task.method.hasPlainResult, 'the result', task.method.name),
+    };
   } catch (error) {
     abort(error);
   }
@@ -174,14 +170,14 @@ function succeed(value: unknown): void {
 function fail(thrown: unknown): void {
   const task = step.task as Task;
   try {
-    task.outcome = { error: describeFailure(asOutcome(task, asRefusal(thrown)), task.method.name) };
+    task.outcome = { kind: 'error', value: describeFailure(asOutcome(task, asRefusal(thrown)), task.method.name) };
   } catch (error) {
     abort(error);
   }
 }
 
 /** Throws an error that is not a task's outcome. */
-function describeFailure(thrown: unknown, method: string): object {
+function describeFailure(thrown: unknown, method: string): wit.TaskError {
   const error = outcomeOf(thrown);
   if (!error) throw thrown;
   const message = `${error.message}`.toWellFormed();
@@ -193,7 +189,7 @@ function describeFailure(thrown: unknown, method: string): object {
   return { code: error.code, message, error: value };
 }
 
-function advance(task: Task, results: Result[]): void {
+function advance(task: Task, results: Results): void {
   runUntilIdle(task);
   for (const result of results) {
     if (task.outcome) return;
@@ -202,7 +198,7 @@ function advance(task: Task, results: Result[]): void {
 }
 
 /** Passes on the waits that other tasks need. For a request that is under way, the task holds its outcome back instead. */
-function shareWaits(task: Task, results: Result[]): void {
+function shareWaits(task: Task, results: Results): void {
   const other = task.outcome && taskNeedingRequest(task);
   if (other && task.outcome) {
     host.log(LOG_INFO, `Task ${task.id} has ended, but holds its result back for a request that ${other.id} needs.`);
@@ -216,7 +212,7 @@ function shareWaits(task: Task, results: Result[]): void {
 }
 
 /** Like `advance`, and delivers the cancellation unless the function has to go on waiting. */
-function advanceCancelled(task: Task, results: Result[]): void {
+function advanceCancelled(task: Task, results: Results): void {
   // Later waits are those of the compensation, since the cancellation has been delivered if there is any.
   let lastEarlier = task.lastReported;
   const run = (isInBackground: boolean, wake: () => void) => {
@@ -229,12 +225,12 @@ function advanceCancelled(task: Task, results: Result[]): void {
   run(task.isCancelPending === true && isBlocked(task), () => {});
   const isKnown = hasOwnWait(task);
   for (const result of results) {
-    const wait = task.waits.get(result.wait);
+    const wait = task.waits.get(result.number);
     if (!wait || task.outcome) continue;
     const bystanders = task.isCancelPending && isKnown ? bystandersOf(task, wait) : undefined;
     const { lastWait } = task;
-    run(bystanders !== undefined, () => passMark(task, result.wait, () => handOver(task, result)));
-    if (bystanders && result.error && wait.request.kind === 'call' && !wait.isShielded)
+    run(bystanders !== undefined, () => passMark(task, result.number, () => handOver(task, result)));
+    if (bystanders && result.outcome.kind === 'error' && wait.request.kind === 'call' && !wait.isShielded)
       watchBystanders(task, bystanders, lastWait);
   }
   if (task.isCancelDeferred && !task.outcome && !(task.isCancelPending && isBlocked(task))) cancel(task, lastEarlier);
@@ -257,17 +253,18 @@ function cancel(task: Task, lastEarlier: number): void {
 }
 
 /** False if the task has given up the wait. */
-function handOver(task: Task, { wait: number, value, error }: Result): boolean {
+function handOver(task: Task, { number, outcome }: wit.EndedWait): boolean {
   const wait = task.waits.get(number);
   if (!wait) return false;
   task.remove(number);
-  if (wait.signal && !error) warnIfAbandoned(task, wait.signal);
-  if (!error) wait.succeed(value ?? 'null');
-  else if (wait.request.kind !== 'call') wait.fail(new EffectError(error.code, error.message));
-  else {
-    const detail = typeof error.error === 'string' ? host.parseExactly(error.error) : undefined;
-    failCall(task, wait, new CallError(error.code, error.message, detail));
+  if (outcome.kind === 'value') {
+    if (wait.signal) warnIfAbandoned(task, wait.signal);
+    wait.succeed(outcome.value);
+    return true;
   }
+  const { code, message, error } = outcome.value;
+  if (wait.request.kind !== 'call') wait.fail(new EffectError(code, message));
+  else failCall(task, wait, errorOf([code, message, error]));
   return true;
 }
 
@@ -322,19 +319,39 @@ function evaluate(task: Task, condition: () => unknown): boolean | { error: unkn
   }
 }
 
-/** As the items of a JSON array. */
-function takeNewWaits(task: Task): string {
-  let waits = '';
+function takeNewWaits(task: Task): wit.Wait[] {
+  const waits: wit.Wait[] = [];
   for (let number = task.lastReported + 1; number <= task.lastWait; number++) {
     const wait = task.waits.get(number);
     if (!wait || (task.outcome && !outlivesTask(wait.request))) continue;
     // An upgrade may now end this run of the task without another step.
     if (wait.request.restart !== undefined) logRejections(task);
-    const head = `${waits && ','}{"wait":${number},${wait.isShielded ? '"shielded":true,' : ''}`;
-    waits += head + JSON.stringify(wait.request).slice(1);
+    waits.push({ number, kind: kindOf(wait.request), restart: wait.request.restart, isShielded: wait.isShielded });
   }
   if (!task.outcome) task.lastReported = task.lastWait;
   return waits;
+}
+
+function kindOf(request: WaitRequest): wit.WaitKind {
+  const { kind } = request;
+  switch (kind) {
+    case 'sleep':
+      return { kind, value: request.until_ms };
+    case 'signal':
+      return { kind, value: request.name };
+    case 'condition':
+      return { kind };
+    case 'call':
+      return { kind, value: { grainType: request.type, key: request.key, method: request.method, args: request.args } };
+    case 'fetch':
+      return { kind, value: { head: request.head, body: request.body ?? new Uint8Array() } };
+    case 'body':
+      return { kind, value: request.request };
+    case 'url':
+      return { kind, value: request.path };
+    case 'respond':
+      return { kind, value: request.part };
+  }
 }
 
 function outlivesTask({ kind }: { kind: string }): boolean {
@@ -351,7 +368,7 @@ function end(task: Task): void {
     return;
   }
   const awaited = [...task.waits.values()].filter((it) => !it.isTimer && !it.reader && !it.progress?.isOptional);
-  if (awaited.length > 0 && !task.hasLostResponse && task.outcome && 'value' in task.outcome) {
+  if (awaited.length > 0 && !task.hasLostResponse && task.outcome?.kind === 'value') {
     const kinds = [...new Set(awaited.map(({ request }) => request.kind))].join(', ');
     host.log(LOG_WARN, `Task ${task.id} has returned with pending waits (${kinds}). The code after them does not run.`);
   }

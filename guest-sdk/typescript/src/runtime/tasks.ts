@@ -1,16 +1,17 @@
 // The tasks that are suspended in this memory, and what each waits for. steps.ts runs them.
 
 import { CancelledError } from '../errors.ts';
+import type { Outcome } from '../wit/generated.ts';
 import type { Method } from './description.ts';
 import { host, LOG_WARN } from './host.ts';
 
-/** A wait as docs/reference/task-protocol.md describes it, without its number. */
+/** What a wait is for. Unlike `WaitKind` of `wit/` it is one object, because it stays in memory while the task waits. */
 export type WaitRequest = { restart?: string | undefined } & (
   | { kind: 'sleep'; until_ms: number }
   | { kind: 'signal'; name: string }
   | { kind: 'condition' }
   | { kind: 'call'; type: string; key: string; method: string; args: string }
-  | { kind: 'fetch'; head: string; body: string }
+  | { kind: 'fetch'; head: string; body: Uint8Array | undefined }
   | { kind: 'body'; request: number }
   | { kind: 'url'; path: string }
   | { kind: 'respond'; part: string }
@@ -72,7 +73,7 @@ export class Task {
   lastWait = 0;
   /** The host knows the waits up to this number. */
   lastReported = 0;
-  outcome: object | undefined;
+  outcome: Outcome | undefined;
   /** That of its function. */
   declare promise: Promise<unknown>;
   /** As JSON, for a job that starts in another task's step. */
@@ -109,7 +110,7 @@ export class Task {
   declare isReady?: boolean;
   declare hasEnded?: boolean;
   /** The function's outcome, while the task stays for a request that another task needs. */
-  declare heldOutcome?: object;
+  declare heldOutcome?: Outcome;
   /** Those among `waits` that ended tasks have left behind. */
   declare resumedTimers?: Map<number, Wait> | undefined;
   /** The new waits that handover.ts has yet to admit, each with its code's owner if that has ended, or else zero. */

@@ -3,7 +3,7 @@
 import { CancelledError, TimeoutError } from '../errors.ts';
 import { FetchResult } from '../fetch.ts';
 import type { WireRequest } from '../handler-protocol.ts';
-import { fromBase64, toBase64 } from '../json.ts';
+import { fromBase64 } from '../json.ts';
 import type { Decoder } from '../schema.ts';
 import { setIncoming } from '../web/request.ts';
 import { decodeResult } from './calls.ts';
@@ -20,7 +20,9 @@ export function awaitCall(type: string, key: string, method: string, args: strin
 }
 
 export function awaitResponse(head: string, body: Uint8Array): Promise<FetchResult> {
-  return new Reply({ kind: 'fetch', head, body: toBase64(body) }).begin('`ctx.request`') as Promise<FetchResult>;
+  return new Reply({ kind: 'fetch', head, body: body.length > 0 ? body.slice() : undefined }).begin(
+    '`ctx.request`',
+  ) as Promise<FetchResult>;
 }
 
 export function awaitTime(untilMs: number, restart: string | undefined): Promise<void> {
@@ -41,7 +43,7 @@ export function awaitCondition(
 
 export function awaitPost(untilMs: number | undefined): { path: string; request: Promise<Request>; revoke(): void } {
   requireTask(NAMES.url as string);
-  const path = callHost<string>('url.create');
+  const path = callHost('urls.create');
   const wait = new Post({ kind: 'url', path }, untilMs);
   return { path, request: wait.begin() as Promise<Request>, revoke: () => wait.revoke() };
 }

@@ -55,7 +55,7 @@ export class Exchange {
   ) {}
 
   /** Like a call, a request that has left is not interrupted by a cancellation, because compensation needs its outcome. */
-  send(head: string, body: string): Promise<Part> {
+  send(head: string, body: Uint8Array | undefined): Promise<Part> {
     const { task, signal } = this;
     signal?.throwIfAborted();
     closeDropped(task);

@@ -68,7 +68,7 @@ async function fetchInTask(input: unknown, init?: Init): Promise<Response> {
   for (let redirects = 0; ; redirects++) {
     next.url.hash = '';
     const exchange = new Exchange(requireTask('`fetch`'), fingerprint(next), signal, wasShielded);
-    const part = await exchange.send(encodeHead(next, isForm(request.headers)), next.body ? toBase64(next.body) : '');
+    const part = await exchange.send(encodeHead(next, isForm(request.headers)), next.body?.slice());
     const received = frozenHeaders(part.headers);
     const location = REDIRECTS.includes(part.status) && request.redirect !== 'manual' && received.get('location');
     if (typeof location !== 'string') {

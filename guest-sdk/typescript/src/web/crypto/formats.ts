@@ -3,6 +3,7 @@
 import { fromBase64, toBase64 } from '../../json.ts';
 import { host } from '../../runtime/host.ts';
 import { noteSecretUse } from '../../runtime/secret-reads.ts';
+import type { KeyInfo } from '../../wit/generated.ts';
 import { isObject } from '../idl.ts';
 import { refuseInKey, secretIn } from '../placeholders.ts';
 import {
@@ -17,18 +18,11 @@ import {
   type KeyType,
   type Usage,
 } from './algorithms.ts';
-import { type KeyState, type Material, operateWith, type Sizes } from './key.ts';
+import { type Described, type KeyState, type Material, operateWith, sizesOf } from './key.ts';
 
 export const FORMATS = ['raw', 'pkcs8', 'spki', 'jwk'] as const;
 type Format = (typeof FORMATS)[number];
 type Jwk = Record<string, unknown>;
-type Described = Pick<KeyState, 'name' | 'hash' | 'namedCurve'>;
-
-export interface Parsed {
-  pkcs8?: string;
-  spki?: string;
-  sizes: Sizes;
-}
 
 const NUMBERS = ['n', 'e', 'd', 'p', 'q', 'dp', 'dq', 'qi', 'x', 'y'];
 
@@ -80,12 +74,13 @@ export function importKey(
   refuseInKey(material);
   const state = { ...key, material: { format: source, data: toBase64(material) } };
   if (isSymmetric) return { ...state, sizes: { length: checkLength(given, 8 * material.length) } };
-  const parsed = operateWith<Parsed>(state, 'import', {});
-  return { ...key, sizes: parsed.sizes, material: materialOf(parsed, type) };
+  const parsed = operateWith<KeyInfo>(state, { operation: 'import-key' });
+  return { ...key, sizes: sizesOf(parsed), material: materialOf(parsed, type) };
 }
 
-export function materialOf({ pkcs8, spki }: Parsed, type: KeyType): Material {
-  return type === 'private' ? { format: 'pkcs8', data: pkcs8 as string } : { format: 'spki', data: spki as string };
+export function materialOf({ pkcs8, spki }: KeyInfo, type: KeyType): Material {
+  const [format, data] = type === 'private' ? ['pkcs8', pkcs8] : ['spki', spki];
+  return { format, data: toBase64(data as Uint8Array) };
 }
 
 export function exportKey(format: Format, key: KeyState): ArrayBuffer | Jwk {
@@ -96,7 +91,9 @@ export function exportKey(format: Format, key: KeyState): ArrayBuffer | Jwk {
   if (format === material.format) return fromBase64(material.data as string).buffer;
   if (format === 'jwk') {
     const members =
-      type === 'secret' ? { k: toBase64Url(material.data as string) } : operateWith<Jwk>(key, 'export', {});
+      type === 'secret'
+        ? { k: toBase64Url(material.data as string) }
+        : JSON.parse(operateWith(key, { operation: 'export-jwk' }));
     const [alg] = name === 'ECDSA' ? [] : jwkAlgorithms(key, key.sizes?.length);
     const crv = name === 'Ed25519' ? name : namedCurve;
     return {
@@ -112,7 +109,7 @@ export function exportKey(format: Format, key: KeyState): ArrayBuffer | Jwk {
   if (isUnknown) fail('NotSupportedError', `a key for ${name} cannot have the format \`${format}\``);
   if (format !== 'raw' || type === 'private')
     fail('InvalidAccessError', `a ${type} key cannot have the format \`${format}\``);
-  return fromBase64(operateWith(key, 'export', { format })).buffer;
+  return operateWith<Uint8Array<ArrayBuffer>>(key, { operation: 'export-raw' }).buffer;
 }
 
 function checkLength(given: Given, bits: number): number {

@@ -1,8 +1,9 @@
-// `CryptoKey`, and the operations that the host runs for it: see docs/reference/crypto-protocol.md.
+// `CryptoKey`, and the operations that the host runs for it: see `wit/crypto.wit`.
 
 import { serializable } from '../../classes.ts';
-import { fromBase64 } from '../../json.ts';
-import { host } from '../../runtime/host.ts';
+import { fromBase64, toBase64 } from '../../json.ts';
+import { type Inputs, NO_BYTES, perform } from '../../runtime/crypto.ts';
+import type { Algorithm, Curve, Hash, Key, KeyInfo, Output } from '../../wit/generated.ts';
 import { fail, type KeyType, type Usage } from './algorithms.ts';
 
 /** A key's bytes in Base64, or the name of the secret that has them. */
@@ -15,9 +16,9 @@ export interface Material {
 }
 
 export interface Sizes {
-  length?: number;
-  modulusLength?: number;
-  publicExponent?: string;
+  length?: number | undefined;
+  modulusLength?: number | undefined;
+  publicExponent?: string | undefined;
 }
 
 /** Plain data, so that an upgrade can carry it. */
@@ -33,18 +34,32 @@ export interface KeyState {
   material: Material;
 }
 
-export function operate<T>(method: string, request: object): T {
-  const [reply = ''] = host.invoke(['#crypto', '', method, JSON.stringify(request)]);
-  if (typeof reply === 'string') return JSON.parse(reply);
-  const [code, message] = reply;
-  // An earlier release takes this for a call of a grain.
-  if (!code.endsWith('Error')) fail('NotSupportedError', '`crypto.subtle` needs a newer release of the host');
-  return fail(code, message);
+/** An algorithm as the Web Crypto API spells it. */
+export type Described = Pick<KeyState, 'name' | 'hash' | 'namedCurve'>;
+
+/** `wit/` has the standard's names in lower case. */
+export function witName<T extends Algorithm | Hash | Curve>(name: string | undefined): T | undefined {
+  return name?.toLowerCase().replace('_', '-') as T | undefined;
 }
 
-export function operateWith<T>(key: KeyState, method: string, request: object): T {
-  const { name, hash, namedCurve, material } = key;
-  return operate(method, { name, hash, namedCurve, key: material, ...request });
+export function operate<T extends Output['value']>({ name, hash, namedCurve }: Partial<Described>, inputs: Inputs): T {
+  const named = { algorithm: witName<Algorithm>(name), hash: witName<Hash>(hash), curve: witName<Curve>(namedCurve) };
+  return perform({ ...named, ...inputs }, ({ code, message }) =>
+    fail(code === 'bad_arguments' ? 'NotSupportedError' : code, message),
+  );
+}
+
+export function operateWith<T extends Output['value']>(state: KeyState, inputs: Inputs): T {
+  const { data, ...material } = state.material;
+  return operate(state, { key: { ...material, data: data ? fromBase64(data) : NO_BYTES } as Key, ...inputs });
+}
+
+export function sizesOf({ length, modulusLength, publicExponent }: KeyInfo): Sizes {
+  return publicExponent
+    ? { modulusLength, publicExponent: toBase64(publicExponent) }
+    : length === undefined
+      ? {}
+      : { length };
 }
 
 const ALLOWED = Symbol();
@@ -100,7 +115,7 @@ function describe(state: KeyState): object {
       : [];
   for (const member of members) {
     const get = () => {
-      const size = (sizes ?? operateWith<{ sizes: Sizes }>(state, 'import', {}).sizes)[member];
+      const size = (sizes ?? sizesOf(operateWith(state, { operation: 'import-key' })))[member];
       return typeof size === 'string' ? fromBase64(size) : size;
     };
     Object.defineProperty(algorithm, member, { enumerable: true, ...(sizes ? { value: get() } : { get }) });

@@ -1,7 +1,8 @@
 // `crypto.subtle`. Each operation runs at once, within the turn, so it also works outside tasks.
 
-import { fromBase64, toBase64 } from '../../json.ts';
+import { type Inputs, NO_BYTES } from '../../runtime/crypto.ts';
 import { host } from '../../runtime/host.ts';
+import type { Hash, KeyInfo, Operation, Output } from '../../wit/generated.ts';
 import { oneOf } from '../idl.ts';
 import { refuseInData } from '../placeholders.ts';
 import {
@@ -21,8 +22,8 @@ import {
   type Usage,
   usagesOf,
 } from './algorithms.ts';
-import { describeKey, exportKey, FORMATS, importKey, materialOf, type Parsed } from './formats.ts';
-import { type CryptoKey, createKey, type KeyState, operate, operateWith, stateOf } from './key.ts';
+import { describeKey, exportKey, FORMATS, importKey, materialOf } from './formats.ts';
+import { type CryptoKey, createKey, type KeyState, operate, operateWith, sizesOf, stateOf, witName } from './key.ts';
 
 /** Stops a mistaken `length` from filling the memory. */
 const HMAC_BITS_LIMIT = 1 << 19;
@@ -33,7 +34,7 @@ const DERIVED = ['HMAC', 'AES-GCM'];
 export class SubtleCrypto {
   async digest(algorithm: unknown, data: unknown): Promise<ArrayBuffer> {
     const hash = normalize(algorithm, HASHES).name;
-    return fromBase64(operate('digest', { hash, data: encode(data, 'data') })).buffer;
+    return operate<Uint8Array<ArrayBuffer>>({ hash }, { operation: 'digest', data: encode(data, 'data') }).buffer;
   }
 
   async sign(algorithm: unknown, key: unknown, data: unknown): Promise<ArrayBuffer> {
@@ -42,7 +43,7 @@ export class SubtleCrypto {
 
   async verify(algorithm: unknown, key: unknown, signature: unknown, data: unknown): Promise<boolean> {
     const inputs = () => ({ signature: encode(signature, 'signature'), data: encode(data, 'data') });
-    return run('verify', 'verify', algorithm, key, inputs);
+    return run<boolean>('verify', 'verify', algorithm, key, inputs);
   }
 
   async encrypt(algorithm: unknown, key: unknown, data: unknown): Promise<ArrayBuffer> {
@@ -90,14 +91,14 @@ export class SubtleCrypto {
       length: integer(required(given, 'modulusLength'), 'modulusLength'),
       publicExponent: encode(required(given, 'publicExponent'), 'publicExponent'),
     };
-    const pair = operate<Parsed>('generate', { ...described, ...modulus });
+    const pair = operate<KeyInfo>(described, { operation: 'generate', ...modulus });
     const half = (type: KeyType) =>
       createKey({
         ...described,
         type,
         extractable: type === 'public' || !!extractable,
         usages: asked.filter((usage) => allowed[type]?.includes(usage)),
-        sizes: pair.sizes,
+        sizes: sizesOf(pair),
         material: materialOf(pair, type),
       });
     return { publicKey: half('public'), privateKey: half('private') };
@@ -143,12 +144,12 @@ export class SubtleCrypto {
   }
 }
 
-function encode(value: unknown, what: string): string {
+function encode(value: unknown, what: string): Uint8Array {
   const found = bytes(value, what);
-  // Beyond this, the request would exceed the size of a call's arguments, which ends the turn.
+  // Beyond this, the request would exceed the size of a host function's arguments, which ends the turn.
   if (found.length > 4 << 20) fail('OperationError', `\`${what}\` has more than 4 MiB`);
   refuseInData(found, what);
-  return toBase64(found);
+  return found;
 }
 
 function parseJwk(data: ArrayBuffer): unknown {
@@ -160,16 +161,22 @@ function parseJwk(data: ArrayBuffer): unknown {
 }
 
 function transform(...args: Parameters<typeof run>): ArrayBuffer {
-  return fromBase64(run(...args)).buffer;
+  return run<Uint8Array<ArrayBuffer>>(...args).buffer;
 }
 
 /** The standard copies the inputs only after reading the algorithm, whose getters may change them. */
-function run<T>(method: string, usage: Usage, algorithm: unknown, key: unknown, inputs: () => object): T {
+function run<T extends Output['value']>(
+  operation: Operation,
+  usage: Usage,
+  algorithm: unknown,
+  key: unknown,
+  inputs: () => Partial<Inputs>,
+): T {
   const state = stateOf(key);
   const given = normalize(algorithm, namesFor(usage));
   const request = { ...parametersOf(given), ...inputs() };
   checkAccess(state, given, usage);
-  return operateWith(state, method, request);
+  return operateWith(state, { ...request, operation });
 }
 
 function checkAccess(key: KeyState, { name }: Given, usage: Usage): void {
@@ -177,23 +184,25 @@ function checkAccess(key: KeyState, { name }: Given, usage: Usage): void {
   if (!key.usages.includes(usage)) fail('InvalidAccessError', `the key lacks the usage \`${usage}\``);
 }
 
-/** An operation's own parameters, under the names of the host's protocol. */
-function parametersOf(given: Given): object {
-  const binary = (member: string) => encode(required(given, member), member);
-  const optional = (member: string) => (given[member] === undefined ? '' : binary(member));
+/** An operation's own parameters, under their names in `wit/`. */
+function parametersOf(given: Given): Partial<Inputs> {
+  // A copy, because the getter of a later member may change it.
+  const binary = (member: string) => encode(required(given, member), member).slice();
+  const hash = () => witName<Hash>(hashOf(given));
+  const optional = (member: string) => (given[member] === undefined ? NO_BYTES : binary(member));
   const number = (member: string) => integer(required(given, member), member);
   switch (given.name) {
     case 'ECDSA':
-      return { hash: hashOf(given) };
+      return { hash: hash() };
     case 'RSA-PSS':
       // No key is long enough for more.
       return { saltLength: Math.min(number('saltLength'), 2 ** 15) };
     case 'RSA-OAEP':
       return { context: optional('label') };
     case 'HKDF':
-      return { hash: hashOf(given), salt: binary('salt'), context: binary('info') };
+      return { hash: hash(), salt: binary('salt'), context: binary('info') };
     case 'PBKDF2':
-      return { hash: hashOf(given), salt: binary('salt'), iterations: number('iterations') };
+      return { hash: hash(), salt: binary('salt'), iterations: number('iterations') };
     case 'AES-GCM': {
       const parameters = { iv: binary('iv'), context: optional('additionalData') };
       const bits = given.tagLength === undefined ? 128 : number('tagLength');
