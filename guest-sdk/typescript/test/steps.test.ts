@@ -8,11 +8,13 @@ import { LOG_INFO, LOG_WARN } from '../src/runtime/host.ts';
 import { answerImport } from '../src/testing/imports.ts';
 import { Instance } from '../src/testing/instance.ts';
 import { World } from '../src/testing/world.ts';
+import type { EndedWait, Step } from '../src/wit/generated.ts';
 import { build, source } from './project.ts';
 
 const modules = build({ 'scripted.ts': source('test/guests/scripted.ts') }, '2');
 const module = new WebAssembly.Module(fs.readFileSync(`${modules}/scripted.wasm`));
 
+/** A report, flattened for comparisons. */
 interface Reply {
   ready: string[];
   waits: { wait: number; kind: string; until_ms?: number; shielded?: boolean; method?: string }[];
@@ -32,31 +34,56 @@ class Guest {
   }
 
   start(task: string, code: string, cancels = 0): Reply {
-    return this.#step({ task, method: 'run', args: JSON.stringify([code]), cancels });
+    return this.#step(task, { start: { method: 'run', args: JSON.stringify([code]) }, isCancelled: cancels > 0 });
   }
 
-  step(task: string, results: object[] = [], cancels = 0): Reply {
-    return this.#step({ task, results, cancels });
+  step(task: string, results: EndedWait[] = [], cancels = 0): Reply {
+    return this.#step(task, { results, isCancelled: cancels > 0 });
   }
 
   poll(): string[] {
-    return this.call('#task', { live: [...this.live] }).ready;
+    return this.#run({}).ready;
   }
 
   get notes(): unknown[] {
     return this.call('look', 'return this.notes');
   }
 
-  #step(request: { task: string; [field: string]: unknown }): Reply {
-    const reply: Reply = this.call('#task', { live: [...this.live], ...request });
-    if (reply.outcome) this.live.delete(request.task);
-    else this.live.add(request.task);
+  #step(task: string, fields: Partial<Step>): Reply {
+    const reply = this.#run({ task, ...fields });
+    if (reply.outcome) this.live.delete(task);
+    else this.live.add(task);
     return reply;
+  }
+
+  #run(fields: Partial<Step>): Reply {
+    const step = { live: [...this.live], results: [], isCancelled: false, killed: [], ...fields };
+    const result = this.instance.step('a', step);
+    assert.ok('report' in result, JSON.stringify(result));
+    const { ready, waits, withdrawn, outcome } = result.report;
+    const flat = waits.map(({ number, kind: { kind, value }, isShielded }) => ({
+      wait: number,
+      kind,
+      ...(isShielded && { shielded: true }),
+      ...(kind === 'sleep' ? { until_ms: value } : kind === 'call' && value),
+    }));
+    return {
+      ready: [...ready],
+      waits: flat,
+      withdrawn: [...withdrawn],
+      ...(outcome && { outcome: { [outcome.kind]: outcome.value } }),
+    };
   }
 }
 
-const value = (wait: number, json: unknown = null) => ({ wait, value: JSON.stringify(json) });
-const failure = (wait: number, code: string) => ({ wait, error: { code, message: code } });
+const value = (number: number, json: unknown = null): EndedWait => ({
+  number,
+  outcome: { kind: 'value', value: JSON.stringify(json) },
+});
+const failure = (number: number, code: string, message = code): EndedWait => ({
+  number,
+  outcome: { kind: 'error', value: { code, message } },
+});
 const kinds = ({ waits }: Reply) => waits.map(({ wait, kind }) => `${wait} ${kind}`);
 const leftBehind = (kinds: string) =>
   `Task a has returned with pending waits (${kinds}). The code after them does not run.`;
@@ -336,7 +363,7 @@ test('a call that fails while a cancellation is pending rejects with the cancell
     if (!(error instanceof CallError)) { note(error.cause.code); throw error }
   }`;
   guest.start('a', retry);
-  const { outcome } = guest.step('a', [{ wait: 1, error: { code: 'overloaded', message: 'busy' } }], 1);
+  const { outcome } = guest.step('a', [failure(1, 'overloaded', 'busy')], 1);
   const message = 'the task was cancelled, and its call failed with overloaded: busy';
   assert.deepEqual([outcome, guest.notes], [{ error: { code: 'cancelled', message } }, ['overloaded']]);
   guest.start('b', `await ctx.shield(() => ${CALL})`);
@@ -386,7 +413,7 @@ test('code in the background cannot take the cancellation from the function', ()
 
 test('nor can it when its own wait ends first', () => {
   const rest = `try { await ${CALL} } catch (error) { note(error.code); await ctx.until(() => false) }`;
-  const cases: [string, string, object][] = [
+  const cases: [string, string, EndedWait][] = [
     ['for (;;) await ctx.sleep(99)', CALL, value(1)],
     ['for (;;) await ctx.sleep(99)', 'ctx.sleep(100)', value(1)],
     [`await ${CALL}`, CALL, failure(1, 'trap')],
@@ -433,7 +460,7 @@ const UNDO = 'ctx.grain("other", "b").undo()';
 /** Cancels the task, and ends its waits one step at a time, oldest first. Returns the methods that it then calls. */
 function callsAfterCancelling(guest: Guest, code: string): string[] {
   let { waits } = guest.start('a', code);
-  const [calls, results] = [[] as string[], [] as object[]];
+  const [calls, results] = [[] as string[], [] as EndedWait[]];
   while (guest.live.has('a')) {
     const reply = guest.step('a', results.splice(0), 1);
     calls.push(...reply.waits.flatMap(({ method, kind }) => method ?? (kind === 'fetch' ? kind : [])));

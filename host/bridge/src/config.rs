@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::Refusal;
+use granary_core::guest::wit::tokens::{Grant, Revocation};
 use granary_core::id::GrainType;
 use granary_grain::environment::{Config, Pending, RequestOptions};
 use granary_local::Configs;
 use granary_outgoing::Request;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::pipe;
-use crate::values::text;
 
 pub(crate) struct AllTypes;
 
@@ -22,8 +22,8 @@ struct OneType(GrainType);
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Granted {
-    Json(String),
+enum Granted<T> {
+    Value(T),
     Refused { code: Code, message: String },
 }
 
@@ -34,14 +34,14 @@ impl Configs for AllTypes {
 }
 
 impl OneType {
-    fn ask<T: DeserializeOwned>(&self, about: &str, args: &str) -> T {
+    fn ask<T: DeserializeOwned>(&self, about: &str, args: impl Serialize) -> T {
         pipe::send(&json!({ "is": "ask", "type": self.0.as_str(), "about": about, "args": args }));
         pipe::receive()
     }
 
-    fn ask_for_tokens(&self, about: &str, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        match self.ask(about, &text(args)) {
-            Granted::Json(json) => Ok(json.into_bytes()),
+    fn ask_for_tokens<T: DeserializeOwned>(&self, about: &str, args: impl Serialize) -> Result<T, CallFailure> {
+        match self.ask(about, args) {
+            Granted::Value(value) => Ok(value),
             Granted::Refused { code, message } => Err(CallFailure::before(code, message)),
         }
     }
@@ -56,12 +56,12 @@ impl Config for OneType {
         Err("the test's process has the secrets, and does all cryptography".to_owned())
     }
 
-    fn issue_token(&self, args: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        self.ask_for_tokens("issue", args)
+    fn issue_token(&self, grant: Grant) -> Result<String, CallFailure> {
+        self.ask_for_tokens("issue", grant)
     }
 
-    fn revoke_tokens<'a>(&'a self, args: &'a [u8]) -> Pending<'a, Result<Vec<u8>, CallFailure>> {
-        Box::pin(ready(self.ask_for_tokens("revoke", args)))
+    fn revoke_tokens(&self, revocation: Revocation) -> Pending<'_, Result<(), CallFailure>> {
+        Box::pin(ready(self.ask_for_tokens("revoke", revocation)))
     }
 
     fn grant_request(

@@ -4,10 +4,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::guest::wit::tasks::{Report, Step};
 use granary_core::guest::{Answer, Fault, FaultKind, TurnFailure, TurnHost};
 use granary_core::id::GrainName;
+use granary_grain::environment::Stepped;
 use granary_local::{Instance, Memory, Program, Running};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::imports::Import;
@@ -33,9 +36,9 @@ struct RemoteMemory(u64);
 /// What a running guest does next.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Progress {
+enum Progress<T> {
     Import(Import),
-    Value(String),
+    Value(T),
     Fault {
         kind: usize,
         message: String,
@@ -68,7 +71,17 @@ impl Instance for RemoteInstance {
         method: &'a str,
         args: &'a [u8],
     ) -> Running<'a, Result<Answer, TurnFailure>> {
-        Box::pin(self.run(host, json!({ "is": "call", "method": method, "args": text(args) })))
+        let order = json!({ "is": "call", "method": method, "args": text(args) });
+        Box::pin(async move { Ok(self.run(host, order).await?.map(String::into_bytes)) })
+    }
+
+    fn step<'a>(
+        &'a mut self,
+        host: Arc<dyn TurnHost>,
+        _: &'a str,
+        step: Step,
+    ) -> Running<'a, Result<Stepped, TurnFailure>> {
+        Box::pin(self.run::<Report>(host, json!({ "is": "step", "step": step })))
     }
 
     fn snapshot(&mut self) -> Result<Memory, CallFailure> {
@@ -90,13 +103,17 @@ impl Instance for RemoteInstance {
 impl RemoteInstance {
     /// While this waits for other grains, their guests run. The test's next message always concerns the guest that was last
     /// begun or resumed.
-    async fn run(&self, host: Arc<dyn TurnHost>, mut order: Value) -> Result<Answer, TurnFailure> {
+    async fn run<T: DeserializeOwned>(
+        &self,
+        host: Arc<dyn TurnHost>,
+        mut order: Value,
+    ) -> Result<Result<T, Fault>, TurnFailure> {
         loop {
             order["instance"] = json!(self.0);
             pipe::send(&order);
             match pipe::receive() {
                 Progress::Import(import) => order = json!({ "is": "resume", "answer": import.answer(&host).await }),
-                Progress::Value(value) => return Ok(Ok(value.into_bytes())),
+                Progress::Value(value) => return Ok(Ok(value)),
                 Progress::Fault {
                     kind,
                     message,
@@ -125,7 +142,7 @@ impl RemoteInstance {
 
     async fn run_hook(&self, host: Arc<dyn TurnHost>, order: Value) -> Result<Vec<u8>, CallFailure> {
         let answer = self.run(host, order).await.map_err(|failure| failure.to_string());
-        let answer = answer.and_then(|answer| answer.map_err(|fault| fault.message));
+        let answer = answer.and_then(|answer| answer.map(String::into_bytes).map_err(|fault| fault.message));
         answer.map_err(|message| CallFailure::before(Code::UpgradeFailed, message))
     }
 }

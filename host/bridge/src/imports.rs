@@ -2,9 +2,14 @@
 
 use std::sync::Arc;
 
-use granary_core::guest::{GuestCall, GuestEffect, GuestEvent, GuestFetch, HOST_TYPE, REVOKE, Refusal, TurnHost};
+use granary_core::for_each_function;
+use granary_core::guest::wit::Functions;
+use granary_core::guest::{
+    Function, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, Refusal, TurnHost,
+};
 use granary_core::system::{Repeat, Timing};
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::values::{Binary, base64, error_json, text};
@@ -12,6 +17,8 @@ use crate::values::{Binary, base64, error_json, text};
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Import {
+    /// A generated function, such as `sockets.send`, with the array of its parameters, or null if it has none.
+    Function(String, Value),
     Invoke(Call),
     InvokeAll(Vec<Call>),
     Id(u32),
@@ -63,10 +70,7 @@ impl Import {
     pub(crate) async fn answer(self, host: &Arc<dyn TurnHost>) -> Value {
         let effect = async |effect| outcome(host.effect(effect).await);
         match self {
-            Import::Invoke(call) if call.r#type == HOST_TYPE && call.method != REVOKE.1 => {
-                let result = host.function(&call.method, call.args.as_bytes());
-                outcome(result.map(|json| text(&json).into_owned()))
-            }
+            Import::Function(name, params) => call_named(&**host, &name, params).await,
             Import::Invoke(call) => invoke(host, vec![call]).await.remove(0),
             Import::InvokeAll(calls) if calls.is_empty() => json!([]),
             Import::InvokeAll(calls) => invoke(host, calls).await.into(),
@@ -120,6 +124,28 @@ impl Import {
                     .map(|()| true),
                 )
             }
+        }
+    }
+}
+
+async fn call_named(host: &(dyn TurnHost + 'static), name: &str, params: Value) -> Value {
+    for_each_function!(|function| if function.name.to_string() == name {
+        return call(host, function, params).await;
+    });
+    panic!("the SDK has called `{name}`, which this engine lacks");
+}
+
+async fn call<P: DeserializeOwned, R: Serialize + Send + 'static>(
+    host: &(dyn TurnHost + 'static),
+    function: Function<dyn Functions, P, R>,
+    params: Value,
+) -> Value {
+    let params = serde_json::from_value(params).expect("the SDK has lifted the parameters by the same types");
+    match host.call(function, params).await {
+        Ok(value) => json!({ "kind": "ok", "value": value }),
+        Err(GuestCallError { code, message, error }) => {
+            let error = error.as_deref().map(base64);
+            json!({ "kind": "err", "value": { "code": code, "message": message, "error": error } })
         }
     }
 }

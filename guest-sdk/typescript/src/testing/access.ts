@@ -3,6 +3,7 @@
 import type { User } from '../context.ts';
 import { TOKEN_COOKIE, type WireRequest } from '../handler-protocol.ts';
 import { stringify } from '../json.ts';
+import type { Grant, Revocation } from '../wit/generated.ts';
 import type { Description } from './instance.ts';
 import type { Failure } from './messages.ts';
 import type { World } from './world.ts';
@@ -19,12 +20,6 @@ const TOKEN_LIMIT = 4064;
 /** A caller as the engine takes it. */
 export type EndUser = 'anonymous' | { visitor: string } | { signedIn: [subject: string, claims: string] };
 
-interface Order {
-  subject: string;
-  claims: Record<string, unknown>;
-  lifetime_ms: number;
-}
-
 export class Access {
   /** A table stands in for the signatures. */
   #tokens = new Map<string, { user: User; type?: string; expiresAt: number }>();
@@ -39,8 +34,7 @@ export class Access {
     };
   }
 
-  /** Returns the token as JSON. */
-  issue(type: string, { subject, claims: own, lifetime_ms }: Order): string | Failure {
+  issue(type: string, { subject, claims: json, lifetimeMs }: Grant): string | Failure {
     if (!this.#mayIssue(type)) {
       const advice = `call \`host.configure('${type}', { '${PERMISSION}': 'true' })\``;
       return { code: 'forbidden', message: `\`${type}\` may not issue users' tokens: ${advice}` };
@@ -49,12 +43,13 @@ export class Access {
     if (subject === '' || Buffer.byteLength(subject) > SUBJECT_LIMIT || subject.startsWith(VISITOR_PREFIX)) {
       return invalid(`its subject must have 1 to ${SUBJECT_LIMIT} bytes, and not begin with \`${VISITOR_PREFIX}\``);
     }
-    if (!(lifetime_ms > 0 && lifetime_ms <= LIFETIME_LIMIT_MS)) return invalid('its lifetime is at most 400 days');
+    if (!(lifetimeMs > 0 && lifetimeMs <= LIFETIME_LIMIT_MS)) return invalid('its lifetime is at most 400 days');
+    const own = JSON.parse(json);
     if (typeof own !== 'object' || own === null || Array.isArray(own)) return invalid('its claims must be an object');
     const reserved = HOST_CLAIMS.find((name) => Object.hasOwn(own, name));
     if (reserved) return invalid(`the host sets the claim \`${reserved}\``);
     const { now } = this.world;
-    const [iat, exp] = [Math.floor(now / 1000), Math.ceil((now + lifetime_ms) / 1000)];
+    const [iat, exp] = [Math.floor(now / 1000), Math.ceil((now + lifetimeMs) / 1000)];
     const claims = {
       sid: this.world.random(12).toString('base64url'),
       ...own,
@@ -73,16 +68,17 @@ export class Access {
     const token = parts.map((part) => part.toString('base64url')).join('.');
     if (token.length > TOKEN_LIMIT) return invalid(`it would be longer than ${TOKEN_LIMIT} bytes: use fewer claims`);
     this.#tokens.set(token, { user: { subject, claims }, type, expiresAt: exp * 1000 });
-    return JSON.stringify(token);
+    return token;
   }
 
-  revoke(type: string, { subject, session }: { subject: string; session?: string }): string | Failure {
+  revoke(type: string, { subject, session }: Revocation): Failure | undefined {
     if (!this.#mayIssue(type) && !this.#isSet(type, REVOKE_PERMISSION)) {
       const advice = `call \`host.configure('${type}', { '${REVOKE_PERMISSION}': 'true' })\``;
       return { code: 'forbidden', message: `\`${type}\` may not revoke users' tokens: ${advice}` };
     }
-    this.#end(subject, session);
-    return 'null';
+    // The engine writes an absent one as null.
+    this.#end(subject, session ?? undefined);
+    return undefined;
   }
 
   /** Ends the session of a request's sign-in cookie, if its response empties that. */

@@ -5,6 +5,7 @@
 // gets the recorded answers. A guest has no other input, so it reaches the same point.
 
 import type { Signatures } from '../schema.ts';
+import type { Report } from '../wit/generated.ts';
 import { answerImport, type Imports, type Settings } from './imports.ts';
 import type { Description, Environment, Fault, Instance } from './instance.ts';
 import type { Order } from './messages.ts';
@@ -30,6 +31,9 @@ export interface Surroundings extends Settings {
   /** Has the engine answer an import. Throws if the guest has to leave the stack. */
   askEngine(guest: Guest, request: unknown): unknown;
 }
+
+/** What a guest's function has returned. */
+export type Returned = string | { report: Report } | Fault;
 
 interface Run {
   order: Order;
@@ -71,7 +75,7 @@ export class Guest {
     this.#instance = undefined;
   }
 
-  begin(order: Order): string | Fault {
+  begin(order: Order): Returned {
     if (this.#runs.length >= RUN_LIMIT) this.startFrom(this.bytes.slice());
     const run = { order, now: this.host.now, loadId: this.host.loadId, answers: [], hasEnded: false };
     const instance = this.#restore(this.#runs);
@@ -80,7 +84,7 @@ export class Guest {
   }
 
   /** Continues a run that was unwound while it waited for this answer. */
-  resume(answer: unknown): string | Fault {
+  resume(answer: unknown): Returned {
     const run = this.#runs.at(-1) as Run;
     run.answers.push(answer);
     return this.#run(this.#restore(this.#runs.slice(0, -1)), run);
@@ -106,7 +110,7 @@ export class Guest {
     return instance;
   }
 
-  #run(instance: Instance, run: Run): string | Fault {
+  #run(instance: Instance, run: Run): Returned {
     // An exception leaves the instance unusable.
     this.#instance = undefined;
     [this.#current, this.#answered, this.isOnStack] = [run, 0, true];
@@ -132,8 +136,9 @@ export class Guest {
   }
 }
 
-function enter(instance: Instance, key: string, { order, loadId }: Run): string | Fault {
+function enter(instance: Instance, key: string, { order, loadId }: Run): Returned {
   if (order.is === 'call') return instance.handle('call', key, 'test', order.method, order.args);
+  if (order.is === 'step') return instance.step(key, order.step);
   if (order.is === 'save') return instance.handle('save');
   const loaded = instance.handle('load', key, loadId, order.version, order.state);
   const checked = typeof loaded === 'string' ? instance.handle('check', key, loadId) : loaded;

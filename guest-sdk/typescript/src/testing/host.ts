@@ -8,7 +8,7 @@ import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
 import type { WireRequest } from '../handler-protocol.ts';
 import { stringify } from '../json.ts';
-import { encodeLookup, type Found, type IndexValue, type Lookup, onlyRow, type Page, type RowOf } from '../lookups.ts';
+import { checkLookup, type Found, type IndexValue, type Lookup, onlyRow, type Page, type RowOf } from '../lookups.ts';
 import { writeArguments } from '../output.ts';
 import { rowDecoder } from '../row-schema.ts';
 import { decoder, type Schema } from '../schema.ts';
@@ -162,7 +162,8 @@ export class TestHost {
   ): Promise<Page<Row>> {
     const name = typeName(type as GrainType);
     const user = this.#world.access.callerOf({}, this.#userOf(options, undefined));
-    const { value, failure } = this.#world.attempt({ find: [name, encodeLookup(index, lookup), user] });
+    checkLookup(lookup);
+    const { value, failure } = this.#world.attempt({ find: [name, stringify({ ...lookup, index }), user] });
     const page = decodeReply(undefined, failure ?? (value as string)) as Page<Row>;
     const { methods, rowMethod } = this.#world.current(name).signatures;
     const decodeRow = rowDecoder(methods.find((method) => method.name === rowMethod)?.result ?? {});

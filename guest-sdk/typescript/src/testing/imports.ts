@@ -1,10 +1,10 @@
 // The canonical ABI of the imports in `wit/`. The engine answers them, except for cryptography.
 
-import { operate } from './crypto.ts';
+import { answerGenerated, isGenerated } from './canonical.ts';
+import { perform, type Request } from './crypto.ts';
 import type { Instance } from './instance.ts';
 import type { Call, Failure } from './messages.ts';
 
-const CRYPTO = '#crypto';
 const REPLY_BYTES = 32;
 
 export interface Settings {
@@ -37,6 +37,7 @@ const NO_TURN: Imports = {
       id: null,
       config: null,
     };
+    if (name === 'function') return { kind: 'err', value: refusal };
     if (name === 'invoke_all') return (value as Call[]).map(() => refusal);
     return name in answers ? answers[name] : refusal;
   },
@@ -72,16 +73,20 @@ class Arguments {
 }
 
 export function answerImport(name: string, values: number[], instance: Instance, host: Settings, turn = NO_TURN): void {
+  if (isGenerated(name)) {
+    answerGenerated(name, values, instance, (params) => {
+      if (name === 'crypto.perform') return turn.once(() => perform(params[0] as Request, host.secrets.get(turn.type)));
+      if (name === 'tasks.take-step' || name === 'tasks.end-step') return instance.exchangeStep(params[0]);
+      return turn.ask({ function: [name, params.length > 0 ? params : null] });
+    });
+    return;
+  }
   const out = Number(values.at(-1));
   const args = new Arguments(values, instance);
   switch (name) {
-    case 'calls.invoke': {
-      const call = args.call();
-      const compute = () => operate(call.method, call.args, host.secrets.get(turn.type));
-      const reply = call.type === CRYPTO ? turn.once(compute) : turn.ask({ invoke: call });
-      writeReply(instance, out, reply as string | Failure);
+    case 'calls.invoke':
+      writeReply(instance, out, turn.ask({ invoke: args.call() }) as string | Failure);
       break;
-    }
     case 'calls.invoke-all': {
       const [at, count] = [args.number(), args.number()];
       const parts = new Arguments([...new Uint32Array(instance.bytes.buffer, at, count * 8)], instance);
@@ -121,13 +126,14 @@ export function answerImport(name: string, values: number[], instance: Instance,
 
 /** Answers the operations of `crypto.subtle` that give the same result in every build. Returns false for any other import. */
 export function answerInBuild(name: string, values: number[], instance: Instance): boolean {
-  const out = values.at(-1) ?? 0;
-  const call = name === 'calls.invoke' ? new Arguments(values, instance).call() : undefined;
-  if (call?.type !== CRYPTO) return false;
+  if (name !== 'crypto.perform') return false;
   const message =
     'top-level code runs once for all grains, so it can only import keys and hash: move that into the class';
-  const isAllowed = ['import', 'digest'].includes(call.method) && JSON.parse(call.args).key?.secret === undefined;
-  writeReply(instance, out, isAllowed ? operate(call.method, call.args) : { code: 'NotSupportedError', message });
+  answerGenerated(name, values, instance, ([given]) => {
+    const request = given as Request;
+    const isAllowed = ['import-key', 'digest'].includes(request.operation) && request.key?.secret === undefined;
+    return isAllowed ? perform(request) : { kind: 'err', value: { code: 'NotSupportedError', message } };
+  });
   return true;
 }
 

@@ -1,6 +1,7 @@
 // The engine in Node.js, for the build and the test host: the canonical ABI from the host's side.
 
 import type { RowDescription } from '../row-schema.ts';
+import type { Report, Step } from '../wit/generated.ts';
 
 const HANDLER = 'granary:grain/handler@0.1.0#';
 const BAD_DESCRIPTOR = 8;
@@ -55,6 +56,8 @@ export class Trap extends Error {}
 export class Instance {
   #exports: WebAssembly.Exports;
   #lastError = '';
+  /** The running step, and then its report. */
+  #exchanged: unknown;
 
   constructor(
     module: WebAssembly.Module,
@@ -140,6 +143,20 @@ export class Instance {
     const description = Buffer.from(this.list(this.run(`${HANDLER}describe`))).toString();
     this.run(`cabi_post_${HANDLER}describe`, 0);
     return JSON.parse(description);
+  }
+
+  /** Runs a step or a poll of the grain's tasks. */
+  step(key: string, step: Step): { report: Report } | Fault {
+    this.#exchanged = step;
+    const result = this.handle('call', key, 'test', '#task', '[]');
+    return typeof result === 'string' ? { report: this.exchangeStep(undefined) as Report } : result;
+  }
+
+  /** Answers both functions of the interface `tasks`: one takes the step, and the other leaves its report. */
+  exchangeStep(given: unknown): unknown {
+    const taken = this.#exchanged;
+    this.#exchanged = given;
+    return taken;
   }
 
   /** Calls a function of the interface `handler`. */

@@ -1,5 +1,7 @@
 // What the grain engine sends. `host/bridge` in Granary's repository writes these messages.
 
+import type { Grant, Revocation, Step } from '../wit/generated.ts';
+
 export type GrainName = [type: string, key: string];
 
 export interface Failure {
@@ -19,7 +21,10 @@ export interface Call {
 
 /** A function of a guest that the engine wants to run. */
 export type Order =
-  { is: 'call'; method: string; args: string } | { is: 'save' } | { is: 'load'; version: number; state: string };
+  | { is: 'call'; method: string; args: string }
+  | { is: 'step'; step: Step }
+  | { is: 'save' }
+  | { is: 'load'; version: number; state: string };
 
 export interface Progress {
   steps: number;
@@ -57,10 +62,13 @@ export type Note = { grain: GrainName } & (
   | { is: 'socketMessage'; sockets: string[]; isOnly: boolean; data: string; isBinary: boolean }
 );
 
+type Question =
+  { about: 'value'; args: string } | { about: 'issue'; args: Grant } | { about: 'revoke'; args: Revocation };
+
 export type Message =
   | { is: 'reply'; value?: unknown; failure?: Failure }
   | { is: 'note'; note: Note }
-  | { is: 'ask'; type: string; about: 'value' | 'issue' | 'revoke'; args: string }
+  | ({ is: 'ask'; type: string } & Question)
   | { is: 'start'; instance: number; module: number; key: string; memory: number | null }
   | ({ instance: number } & Order)
   | { is: 'resume'; instance: number; answer: unknown }

@@ -1,7 +1,7 @@
 // One test host's exchange with the engine: sends a command, and runs the guests that it needs until its reply comes.
 
 import { Engine } from './engine.ts';
-import { Guest, type Revision, type Surroundings } from './guest.ts';
+import { Guest, type Returned, type Revision, type Surroundings } from './guest.ts';
 import { type Fault, Trap } from './instance.ts';
 import { withAbsoluteLines } from './lines.ts';
 import type { Failure, Message, Note, Order } from './messages.ts';
@@ -110,6 +110,7 @@ export class Session {
           this.#run(guest, () => guest.resume(message.answer));
           break;
         case 'call':
+        case 'step':
         case 'save':
         case 'load': {
           if (this.#depth >= DEPTH_LIMIT) this.#unwind(message);
@@ -129,15 +130,19 @@ export class Session {
     throw new Unwind();
   }
 
-  #run(guest: Guest, run: () => string | Fault): void {
+  #run(guest: Guest, run: () => Returned): void {
     this.#resident.delete(guest);
     const [oldest] = this.#resident.add(guest);
     if (oldest && this.#resident.size > RESIDENT_LIMIT) this.#release(oldest);
     this.#depth++;
     try {
       const result = run();
-      if (typeof result !== 'string') this.host.turns.afterFault(guest, result);
-      this.#engine.send(typeof result === 'string' ? { value: result } : { fault: result });
+      if (typeof result === 'string') this.#engine.send({ value: result });
+      else if ('report' in result) this.#engine.send({ value: result.report });
+      else {
+        this.host.turns.afterFault(guest, result);
+        this.#engine.send({ fault: result });
+      }
     } catch (error) {
       if (error instanceof Unwind) return;
       if (!(error instanceof Trap)) throw error;

@@ -8,8 +8,6 @@ import type { Call, Failure, GrainName, Note, Order } from './messages.ts';
 import type { Ending } from './session.ts';
 import type { World } from './world.ts';
 
-const STEP = '#task';
-
 /** A grain's latest turn. */
 interface Turn {
   method: string;
@@ -85,14 +83,14 @@ export class Turns {
   beforeRun({ revision: { description }, key }: Guest, order: Order): Ending | undefined {
     const turn = this.#latest.get(`${description.name}/${key}`);
     // The empty name only has a new grain run `activate`.
-    if (!turn?.isDelivery || order.is !== 'call' || order.method === '') return undefined;
+    if (!turn?.isDelivery || (order.is === 'call' ? order.method === '' : order.is !== 'step')) return undefined;
     turn.isDelivery = false;
-    const task: string | undefined = order.method === STEP ? JSON.parse(order.args)[0].task : undefined;
+    const task = order.is === 'step' ? (order.step.task ?? undefined) : undefined;
     const call = { type: description.name, key, method: turn.method };
     const error = this.loops.count(call, task, this.world.now, description.edition ?? 1);
     if (!error) return undefined;
     this.world.failures.fail(error);
-    return task ? { trap: error } : { value: 'null' };
+    return order.is === 'step' ? { trap: error } : { value: 'null' };
   }
 
   beforeImport(request: unknown, { revision, key }: Guest): void {

@@ -184,9 +184,10 @@ export class World implements Listener {
     for (const listener of [this.turns, this.tasks, this.sockets]) listener.note(note);
   }
 
-  answer({ type, about, args }: Message & { is: 'ask' }): unknown {
-    if (about !== 'value') return this.access[about](type, JSON.parse(args));
-    const value = this.configuration.get(type)?.[args];
+  answer(question: Message & { is: 'ask' }): unknown {
+    if (question.about === 'issue') return this.access.issue(question.type, question.args);
+    if (question.about === 'revoke') return this.access.revoke(question.type, question.args);
+    const value = this.configuration.get(question.type)?.[question.args];
     return typeof value === 'string' ? value.toWellFormed() : null;
   }
 }
