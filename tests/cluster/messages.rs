@@ -143,6 +143,12 @@ fn a_cluster_with_an_older_host_refuses_effects() {
     let refused = client.deploy("payer", &built::module_bytes("payer"));
     let detail = refused.problem(422, "bad_module")["detail"].to_string();
     assert!(detail.contains("edition 2 needs format level 3"), "{detail}");
+    let refused = client.deploy("job", &built::module_bytes("job"));
+    let detail = refused.problem(422, "bad_module")["detail"].to_string();
+    assert!(
+        detail.contains("tasks") && detail.contains("needs format level 4"),
+        "{detail}"
+    );
     client
         .send(&send("counter/a/add", json!([1])))
         .problem(409, "effect_not_allowed");

@@ -7,3 +7,5 @@
 
 pub(crate) mod calls;
 pub mod tasks;
+#[cfg(test)]
+mod tests;

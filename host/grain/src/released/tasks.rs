@@ -116,7 +116,7 @@ pub async fn step(
     }
 }
 
-fn encode(step: Step) -> Vec<u8> {
+pub(super) fn encode(step: Step) -> Vec<u8> {
     let (method, args) = step.start.map(|start| (start.method, start.args)).unzip();
     let results = step
         .results
@@ -140,7 +140,7 @@ fn encode(step: Step) -> Vec<u8> {
     serde_json::to_vec(&[request]).expect("strings and numbers can be serialized")
 }
 
-fn decode(json: &[u8]) -> Result<Report, TurnFailure> {
+pub(super) fn decode(json: &[u8]) -> Result<Report, TurnFailure> {
     let reply: Reply =
         serde_json::from_slice(json).map_err(|error| invalid(format_args!("{:.200}", error.to_string())))?;
     let waits = reply.waits.into_iter().map(|new| Wait {
