@@ -1,4 +1,4 @@
-//! Runs a client, which takes operations and returns their outcomes as JSON. The scripts are in `tests/scenarios`.
+//! Runs a client, which takes operations and returns their outcomes as JSON. The scripts are beside this file.
 //!
 //! An operation has an `op`, and is about the client's own wallet unless it has a `key`. Its outcome is `{"value": ...}`
 //! or `{"error": {"code", "committed", "error", "key", "task"}}`.
@@ -38,7 +38,7 @@ impl Driver {
         };
         let mut all = vec![rust];
         if has_interpreters() {
-            let scripts = built::repository().join("tests/scenarios");
+            let scripts = built::repository().join("tests/cluster/clients");
             let mut node = Command::new("node");
             node.arg(scripts.join("driver.mjs"))
                 .arg(installed().join("tools/client"));
