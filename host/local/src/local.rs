@@ -91,6 +91,12 @@ impl Local {
             .collect()
     }
 
+    /// Whether a grain has a committed memory.
+    pub fn exists(&self, grain: &GrainName) -> bool {
+        let world = self.shared.lock();
+        world.grains.get(grain).is_some_and(|it| it.stored.revision.is_some())
+    }
+
     /// A grain's committed messages, schedules, tasks and other effects.
     pub fn effects(&self, grain: &GrainName) -> Option<Arc<Effects>> {
         self.shared.lock().grains.get(grain)?.stored.system.effects.clone()
@@ -122,6 +128,17 @@ impl Local {
     /// Makes the grain's next call or delivery fail.
     pub fn fail_next(&self, grain: &GrainName, fail: Fail) {
         self.shared.lock().faults.next.insert(grain.clone(), fail);
+    }
+
+    /// Ends all activations, as if every host had crashed between two turns.
+    pub fn crash(&self) {
+        self.block_on(|shared| async move {
+            let mut world = shared.lock();
+            let active = world.grains.iter().filter(|(_, slot)| slot.activation.is_some());
+            for grain in Vec::from_iter(active.map(|(grain, _)| grain.clone())) {
+                world.crash(&grain);
+            }
+        });
     }
 
     /// Makes the next lookup of a type's rows find too few replicas.
