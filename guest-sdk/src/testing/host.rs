@@ -91,7 +91,9 @@ impl Host {
         }
     }
 
-    pub(super) fn local(&self) -> &Local {
+    /// The engine, for Granary's own tests. It is not part of the SDK's stable API.
+    #[doc(hidden)]
+    pub fn local(&self) -> &Local {
         &self.client.local
     }
 
