@@ -9,7 +9,7 @@ pub struct Payer {
     mode: String,
 }
 
-#[grain(name = "payer-1", edition = 1)]
+#[grain(name = "payer", edition = 1)]
 impl Payer {
     /// A grain whose key starts with `member` charges `card`.
     fn activate(ctx: &Context) -> Result<Self, String> {

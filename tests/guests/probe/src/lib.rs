@@ -6,6 +6,8 @@ use std::cell::Cell;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::hint::black_box;
+#[cfg(target_arch = "wasm32")]
+use std::process::abort;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use granary_sdk::log::Level;
@@ -189,13 +191,13 @@ impl Probe {
 
     /// Traps.
     pub fn trap_now(&mut self) {
-        std::process::abort();
+        abort();
     }
 
     /// Adds `n`, then traps: nothing of it may be seen later.
     pub fn trap_after_write(&mut self, n: i64) {
         self.value += n;
-        std::process::abort();
+        abort();
     }
 
     /// Panics with this message.
@@ -266,7 +268,7 @@ impl Probe {
         for key in keys.into_iter().collect::<HashSet<String>>() {
             let _: Result<Value, CallError> = ctx.run(Call::new("probe", &key, "add", &[1]));
         }
-        std::process::abort();
+        abort();
     }
 
     /// Adds `n`, calls, and passes a failure on as its own.
@@ -295,7 +297,7 @@ impl Probe {
     ) {
         self.value += n;
         let _: Result<Value, CallError> = ctx.run(Call::new(&grain_type, &key, &method, &args));
-        std::process::abort();
+        abort();
     }
 
     /// Calls itself under another key, which does the same with one less; returns how deep it came.
@@ -400,6 +402,12 @@ fn recurse(depth: u64) -> u64 {
         0 => frame[0],
         _ => 1 + recurse(depth - 1) + (frame[31] - depth),
     }
+}
+
+/// On the test host a panic is a trap, whereas an abort would end the test's process.
+#[cfg(not(target_arch = "wasm32"))]
+fn abort() -> ! {
+    panic!("asked to trap");
 }
 
 #[cfg(target_arch = "wasm32")]
