@@ -174,15 +174,15 @@ impl Cluster {
 
     /// Waits until every host that runs sees all that run in the configuration, and all slots served.
     pub fn settle(&self) {
-        let deadline = std::time::Instant::now() + wait::PATIENCE;
+        let began = std::time::Instant::now();
         let views = || Vec::from_iter(self.running().map(|host| host.view().to_string())).join("\n");
         while !self.is_settled() {
             assert!(
-                std::time::Instant::now() < deadline,
+                began.elapsed() < wait::PATIENCE,
                 "the cluster has not settled:\n{}",
                 views()
             );
-            std::thread::sleep(wait::PAUSE);
+            wait::pause(began.elapsed());
         }
     }
 

@@ -5,7 +5,16 @@ use std::time::{Duration, Instant};
 
 /// How long anything may take on a slow, busy machine before a test gives up.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-pub(crate) const PAUSE: Duration = Duration::from_millis(5);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
+const LONGEST_PAUSE: Duration = Duration::from_millis(50);
+
+/// Sleeps between two polls of a wait that has lasted this long.
+///
+/// A poll costs an unoptimized host milliseconds of CPU time, which the concurrent tests lack. Backing off makes a wait at most
+/// a tenth longer.
+pub fn pause(waited: Duration) {
+    std::thread::sleep((waited / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
+}
 
 /// Asks until `ask` has an answer. `what` completes the sentence "waited in vain until ...".
 pub fn until<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
@@ -14,28 +23,28 @@ pub fn until<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
 
 /// Like [`until`], with a time of its own.
 pub fn within<T>(patience: Duration, what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + patience;
+    let began = Instant::now();
     loop {
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
-        std::thread::sleep(PAUSE);
+        assert!(began.elapsed() < patience, "waited in vain until {what}");
+        pause(began.elapsed());
     }
 }
 
 /// Asks until the answer is `expected`.
 pub fn until_equal<T: PartialEq + Debug>(what: &str, expected: T, mut ask: impl FnMut() -> T) {
-    let deadline = Instant::now() + PATIENCE;
+    let began = Instant::now();
     loop {
         let answer = ask();
         if answer == expected {
             return;
         }
         assert!(
-            Instant::now() < deadline,
+            began.elapsed() < PATIENCE,
             "waited in vain until {what}: {answer:?} instead of {expected:?}"
         );
-        std::thread::sleep(PAUSE);
+        pause(began.elapsed());
     }
 }
