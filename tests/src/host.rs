@@ -408,7 +408,11 @@ impl Host {
 
     /// A figure of `/metrics`: the sum over all labels of the metric with this name.
     pub fn metric(&self, name: &str) -> Option<f64> {
-        let text = self.client().fetch("/metrics").expect(200).text();
+        Host::metric_in(&self.client().fetch("/metrics").expect(200).text(), name)
+    }
+
+    /// Like [`Host::metric`], in an earlier text of `/metrics`.
+    pub fn metric_in(text: &str, name: &str) -> Option<f64> {
         let values = text.lines().filter_map(|line| {
             let (series, value) = line.rsplit_once(' ')?;
             (series.split('{').next() == Some(name)).then(|| value.parse::<f64>().unwrap())

@@ -10,6 +10,8 @@ use crate::workspace::{Package, Workspace};
 const SIMULATOR: &str = "granary-sim";
 /// Has no tests, and enables additional features of shared dependencies.
 const BINDINGS: &str = "bindings";
+/// The packages whose tests start hosts.
+const WITH_HOSTS: [&str; 2] = ["granary-tests", "granary-scenarios"];
 /// The packages that are built together.
 pub(crate) const TOGETHER: [&str; 5] = ["--workspace", "--exclude", SIMULATOR, "--exclude", BINDINGS];
 /// Cargo resolves features over the selected packages, so testing one crate alone would recompile its dependencies with
@@ -72,7 +74,7 @@ impl Selection {
         }
         (!packages.is_empty()).then(|| Build {
             args: args.into_iter().collect(),
-            starts_hosts: packages.iter().any(|package| package.name == "granary-tests"),
+            starts_hosts: packages.iter().any(|package| WITH_HOSTS.contains(&&*package.name)),
             is_simulator: packages.iter().any(|package| package.name == SIMULATOR),
         })
     }
@@ -140,6 +142,11 @@ mod tests {
             (
                 &["--test", "cluster"],
                 "--package=granary --package=granary-tests --test=cluster",
+                true,
+            ),
+            (
+                &["--test", "scenarios"],
+                "--package=granary --package=granary-scenarios --test=scenarios",
                 true,
             ),
             (

@@ -1,0 +1,35 @@
+//! The guests that scenarios can deploy in virtual time. Each is a dev-dependency of this package.
+
+use granary_sdk::Grain;
+use granary_sdk::testing::Host;
+
+/// Deploys a guest by its crate's name.
+pub(super) fn deploy(host: Host, guest: &str, upgrades_now: bool) -> Host {
+    let deploy = match guest {
+        "bank" => deploy_type::<bank::Account>,
+        "courier" => deploy_type::<courier::Courier>,
+        "fetcher" => deploy_type::<fetcher::Fetcher>,
+        "job" => deploy_type::<job::Job>,
+        "member" => deploy_type::<member::Member>,
+        "payer" => deploy_type::<payer::Payer>,
+        "payer-1" => deploy_type::<payer_1::Payer>,
+        "portal" => deploy_type::<portal::Portal>,
+        "probe" => deploy_type::<probe::Probe>,
+        "probe-stateless" => deploy_type::<probe_stateless::ProbeStateless>,
+        "worker" => deploy_type::<worker::Worker>,
+        "worker-2" => deploy_type::<worker_2::Worker>,
+        _ => panic!("add `{guest}` to {}", file!()),
+    };
+    deploy(host, upgrades_now)
+}
+
+fn deploy_type<G: Grain>(host: Host, upgrades_now: bool) -> Host {
+    if !upgrades_now {
+        return host.with::<G>();
+    }
+    // As for `granary deploy --now`, it is no error that a task holds its grain back.
+    for (key, fault) in host.upgrade::<G>() {
+        assert_eq!(fault.code.as_deref(), Some("held_back"), "{key}: {fault:?}");
+    }
+    host
+}

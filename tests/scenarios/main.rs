@@ -1,0 +1,33 @@
+//! Scenarios: tests of the engine's rules that are written once, against a [`World`](world::World), and run both in virtual
+//! time (`local.rs`) and on real hosts (`hosts.rs`). Each other file has the scenarios of one feature.
+//!
+//! **Not here:** what only a process can show, such as the details of HTTP, signals, disks and a cluster's failures.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "tests fail by panicking, and print which scenario runs"
+)]
+
+/// Declares a feature's tests: one for each scenario in virtual time, and one that runs those after `on_hosts` on a shared host.
+macro_rules! scenarios {
+    (on_hosts: [$($real:ident),+ $(,)?], virtual_only: [$($local:ident),* $(,)?] $(,)?) => {
+        mod local {
+            scenarios!(@tests $($real)+ $($local)*);
+        }
+
+        #[test]
+        fn on_hosts() {
+            crate::hosts::run_feature(&[$((stringify!($real), $real)),+], &[$((stringify!($local), $local)),*]);
+        }
+    };
+    (@tests $($name:ident)+) => {
+        $(#[test]
+        fn $name() {
+            crate::local::run(super::$name);
+        })+
+    };
+}
+
+mod hosts;
+mod local;
+mod world;
