@@ -1,4 +1,4 @@
-//! The bank example: transfers by message, refusals, and how callers see refusals.
+//! The bank example: its total under concurrent transfers and kills.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -7,14 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use granary_tests::seed::{self, Random};
 use granary_tests::{Client, Host, Request, wait};
 use serde_json::json;
-
-fn bank() -> (Host, Client) {
-    let host = Host::start();
-    host.deploy("bank");
-    let mut client = host.client();
-    assert_eq!(client.call("bank/alice/deposit", r#"{"amount": 100}"#).integer(), 100);
-    (host, client)
-}
 
 fn balance(client: &mut Client, key: &str) -> i64 {
     client.fetch(&format!("/v1/grains/bank/{key}/balance")).integer()
@@ -25,22 +17,6 @@ fn drain(client: &mut Client, key: &str) {
     wait::until_equal("the transfers are confirmed", 0, || {
         client.fetch(&format!("/v1/grains/bank/{key}/in_doubt")).integer()
     });
-}
-
-#[test]
-fn a_transfer_moves_money_and_survives_a_kill() {
-    let (mut host, mut client) = bank();
-    assert_eq!(
-        client
-            .call("bank/alice/transfer", r#"{"to": "bob", "amount": 30}"#)
-            .integer(),
-        70
-    );
-    host.kill();
-    host.start_again();
-    let mut client = host.client();
-    drain(&mut client, "alice");
-    assert_eq!([balance(&mut client, "alice"), balance(&mut client, "bob")], [70, 30]);
 }
 
 /// Clients transfer in a cycle while the host is killed. They use no idempotency keys and repeat nothing.
@@ -94,52 +70,4 @@ fn transfer_once(address: &Mutex<SocketAddr>, from: u64, to: u64, random: &mut R
         let reply = Client::new(address).try_send(&request).ok()?;
         Some(reply.expect(200).integer())
     });
-}
-
-#[test]
-fn a_standing_order_survives_a_kill_and_can_be_cancelled() {
-    let (mut host, mut client) = bank();
-    client
-        .call("bank/alice/standing_order", r#"["bob", 20, 100]"#)
-        .expect(200);
-    host.kill();
-    host.start_again();
-    let mut client = host.client();
-    wait::until_equal("the account is empty", 100, || balance(&mut client, "bob"));
-    let cancelled = [(); 2].map(|()| client.call("bank/alice/cancel_standing_order", r#"["bob"]"#).value());
-    assert_eq!(cancelled, [true, false]);
-}
-
-#[test]
-fn a_refused_effect_reaches_the_client_with_its_code() {
-    let (_host, mut client) = bank();
-    client.call("bank/alice/transfer", r#"["", 1]"#).problem(400, "bad_key");
-    client
-        .call("bank/alice/standing_order", r#"["bob", 1, 99]"#)
-        .problem(400, "bad_schedule");
-    client
-        .call("bank/alice/receive", r#"["bob", 1]"#)
-        .problem(403, "internal_method");
-    assert_eq!(balance(&mut client, "alice"), 100);
-}
-
-#[test]
-fn insufficient_funds_have_their_own_status_and_value() {
-    let (_host, mut client) = bank();
-    let reply = client.call("bank/alice/transfer", r#"{"to": "bob", "amount": 101}"#);
-    let problem = reply.problem(409, "guest_error");
-    assert_eq!(problem["error"], json!({"InsufficientFunds": {"balance": 100}}));
-    assert_eq!([balance(&mut client, "alice"), balance(&mut client, "bob")], [100, 0]);
-}
-
-#[test]
-fn an_error_without_a_status_is_unprocessable() {
-    let (_host, mut client) = bank();
-    let problem = client.call("bank/alice/deposit", "[0]").problem(422, "guest_error");
-    assert_eq!(problem["error"], "InvalidAmount");
-    let problem = client
-        .call("bank/alice/transfer", r#"["alice", 1]"#)
-        .problem(422, "guest_error");
-    assert_eq!(problem["error"], "SameAccount");
-    assert_eq!(balance(&mut client, "alice"), 100);
 }

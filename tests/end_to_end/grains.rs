@@ -47,14 +47,6 @@ fn status_says_what_is_known_without_running_the_grain() {
 }
 
 #[test]
-fn a_grain_that_was_only_read_does_not_exist() {
-    let (_host, mut client) = counter();
-    assert_eq!(client.fetch("/v1/grains/counter/alice/get").integer(), 0);
-    assert_eq!(client.fetch("/v1/grains/counter/alice").value()["exists"], false);
-    assert_eq!(keys(&mut client, "").0, Vec::<String>::new());
-}
-
-#[test]
 fn a_reply_that_may_be_old_is_an_earlier_one() {
     let host = Host::start();
     host.deploy("probe");
@@ -84,33 +76,6 @@ fn a_reply_that_may_be_old_is_an_earlier_one() {
     host.client().call("probe/b/add", "[1]").expect(200);
     let b = host.client().fetch("/v1/grains/probe/b/recent");
     assert_eq!((b.integer(), b.header("granary-read")), (1, Some("kept")));
-}
-
-#[test]
-fn a_type_without_state_has_a_new_one_for_each_call() {
-    let host = Host::start();
-    host.deploy("probe-stateless");
-    host.deploy("probe");
-    let mut client = host.client();
-    for _ in 0..2 {
-        assert_eq!(client.call("probe-stateless/a/count", "").integer(), 1);
-    }
-    // One key has as many turns at a time as there are calls.
-    assert_eq!(client.call("probe-stateless/a/nest", "[5]").integer(), 5);
-    client
-        .call("probe-stateless/a/nest", "[20]")
-        .problem(508, "chain_too_deep");
-    assert_eq!(client.fetch("/v1/grains/probe-stateless/a").value()["exists"], false);
-    // A repeated call runs again, but what it has others do isn't done twice.
-    let add = Request::new("POST", "/v1/grains/probe-stateless/a/add_to").header("idempotency-key", "k");
-    let add = add.body("[[\"x\", \"y\"]]");
-    for _ in 0..2 {
-        assert_eq!(client.send(&add).expect(200).json(), json!([1, 1]));
-    }
-    // A grain that waits for itself through such a call hears it at once.
-    let back = json!(["probe-stateless", "a", "add_to", [["x"]]]).to_string();
-    let outcome = client.call("probe/x/call", &back).value();
-    assert_eq!(outcome["code"], "deadlock", "{outcome}");
 }
 
 #[test]

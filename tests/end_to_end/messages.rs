@@ -1,87 +1,10 @@
-//! Durable messages on one host: from grains and from clients, through crashes, evictions, upgrades and deletions.
+//! Durable messages on one host: clients' routes, load, restarts and evictions. The rules are in `scenarios/messages.rs`.
 
 use granary_tests::cli::granary;
 use granary_tests::collector::Collector;
-use granary_tests::courier::{self, call, check_numbered, effects, read, send, until_drained, until_received};
-use granary_tests::{Host, Request, soak, wait};
-use serde_json::{Value, json};
-
-fn refusal(host: &Host, method: &str, args: Value) -> Value {
-    call(host, "a", method, args).problem(422, "guest_error")["error"]["code"].take()
-}
-
-#[test]
-fn a_message_is_sent_if_and_only_if_its_turn_commits() {
-    let host = courier::start(&[]);
-    call(&host, "a", "forward", json!(["b", 1])).expect(200);
-    call(&host, "a", "send_then_trap", json!(["b", 2])).problem(500, "trap");
-    call(&host, "a", "send_then_fail", json!(["b", 3])).problem(422, "guest_error");
-    call(
-        &host,
-        "a",
-        "send",
-        json!(["courier", "b", "record_then_fail", { "value": 4 }]),
-    )
-    .expect(200);
-    call(&host, "a", "send", json!(["courier", "b", "record_internal", [5]])).expect(200);
-    call(&host, "a", "forward", json!(["a", "to itself"])).expect(200);
-    until_drained(&host, "courier/a");
-    assert_eq!(read(&host, "b", "received"), json!([1, 3, 4, 5]));
-    assert_eq!(read(&host, "a", "received"), json!(["to itself"]));
-    // The idle sender commits the last acknowledgements when it is woken.
-    wait::until_equal("all are counted", Some(5.0), || {
-        host.metric("granary_messages_delivered_total")
-    });
-}
-
-#[test]
-fn a_delayed_message_takes_its_place_in_the_order_when_it_is_due() {
-    let mut host = courier::start(&[]);
-    call(
-        &host,
-        "a",
-        "send",
-        json!(["courier", "b", "record", ["never"], 3_600_000]),
-    )
-    .expect(200);
-    call(&host, "a", "forward", json!(["b", "first"])).expect(200);
-    call(&host, "a", "send", json!(["courier", "b", "record", ["second"], 300])).expect(200);
-    host.kill();
-    host.start_again();
-    until_received(&host, "b", json!(["first", "second"]));
-    let pending = || effects(&host, "courier/a")["messages"].take();
-    wait::until_equal("one message is left", 1, || pending().as_array().unwrap().len());
-    assert_eq!(pending()[0]["args"], json!({ "value": "never" }));
-}
-
-#[test]
-fn a_bad_message_is_refused_in_the_guest_and_nothing_is_recorded() {
-    let host = courier::start(&[]);
-    host.deploy("probe-stateless");
-    for (code, args) in [
-        ("unknown_type", json!(["nobody", "b", "record", [1]])),
-        ("bad_key", json!(["courier", "", "record", [1]])),
-        ("unknown_method", json!(["courier", "b", "nothing", [1]])),
-        ("bad_arguments", json!(["courier", "b", "record", [1, 2]])),
-        ("bad_arguments", json!(["courier", "b", "set_broken", {}])),
-        (
-            "bad_arguments",
-            json!(["courier", "b", "record", { "value": 1, "more": 2 }]),
-        ),
-        ("bad_arguments", json!(["courier", "b", "record", 1])),
-        ("bad_schedule", json!(["courier", "b", "record", [1], u64::MAX])),
-        ("effect_not_allowed", json!(["courier", "b", "count", []])),
-        ("effect_not_allowed", json!(["probe-stateless", "b", "count", []])),
-    ] {
-        assert_eq!(refusal(&host, "send", args.clone()), code, "{args}");
-    }
-    assert_eq!(refusal(&host, "send_large", json!(["b", 1 << 20, 1])), "too_large");
-    assert_eq!(
-        read(&host, "a", "effects_in_read"),
-        json!(vec!["effect_not_allowed"; 4])
-    );
-    assert_eq!(host.metric("granary_messages_sent_total"), Some(0.0));
-}
+use granary_tests::courier::{self, call, check_numbered, read, send, until_drained, until_received};
+use granary_tests::{Request, soak, wait};
+use serde_json::json;
 
 #[test]
 fn internal_methods_are_for_grains_only() {
@@ -138,27 +61,6 @@ fn messages_arrive_once_and_in_order_through_kills_stops_restarts_evictions_and_
     // No request touches the senders, so only the due index can have woken them.
     wait::until_equal("all have arrived", json!(3600), || read(&host, "r", "count"));
     check_numbered(&host, &["a", "b"], "r");
-}
-
-#[test]
-fn deletion_keeps_pending_messages_and_a_new_lifetime_is_not_taken_for_a_repeat() {
-    let mut host = courier::start(&[]);
-    call(&host, "a", "send", json!(["courier", "b", "record", ["delayed"], 300])).expect(200);
-    courier::delete(&host, "a");
-    host.kill();
-    host.start_again();
-    until_received(&host, "b", json!(["delayed"]));
-    assert_eq!(host.client().fetch("/v1/grains/courier").value()["keys"], json!(["b"]));
-    // Each lifetime of `c` numbers its messages from 1.
-    for lifetime in 0..3 {
-        call(&host, "c", "forward", json!(["d", lifetime])).expect(200);
-        until_drained(&host, "courier/c");
-        courier::delete(&host, "c");
-    }
-    assert_eq!(read(&host, "d", "received"), json!([0, 1, 2]));
-    courier::delete(&host, "d");
-    call(&host, "c", "delete_self", json!(["d"])).expect(200);
-    until_received(&host, "d", json!(["c"]));
 }
 
 #[test]

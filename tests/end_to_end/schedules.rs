@@ -1,7 +1,6 @@
-//! Schedules on one host. Daylight saving and the arithmetic of missed runs are tested in core.
+//! Schedules across a host's evictions, restarts and clock steps. The rules are in `scenarios/schedules.rs`.
 
-use granary_tests::cli::granary;
-use granary_tests::courier::{self, call, effects, read, until_received};
+use granary_tests::courier::{self, call, read, until_received};
 use granary_tests::{Host, wait};
 use serde_json::{Value, json};
 
@@ -19,70 +18,6 @@ fn until_count(host: &Host, key: &str, least: u64) {
     wait::until("the schedule has run", || {
         (read(host, key, "count").as_u64() >= Some(least)).then_some(())
     });
-}
-
-#[test]
-fn every_kind_of_schedule_runs_and_none_runs_early() {
-    let host = courier::start(&[]);
-    let due_ms = schedule(&host, "after", "x", json!({ "after": 200 }))[0]["next_ms"].take();
-    schedule(&host, "at", "x", json!({ "at": 1 }));
-    schedule(&host, "every", "x", json!({ "every": 100 }));
-    schedule(&host, "cron", "x", json!({ "cron": ["* * * * * *", "Asia/Kathmandu"] }));
-    for key in ["after", "at"] {
-        until_received(&host, key, json!(["x"]));
-        assert_eq!(read(&host, key, "schedules"), json!([]));
-    }
-    assert!(read(&host, "after", "times_ms")[0].as_u64() >= due_ms.as_u64());
-    until_count(&host, "every", 3);
-    assert_eq!(call(&host, "every", "cancel", json!(["x"])).value(), true);
-    assert_eq!(call(&host, "every", "cancel", json!(["x"])).value(), false);
-    let (runs, ticks) = (read(&host, "every", "count"), read(&host, "cron", "count"));
-    until_count(&host, "cron", ticks.as_u64().unwrap() + 2);
-    assert_eq!(read(&host, "every", "count"), runs, "a second has passed");
-}
-
-#[test]
-fn schedules_are_replaced_listed_and_checked() {
-    let host = courier::start(&[]);
-    schedule(&host, "a", "b", json!({ "after": HOUR_MS }));
-    schedule(&host, "a", "b", json!({ "every": HOUR_MS }));
-    let seen = schedule(&host, "a", "a", json!({ "cron": ["0 0 29 2 *", "Europe/Berlin"] }));
-    assert_eq!(
-        (&seen[0]["zone"], &seen[1]["every_ms"]),
-        (&json!("Europe/Berlin"), &json!(HOUR_MS))
-    );
-    assert_eq!(read(&host, "a", "schedules"), seen);
-    assert_eq!(
-        effects(&host, "courier/a")["schedules"][1]["args"],
-        json!({ "value": "b" })
-    );
-    let shown = granary(&host, &["inspect", "courier/a", "--effects"]);
-    assert!(shown.ok().contains("then every 3600000 ms"), "{shown:?}");
-    for (name, when) in [
-        ("", json!({ "after": 1 })),
-        ("c", json!({ "every": 99 })),
-        ("c", json!({ "cron": ["61 * * * *", "UTC"] })),
-        ("c", json!({ "cron": ["0 0 30 2 *", "UTC"] })),
-        ("c", json!({ "cron": ["* * * * *", "Mars/Olympus"] })),
-    ] {
-        let problem = call(&host, "a", "schedule", json!([name, when, 0])).problem(422, "guest_error");
-        assert_eq!(problem["error"]["code"], "bad_schedule", "{when}");
-    }
-    courier::delete(&host, "a");
-    assert_eq!(read(&host, "a", "schedules"), json!([]));
-    assert_eq!(host.metric("granary_due_grains"), Some(0.0));
-}
-
-#[test]
-fn a_grain_expires_by_deleting_itself() {
-    let host = courier::start(&[]);
-    schedule(&host, "a", "later", json!({ "every": HOUR_MS }));
-    call(&host, "a", "expire_after", json!([100])).expect(200);
-    wait::until_equal("the grain is gone", json!(false), || {
-        status(&host, "a")["exists"].take()
-    });
-    wait::until_equal("nothing is due", Some(0.0), || host.metric("granary_due_grains"));
-    assert_eq!(read(&host, "a", "schedules"), json!([]));
 }
 
 /// A host whose wall clock is ahead by as many seconds as [`Host::set_clock`] says.

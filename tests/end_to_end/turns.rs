@@ -206,16 +206,3 @@ fn a_caller_that_goes_away_does_not_stop_its_turn() {
     host.start_again();
     assert_eq!(host.client().fetch("/v1/grains/probe/a/get").integer(), 7);
 }
-
-#[test]
-fn a_call_stands_when_its_caller_traps_later() {
-    let host = Host::start();
-    host.deploy("probe");
-    let mut client = host.client();
-    let body = json!({"n": 5, "grain_type": "probe", "key": "b", "method": "add", "args": [3]});
-    client
-        .call("probe/a/call_then_trap", &body.to_string())
-        .problem(500, "trap");
-    assert_eq!(client.fetch("/v1/grains/probe/a/get").integer(), 0);
-    assert_eq!(client.fetch("/v1/grains/probe/b/get").integer(), 3);
-}

@@ -28,6 +28,9 @@ macro_rules! scenarios {
     };
 }
 
+mod calls;
 mod hosts;
 mod local;
+mod messages;
+mod schedules;
 mod world;
