@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use granary_tests::occupied::{is_in_its_first_turn, occupy};
 use granary_tests::seed::{self, Random};
 use granary_tests::{Client, Host, Reply, Request, wait};
 use serde_json::json;
@@ -23,39 +24,6 @@ fn probe() -> (Host, Client) {
     host.deploy("probe");
     let client = host.client();
     (host, client)
-}
-
-#[test]
-fn a_repeat_gets_the_stored_reply_and_has_no_second_effect() {
-    let (mut host, mut client) = probe();
-    assert_eq!(client.send(&keyed("probe/a/add", "k", "[5]")).integer(), 5);
-    assert_eq!(client.call("probe/a/add", "[1]").integer(), 6);
-    assert_eq!(
-        client.send(&keyed("probe/a/add", "k", "[5]")).integer(),
-        5,
-        "the reply of then"
-    );
-    assert_eq!(
-        client.send(&keyed("probe/a/add", "k", r#"{"n": 5}"#)).integer(),
-        5,
-        "by name is the same"
-    );
-    assert_eq!(value(&mut client, "a"), 6);
-
-    host.kill();
-    host.start_again();
-    let mut client = host.client();
-    assert_eq!(
-        client.send(&keyed("probe/a/add", "k", "[5]")).integer(),
-        5,
-        "stored with the effect"
-    );
-    assert_eq!(value(&mut client, "a"), 6);
-    assert_eq!(
-        client.send(&keyed("probe/b/add", "k", "[5]")).integer(),
-        5,
-        "another grain has its own table"
-    );
 }
 
 #[test]
@@ -98,31 +66,6 @@ fn a_repeated_deletion_deletes_nothing_that_came_after_the_first() {
     }
 }
 
-/// Otherwise a client that has yet to hear of its call would repeat the call's effect after the deletion.
-#[test]
-fn a_deletion_takes_no_reply_from_a_call_that_may_be_repeated() {
-    let (mut host, mut client) = probe();
-    assert_eq!(client.send(&keyed("probe/a/add", "k", "[5]")).integer(), 5);
-    client.send(&Request::new("DELETE", "/v1/grains/probe/a")).expect(204);
-    let status = client.fetch("/v1/grains/probe/a").value();
-    assert_eq!(status["exists"], false);
-    let listed = client.fetch("/v1/grains/probe").value();
-    assert_eq!(listed["keys"], json!([]));
-    for _ in 0..2 {
-        assert_eq!(client.send(&keyed("probe/a/add", "k", "[5]")).integer(), 5);
-        assert_eq!(value(&mut client, "a"), 0, "it's still deleted");
-        host.kill();
-        host.start_again();
-        client = host.client();
-    }
-    client
-        .send(&keyed("probe/a/add", "k", "[6]"))
-        .problem(422, "idempotency_mismatch");
-    assert_eq!(client.call("probe/a/add", "[1]").integer(), 1);
-    assert_eq!(client.send(&keyed("probe/a/add", "k", "[5]")).integer(), 5);
-    assert_eq!(value(&mut client, "a"), 1);
-}
-
 /// Clients write a request anew when they send it again.
 #[test]
 fn a_repeat_may_be_written_in_another_way_and_a_set_in_another_order() {
@@ -163,78 +106,18 @@ fn a_repeat_is_known_after_the_wall_clock_was_put_right() {
 }
 
 #[test]
-fn another_call_under_the_same_key_is_a_mistake() {
-    let (_host, mut client) = probe();
-    assert_eq!(client.send(&keyed("probe/a/add", "k", "[5]")).integer(), 5);
-    client
-        .send(&keyed("probe/a/add", "k", "[6]"))
-        .problem(422, "idempotency_mismatch");
-    client
-        .send(&keyed("probe/a/fail", "k", r#"["x"]"#))
-        .problem(422, "idempotency_mismatch");
-    assert_eq!(value(&mut client, "a"), 5);
-}
-
-#[test]
 fn a_repeat_while_the_first_is_worked_on_says_so() {
     let (host, mut client) = probe();
-    let mut first = host.client();
-    first.write(&keyed("probe/a/sleep_ms", "k", "[1000]")).unwrap();
-    wait::until_equal("the turn has begun", json!(true), || {
-        client.fetch("/v1/grains/probe/a").value()["resident"].clone()
-    });
-    client
-        .send(&keyed("probe/a/sleep_ms", "k", "[1000]"))
-        .problem(409, "idempotency_in_progress");
+    client.call("probe/gate/add", "[1]").expect(200);
+    let (mut first, request) = (host.client(), keyed("probe/a/wait_at", "k", r#"["gate"]"#));
+    first.write(&request).unwrap();
+    wait::until_equal("the turn has begun", true, || is_in_its_first_turn(&mut client, "a"));
+    client.send(&request).problem(409, "idempotency_in_progress");
+    client.call("probe/gate/add", "[-1]").expect(200);
     assert_eq!(first.read().unwrap().value(), json!(null));
-    assert_eq!(
-        client.send(&keyed("probe/a/sleep_ms", "k", "[1000]")).value(),
-        json!(null),
-        "stored by now"
-    );
-}
-
-#[test]
-fn a_guests_own_error_is_stored_and_a_trap_is_not() {
-    let (_host, mut client) = probe();
-    for _ in 0..2 {
-        let reply = client.send(&keyed("probe/a/fail_after_write", "failing", "[4]"));
-        assert_eq!(reply.problem(422, "guest_error")["error"], "the value is 4 now");
-    }
-    for _ in 0..2 {
-        client
-            .send(&keyed("probe/a/trap_after_write", "trapping", "[4]"))
-            .problem(500, "trap");
-    }
-    assert_eq!(value(&mut client, "a"), 4);
-}
-
-/// The grain a adds 1 and calls itself, which fails. a passes that failure on, and its own addition stands.
-#[test]
-fn a_failure_that_was_passed_on_is_kept_for_a_repeat_like_any_other_reply() {
-    let (_host, mut client) = probe();
-    for _ in 0..2 {
-        let request = keyed("probe/a/pass_on", "k", r#"[1, "probe", "a", "get", []]"#);
-        let problem = client.send(&request).problem(508, "deadlock");
-        assert_eq!(problem["committed"], "yes");
-        assert_eq!(
-            problem["retryable"], false,
-            "a repeat would get the same, and another key another addition"
-        );
-    }
-    assert_eq!(value(&mut client, "a"), 1);
-}
-
-#[test]
-fn no_reply_is_dropped_for_later_ones() {
-    let (_host, mut client) = probe();
-    for n in 0..200 {
-        client.send(&keyed("probe/a/add", &format!("k{n}"), "[1]")).expect(200);
-    }
-    for n in 0..200 {
-        let again = client.send(&keyed("probe/a/add", &format!("k{n}"), "[1]"));
-        assert_eq!(again.integer(), n + 1);
-    }
+    // A turn that ran again would now wait until its deadline.
+    client.call("probe/gate/add", "[1]").expect(200);
+    assert_eq!(client.send(&request).value(), json!(null), "stored by now");
 }
 
 #[test]
@@ -251,9 +134,10 @@ fn a_long_key_is_refused() {
 #[test]
 fn a_retry_after_the_caller_was_killed_has_one_effect_in_each_grain() {
     let (mut host, mut client) = probe();
+    let _busy = occupy(&host, "slow");
     let calls = json!([
         {"grain_type": "probe", "key": "b", "method": "add", "args": [3]},
-        {"grain_type": "probe", "key": "slow", "method": "sleep_ms", "args": [1500]},
+        {"grain_type": "probe", "key": "slow", "method": "add", "args": [0]},
     ]);
     let body = json!([7, "probe", "m", "call_all", [calls]]).to_string();
     let request = keyed("probe/a/pass_on", "k", &body);
@@ -284,7 +168,8 @@ fn a_retry_of_a_wide_fan_out_to_one_grain_has_one_effect_for_each_call() {
     const CALLS: i64 = 250;
     let (mut host, mut client) = probe();
     let add = json!({"grain_type": "probe", "key": "b", "method": "add", "args": [1]});
-    let slow = json!({"grain_type": "probe", "key": "slow", "method": "sleep_ms", "args": [2500]});
+    let _busy = occupy(&host, "slow");
+    let slow = json!({"grain_type": "probe", "key": "slow", "method": "add", "args": [0]});
     let mut calls = vec![add; CALLS as usize];
     calls.push(slow);
     let request = keyed("probe/m/call_all", "k", &json!([calls]).to_string());
@@ -297,19 +182,6 @@ fn a_retry_of_a_wide_fan_out_to_one_grain_has_one_effect_for_each_call() {
     let mut client = host.client();
     client.send(&request).expect(200);
     assert_eq!(value(&mut client, "b"), CALLS);
-}
-
-#[test]
-fn a_retry_that_makes_its_calls_in_another_order_has_one_effect_for_each() {
-    let (_host, mut client) = probe();
-    let keys: Vec<String> = (0..12).map(|n| format!("g{n}")).collect();
-    let request = keyed("probe/m/add_in_any_order_then_trap", "k", &json!([keys]).to_string());
-    for _ in 0..3 {
-        client.send(&request).problem(500, "trap");
-    }
-    for key in &keys {
-        assert_eq!(value(&mut client, key), 1, "{key}");
-    }
 }
 
 const PAYERS: usize = 8;

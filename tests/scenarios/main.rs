@@ -30,6 +30,7 @@ macro_rules! scenarios {
 
 mod calls;
 mod hosts;
+mod idempotency;
 mod local;
 mod messages;
 mod schedules;
