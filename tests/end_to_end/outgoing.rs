@@ -273,19 +273,6 @@ fn bodies_of_the_largest_size_pass_and_a_larger_response_is_an_error() {
 }
 
 #[test]
-fn a_callback_that_traps_is_retried_without_sending_again() {
-    let (host, server) = start(&[]);
-    call(&host, "a/set_broken", json!([true]));
-    fetch(&host, "a", json!({"url": server.url("/once")}));
-    wait::until("the callback has become a dead letter", || {
-        (host.metric("granary_dead_letters_total") == Some(1.0)).then_some(())
-    });
-    until_done([&host]);
-    assert_eq!(host.metric("granary_failed_turns_total"), Some(5.0));
-    assert_eq!(server.received("/once").len(), 1);
-}
-
-#[test]
 fn a_grain_sends_no_request_while_a_large_response_waits_for_its_callback() {
     let (host, server) = start(&[]);
     call(&host, "a/set_broken", json!([true]));
@@ -326,22 +313,6 @@ fn after_a_crash_or_restart_a_request_is_repeated_unless_it_is_at_most_once() {
         assert_eq!(results(&host, &once, 1)[0]["code"], "unknown");
         assert_eq!(server.received(&format!("/{once}")).len(), 1);
     }
-}
-
-#[test]
-fn a_paused_grain_sends_no_requests_whose_responses_would_have_to_wait() {
-    let (host, server) = start(&[]);
-    call(&host, "paused/set_broken", json!([false]));
-    granary(&host, &["deliveries", "pause", "fetcher/paused"]).ok();
-    call(&host, "paused/fetch_many", json!([{"url": server.url("/later")}, 3]));
-    wait::until_equal("the host has the requests", Some(3.0), || {
-        host.metric("granary_outgoing_pending")
-    });
-    fetch(&host, "other", json!({"url": server.url("/now")}));
-    results(&host, "other", 1);
-    assert_eq!(server.received("/later").len(), 0);
-    granary(&host, &["deliveries", "resume", "fetcher/paused"]).ok();
-    results(&host, "paused", 3);
 }
 
 #[test]

@@ -33,5 +33,7 @@ mod hosts;
 mod idempotency;
 mod local;
 mod messages;
+mod requests;
+mod retries;
 mod schedules;
 mod world;
