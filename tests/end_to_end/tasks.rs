@@ -296,17 +296,6 @@ fn a_call_fails_only_if_the_upgrade_that_it_needs_waits_for_it() {
 }
 
 #[test]
-fn a_cycle_is_broken_after_a_crash() {
-    let mut host = rust_host();
-    let parent = start(&host, "worker/parent/boomerang", r#"["parent", "child", "novel"]"#);
-    deploy_rust(&host, &[]).ok();
-    call(&host, "worker/parent/approve", r#"["go"]"#).expect(200);
-    host.kill();
-    host.start_again();
-    assert_eq!(result(&host, &parent).value(), "deadlock");
-}
-
-#[test]
 fn operators_cancel_kill_and_retry_tasks() {
     let host = rust_host();
     operators(&host);
@@ -364,76 +353,9 @@ fn workflows_release_their_marks_without_being_loaded() {
 }
 
 #[test]
-fn the_writes_of_a_stateless_callee_take_effect_once() {
-    let mut host = rust_host();
-    host.deploy("probe");
-    host.deploy("probe-stateless");
-    let args = |method: &str, args: Value| json!(["probe-stateless", "any", method, args]).to_string();
-    for (method, given, expected) in [
-        ("add_to", json!([["a", "a"]]), json!([1, 2])),
-        ("nest", json!([2]), json!(2)),
-        ("add_to", json!([7]), json!("bad_arguments")),
-        ("absent", json!([]), json!("unknown_method")),
-    ] {
-        assert_eq!(call(&host, "worker/a/forward", &args(method, given)).value(), expected);
-    }
-    // The calls wait in the outbox while it is paused, so no step has made them by itself.
-    let add = args("add_to", json!([["b"]]));
-    granary(&host, &["deliveries", "pause", "worker/a"]).ok();
-    let mut tasks = Vec::from([(); 3].map(|()| start(&host, "worker/a/forward", &add)));
-    assert_eq!(call(&host, "probe/b/add", "[0]").integer(), 0);
-    granary(&host, &["deliveries", "resume", "worker/a"]).ok();
-    tasks.extend((0..27).map(|n| start(&host, &format!("worker/{}/forward", n % 3), &add)));
-    host.kill();
-    host.start_again();
-    let mut totals: Vec<_> = tasks
-        .iter()
-        .map(|task| result(&host, task).value()[0].as_i64().unwrap())
-        .collect();
-    totals.sort_unstable();
-    assert_eq!(totals, Vec::from_iter(1..=30));
-    assert_eq!(call(&host, "probe/b/add", "[0]").integer(), 30);
-}
-
-#[test]
 fn a_waiting_task_finishes_on_its_code() {
     let host = rust_host();
     deploys(&host, |flags| deploy_rust(&host, flags));
-}
-
-#[test]
-fn a_task_that_only_the_new_code_has_waits_for_the_upgrade() {
-    let host = rust_host();
-    let old = start(&host, "worker/a/gate", "[]");
-    deploy_rust(&host, &[]).ok();
-    let novel = start(&host, "worker/a/novel", "[]");
-    assert_eq!(view(&host, &novel)["state"], "queued");
-    call(&host, "worker/a/open", "[]").expect(200);
-    assert_eq!((result(&host, &old).integer(), result(&host, &novel).integer()), (0, 2));
-}
-
-#[test]
-fn a_task_does_not_wait_for_the_upgrade_that_it_holds_back() {
-    let host = rust_host();
-    start(&host, "worker/a/gate", "[]");
-    deploy_rust(&host, &[]).ok();
-    let relay = start(&host, "worker/a/relay_error", r#"["a", "novel"]"#);
-    assert_eq!(result(&host, &relay).value(), "unknown_method");
-}
-
-#[test]
-fn a_restarted_task_runs_when_it_is_cancelled() {
-    let host = rust_host();
-    let (hold, again) = (start(&host, "worker/a/hold", "[]"), start(&host, "worker/b/hold", "[]"));
-    deploy_rust(&host, &["--now"]).ok();
-    let listed = granary(&host, &["tasks", "list", "worker/b"]);
-    assert!(
-        listed.ok().contains(&format!("{} hold", id(&again))) && listed.ok().contains("queued, starts by 20"),
-        "{listed:?}"
-    );
-    control(&host, &hold, "cancel").expect(200);
-    result(&host, &hold).problem(409, "cancelled");
-    assert_eq!([read(&host, "a", "get"), read(&host, "b", "get")], [-2, 0]);
 }
 
 #[test]
@@ -443,17 +365,6 @@ fn ended_tasks_leave_room_for_new_ones() {
     for _ in 0..40 {
         call(&host, "worker/a/relay_error", &args).expect(200);
     }
-}
-
-#[test]
-fn a_workflow_that_starts_itself_runs_once() {
-    let host = rust_host();
-    for _ in 0..2 {
-        call(&host, "job/a/launch", r#"["jobs", 3600000]"#).expect(200);
-    }
-    let is_refused = || granary(&host, &["dead-letters"]).ok().contains("runs once per key");
-    wait::until("the second start is refused", || is_refused().then_some(()));
-    assert_eq!(granary(&host, &["tasks", "list", "job"]).ok().lines().count(), 1);
 }
 
 #[test]

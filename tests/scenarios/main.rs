@@ -36,4 +36,5 @@ mod messages;
 mod requests;
 mod retries;
 mod schedules;
+mod tasks;
 mod world;
