@@ -29,12 +29,31 @@ macro_rules! scenarios {
 }
 
 mod calls;
+mod events;
 mod hosts;
 mod idempotency;
 mod local;
 mod messages;
 mod requests;
 mod retries;
+mod rows;
 mod schedules;
+mod sockets;
 mod tasks;
+mod webhooks;
 mod world;
+
+/// One test, because starting the server takes longer than these scenarios.
+#[test]
+fn each_feature_works_on_postgres() {
+    hosts::run_on_postgres(&[
+        ("messages", messages::delay_decides_order),
+        ("schedules", schedules::standing_order_survives_a_crash),
+        ("requests", requests::callback_keeps_its_response),
+        ("events", events::only_commits_publish),
+        ("tasks", tasks::cycle_is_broken_after_a_crash),
+        ("sockets", sockets::trap_closes_only_its_socket),
+        ("webhooks", webhooks::id_is_spent_by_success),
+        ("rows", rows::message_waits_for_a_name),
+    ]);
+}

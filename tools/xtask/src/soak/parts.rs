@@ -155,11 +155,17 @@ fn suites(options: &Options) -> Vec<Part> {
         Ok(())
     }));
     for (name, storage) in [("postgres-direct", "postgres"), ("postgres-pgbouncer", "pgbouncer")] {
-        let summary = format!("the `end_to_end` and `cluster` tests with {}={storage}", test::STORAGE);
+        let summary = format!(
+            "the `end_to_end`, `cluster` and `scenarios` tests with {}={storage}",
+            test::STORAGE
+        );
         parts.push(Part::new(name, &summary, tools::TESTS, move |session| {
             test::build_engine(session.workspace)?;
-            let variables = [(test::STORAGE, storage.to_owned())];
-            session.xtask(&variables, "test --test end_to_end --test cluster");
+            let variables = [
+                (test::STORAGE, storage.to_owned()),
+                ("GRANARY_SCENARIOS", "host".to_owned()),
+            ];
+            session.xtask(&variables, "test --test end_to_end --test cluster --test scenarios");
             Ok(())
         }));
     }
