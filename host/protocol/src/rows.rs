@@ -27,6 +27,6 @@ mod model_tests;
 pub mod page;
 pub mod quorums;
 pub mod record;
-mod rules;
+pub mod rules;
 
 pub use granary_core::rows::{key, layout};

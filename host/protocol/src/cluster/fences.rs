@@ -7,6 +7,7 @@ use granary_core::id::{Ballot, GrainId, GrainType};
 
 use super::event::{Checked, Output, PeerMessage, RowFences};
 use crate::replication::messages::{Message, NackReason, ReplicaRequest, ReplicaResponse};
+use crate::rows::rules::Rule;
 
 /// Refused activations that are remembered. Each ends as soon as it hears of the refusal.
 const REFUSED: usize = 16 << 10;
@@ -18,7 +19,7 @@ pub fn new_row_version(commit: &Commit) -> Option<u64> {
 }
 
 pub(super) fn is_below(fences: &RowFences, kind: &GrainType, version: u64) -> bool {
-    fences.get(kind).is_some_and(|fence| version < *fence)
+    fences.get(kind).is_some_and(|fence| version < *fence) && Rule::Fence.holds()
 }
 
 #[derive(Debug, Default)]

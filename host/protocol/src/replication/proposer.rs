@@ -47,6 +47,7 @@ use super::messages::{
 use super::mutation::Rules;
 use super::replica_set::{ByHost, ReplicaSet};
 use crate::configuration::config::ConfigNumber;
+use crate::rows::rules::Rule;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Phase {
@@ -397,7 +398,7 @@ impl Proposer {
 
     fn is_stalled(&self, now: Time) -> bool {
         let sent = self.window.first_sent(self.committed.next());
-        sent.is_some_and(|at| now >= Time(at).plus_nanos(self.limits.lease_nanos))
+        sent.is_some_and(|at| now >= Time(at).plus_nanos(self.limits.lease_nanos)) && Rule::GiveUpStalled.holds()
     }
 
     fn give_up(&mut self, out: &mut Vec<Output>) {

@@ -70,6 +70,15 @@ impl CheckUpdate {
 }
 
 impl CheckState {
+    /// The state of an index that a host adds. If it `was_without` a unique one, its mark overrules a host that has missed
+    /// that the index was dropped and added again.
+    pub fn of_new_index(was_without: bool) -> CheckState {
+        CheckState {
+            is_marked: was_without && Rule::MarkReturned.holds(),
+            ..CheckState::default()
+        }
+    }
+
     /// The state after an update.
     #[must_use]
     pub fn after(mut self, update: CheckUpdate) -> CheckState {

@@ -157,6 +157,7 @@ impl Record {
         let mut unique = indexes.iter().filter(|index| index.is_unique).peekable();
         // A copy skips the announcement. The replica that it comes from has seen the commit itself.
         let json = unique.peek().and(update.content.json()).filter(|_| !update.is_copy);
+        let json = json.filter(|_| Rule::MarkUnclaimed.holds());
         let changed = json.filter(|json| Some(*json) != self.content.json());
         let Some(new) = changed.and_then(|json| Members::of(json)) else {
             return Vec::new();

@@ -1,8 +1,8 @@
-//! The rules that the model breaks, to show that it notices.
+//! The rules that the model and the simulator break, to show that they notice.
 
 /// A rule that a test can break. Those that exist only in tests are kept by code that the model stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rule {
+pub enum Rule {
     /// Replicas confirm a version only if they have it under the same ballot.
     SameBallot,
     /// A replica keeps replaced rows as candidates.
@@ -24,23 +24,25 @@ pub(super) enum Rule {
     /// A host with a mark has the others doubt the last result too.
     SharedMarks,
     /// A check needs all members, not only the live ones.
-    #[cfg(test)]
     AllMembers,
     /// Replicas refuse new rows below their fence.
-    #[cfg(test)]
     Fence,
     /// A host that learns of a later replica gives up the rows that a check has not waited for.
-    #[cfg(test)]
     Absence,
     /// A deploy voids the checks of an index before it adds it.
-    #[cfg(test)]
     VoidFirst,
     /// A check seals the grains with a row that only a minority has.
-    #[cfg(test)]
     SealDisputed,
     /// A host marks an index that it has been without.
-    #[cfg(test)]
     MarkReturned,
+    /// A replica marks an index that a value enters without a claim.
+    MarkUnclaimed,
+    /// A check waits for the turns that have claimed a value which another grain has taken since.
+    AwaitClaimants,
+    /// A page that shows a duplicate is not complete.
+    DoubledPage,
+    /// A proposer ends if one replica refuses it and the others form no quorum.
+    GiveUpStalled,
     /// A lookup takes the version that a quorum has, not the newest that it hears of.
     #[cfg(test)]
     Quorum,
@@ -76,15 +78,17 @@ pub(super) enum Rule {
     DurableAnnouncement,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "mutations"))]
 thread_local! {
-    pub(super) static BROKEN: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+    /// The rule that is broken on this thread.
+    pub static BROKEN: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
 }
 
 impl Rule {
     /// Always true outside of tests.
-    pub(super) fn holds(self) -> bool {
-        #[cfg(test)]
+    #[inline]
+    pub fn holds(self) -> bool {
+        #[cfg(any(test, feature = "mutations"))]
         if BROKEN.get() == Some(self) {
             return false;
         }

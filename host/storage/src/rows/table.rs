@@ -67,11 +67,7 @@ pub(super) fn define(tree: &mut Tree, kind: &GrainType, layout: Option<&Arc<Layo
                 built: kept.map_or(Progress::Done, |_| Progress::After(None)),
                 built_rows: 0,
                 lacking: 0,
-                check: CheckState {
-                    // This overrules a host that has missed that the index was dropped and added again.
-                    is_marked: is_unique && had_a_table,
-                    ..CheckState::default()
-                },
+                check: CheckState::of_new_index(is_unique && had_a_table),
             })
         };
         table.indexes = ids.map(index).collect();

@@ -15,6 +15,7 @@ use crate::cluster::{RowFences, fences};
 use crate::configuration::config::{Config, ConfigNumber};
 use crate::replication::messages::{Message, Payload, ReplicaRequest};
 use crate::replication::proposer::{self, Proposer};
+use crate::rows::rules::Rule;
 
 #[derive(Debug)]
 pub(super) struct Absence {
@@ -46,7 +47,9 @@ impl Absence {
 impl Protocols {
     /// Must be called before the proposers hear of the configuration.
     pub(super) fn note_absence(&mut self, next: &Config, out: &mut Vec<Output>) {
-        let Some(last) = &self.config else { return };
+        let Some(last) = self.config.as_ref().filter(|_| Rule::Absence.holds()) else {
+            return;
+        };
         if last.n.0 + 1 >= next.n.0 && last.member(self.me).is_some() && next.member(self.me).is_some() {
             return;
         }
