@@ -2,14 +2,12 @@
 //!
 //! There are two backends: a quorum of the hosts' own replicas (here), and a shared store (`shared/backend.rs`).
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::message::Token;
 use granary_core::time::Time;
 use granary_protocol::cluster::{Cluster, Input, Output};
-use granary_protocol::configuration::config::Config;
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::replication::messages::{Accepted, CommitHash};
 use granary_protocol::routing::{ForwardState, Routing};
@@ -102,23 +100,8 @@ impl Backend for Replicated {
     fn status(&self) -> TaskStatus {
         let protocols = self.cluster.protocols();
         let replicas = || protocols.replicas().iter().map(|(_, replica)| replica);
-        let serves = |slot| {
-            protocols
-                .replicas()
-                .replica(slot)
-                .filter(|it| !it.is_provisional())?
-                .serves()
-        };
-        let unserved = |config: &Arc<Config>| {
-            let own = Slot::all().filter(|slot| config.slot(*slot).replicas.position(protocols.me()).is_some());
-            (
-                config.n,
-                own.filter(|slot| serves(*slot) < Some(config.slot(*slot).since))
-                    .collect(),
-            )
-        };
         TaskStatus {
-            unserved: protocols.config().map(unserved).unwrap_or_default(),
+            unserved: protocols.unserved(),
             serving: replicas().filter(|replica| replica.serves().is_some()).count(),
             installing: replicas().filter(|replica| replica.installs()).count(),
             registers: replicas().map(|replica| replica.len()).sum(),

@@ -18,7 +18,7 @@
 //! Unique values are lookups too; their rules are in `granary_grain::rows`, and those of a new unique index
 //! in [`check`].
 //!
-//! **Not here:** storing records and entries (`granary_storage`, `granary_postgres`), and the RPCs (`granary_services`).
+//! **Not here:** storing records and entries (`granary_storage`, `granary_postgres`), and asking the replicas (`granary_rows`).
 
 pub mod check;
 pub mod feed;
@@ -26,6 +26,7 @@ pub mod feed;
 mod model_tests;
 pub mod page;
 pub mod quorums;
+pub mod reads;
 pub mod record;
 pub mod rules;
 

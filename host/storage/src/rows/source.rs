@@ -4,19 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use granary_core::id::{GrainKey, GrainType};
-use granary_protocol::rows::check::{CheckState, CheckUpdate};
+use granary_protocol::rows::check::CheckUpdate;
 use granary_protocol::rows::feed::{Changed, Position};
 use granary_protocol::rows::layout::{IndexId, Layout};
-use granary_protocol::rows::page::{HostPage, Range};
-use granary_protocol::rows::record::{Content, Stamp};
+pub use granary_protocol::rows::reads::{Held, IndexState, LACKING_KEYS, Scan, Scanned};
 use serde::{Deserialize, Serialize};
 
 use crate::StorageError;
 
 /// Bytes of rows after which a scan or a read ends early.
 pub const RESPONSE_BYTES: usize = 1 << 20;
-/// How many of the grains that an index lacks are named.
-pub const LACKING_KEYS: usize = 10;
 /// How long the change feed keeps a deletion.
 pub const DELETION_KEPT_MS: u64 = 7 * 24 * 3_600_000;
 /// Deletions that it keeps per type, so that a type whose grains come and go fills no disk.
@@ -56,56 +53,9 @@ pub trait RowSource: Send + Sync {
         after: Option<&GrainKey>,
     ) -> Result<(Vec<GrainKey>, Option<GrainKey>), StorageError>;
 
-    /// Durably changes a unique index's [`CheckState`], which lasts until the index is dropped. A shared store also
+    /// Durably changes a unique index's [`CheckState`](granary_protocol::rows::check::CheckState), which lasts until the index is dropped. A shared store also
     /// enforces the fence.
     fn update_check(&self, kind: &GrainType, index: IndexId, update: CheckUpdate) -> Result<(), StorageError>;
-}
-
-/// A request for entries.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Scan {
-    pub kind: GrainType,
-    /// May be the primary index.
-    pub index: IndexId,
-    pub range: Range,
-    /// The most entries, including candidates.
-    pub limit: usize,
-    /// Whether the entries come with their rows.
-    pub with_rows: bool,
-}
-
-/// The response to a [`Scan`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Scanned {
-    /// What has been built so far.
-    pub page: HostPage,
-    /// The default for an index that is not defined.
-    pub index: IndexState,
-}
-
-/// How complete one host's index is.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct IndexState {
-    /// Whether the host's layout has the index. From then on, its turns claim the values of a unique one.
-    pub is_defined: bool,
-    /// Whether every stored row has been put into the index, or noted as lacking its fields.
-    pub is_built: bool,
-    /// The number of grains that lack them. A scan may stop counting at [`LACKING_KEYS`].
-    pub lacking: u64,
-    /// Some of those grains.
-    pub lacking_keys: Vec<GrainKey>,
-    /// The default unless the index is unique.
-    pub check: CheckState,
-}
-
-/// A grain's record, for a vote.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held {
-    pub stamp: Stamp,
-    /// Whether the grain has no entry in any index, not even as a candidate.
-    pub is_empty: bool,
-    /// `None` if rows were not asked for.
-    pub content: Option<Content>,
 }
 
 /// Counts of one type.

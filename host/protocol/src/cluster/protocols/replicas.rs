@@ -1,5 +1,7 @@
 //! Passes on the inputs and outputs of this host's replicas, including their garbage collection and anti-entropy.
 
+use std::collections::BTreeSet;
+
 use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
 
@@ -7,6 +9,7 @@ use super::write_tickets::Owner;
 use super::{Output, Protocols};
 use crate::cluster::event::{ClusterRecord, PeerMessage};
 use crate::cluster::garbage::Turn;
+use crate::configuration::config::ConfigNumber;
 use crate::configuration::event as chain;
 use crate::replication::anti_entropy;
 use crate::replication::mutation::Mutation;
@@ -14,6 +17,18 @@ use crate::replication::replica::{self, RepairEvent, Replica};
 use crate::slot::Slot;
 
 impl Protocols {
+    /// The slots that the configuration with this number gives this host, and that it does not serve yet or has provisional
+    /// commits in.
+    pub fn unserved(&self) -> (ConfigNumber, BTreeSet<Slot>) {
+        let Some(config) = self.config() else {
+            return Default::default();
+        };
+        let serves = |slot| self.replicas.replica(slot).filter(|it| !it.is_provisional())?.serves();
+        let own = Slot::all().filter(|slot| config.slot(*slot).replicas.position(self.me).is_some());
+        let unserved = own.filter(|slot| serves(*slot) < Some(config.slot(*slot).since));
+        (config.n, unserved.collect())
+    }
+
     /// `from` is the sender, if the input is a message: a sender that knows more than this host is asked.
     pub(super) fn replica(
         &mut self,
