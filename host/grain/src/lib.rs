@@ -27,7 +27,7 @@ pub mod report;
 pub mod requests;
 pub mod routing;
 pub mod rows;
-mod rules;
+pub mod rules;
 pub mod schedules;
 pub mod sockets;
 pub mod staged;

@@ -1,8 +1,8 @@
-//! Rules that the models in `activation/tests` and `stream/model.rs` break, to show that they notice.
+//! Rules that the simulator and this crate's models break, to show that they notice.
 
 /// A rule that a test can break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rule {
+pub enum Rule {
     /// A message or an event leaves only when its commit is durable.
     Gate,
     /// A receiver skips messages up to its mark.
@@ -51,17 +51,32 @@ pub(crate) enum Rule {
     ReadAgain,
     /// A follower reports the events that the history no longer has.
     AnnounceGaps,
+    /// A grain skips the frames of a socket up to its mark.
+    SkipFrames,
+    /// A turn looks for rivals only once its announcement is durable.
+    DurableAnnouncement,
+    /// The answer to a contest considers the running turn.
+    RunningTurn,
+    /// A turn that has yielded checks again.
+    Rounds,
+    /// A new unique index takes no values while it lacks grains.
+    AwaitUpgrades,
+    /// An upgrade claims its values once the check of their index has begun.
+    ClaimOnUpgrade,
+    /// A seal makes a commit, which outranks those that only a minority has.
+    SealCommits,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "mutations"))]
 thread_local! {
-    pub(crate) static BROKEN: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+    /// The rule that is broken on this thread.
+    pub static BROKEN: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
 }
 
 impl Rule {
     /// Always true outside of tests.
     pub(crate) fn holds(self) -> bool {
-        #[cfg(test)]
+        #[cfg(any(test, feature = "mutations"))]
         if BROKEN.get() == Some(self) {
             return false;
         }

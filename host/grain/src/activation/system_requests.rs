@@ -12,6 +12,7 @@ use crate::deliveries::{attempts, listing, repairs, waking};
 use crate::events::{declarations, topics};
 use crate::messages::{inbox, marks, outbox};
 use crate::requests::{parts, senders};
+use crate::rules::Rule;
 use crate::schedules::clock_steps;
 use crate::sockets::table;
 use crate::tasks::{controls, due, endings, exchanges, held, replies};
@@ -159,7 +160,7 @@ impl Activation {
             }
             SystemWork::Resume(resume) => exchanges::use_url(ledger, resume).map(|is_used| is_used.to_bytes()),
             SystemWork::Pull(pull) => Ok(exchanges::pull(ledger, pull).to_bytes()),
-            SystemWork::Seal => Ok(ledger.touch().to_bytes()),
+            SystemWork::Seal => Ok((Rule::SealCommits.holds() && ledger.touch()).to_bytes()),
             // What a turn has left wanted is committed away before the next request begins.
             SystemWork::ListSockets(_)
             | SystemWork::ReadRow(_)

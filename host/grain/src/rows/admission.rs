@@ -13,6 +13,7 @@ use granary_schema::description::Contract;
 use super::claimer::{CLAIM_TIMEOUT, Claimer, transient};
 use super::values::{new_values, unique_indexes_without};
 use crate::environment::{Constraints, Environment};
+use crate::rules::Rule;
 
 /// How long a turn waits for its host to switch to the revision that makes one of its values unique.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,7 +100,7 @@ async fn joined_indexes(
     for index in unique_indexes_without(current, old) {
         let (finder, kind) = (env.finder()?, env.name().kind.clone());
         let is_closed = finder.has_check_begun(kind, index.clone(), CLAIM_TIMEOUT).await?;
-        joined.extend((!is_closed).then_some(index.id));
+        joined.extend((!is_closed || !Rule::ClaimOnUpgrade.holds()).then_some(index.id));
     }
     Ok(joined)
 }

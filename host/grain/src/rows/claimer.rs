@@ -12,6 +12,7 @@ use granary_core::time::Time;
 use super::finder::Rival;
 use super::values::{duplicate, index_of};
 use crate::environment::Environment;
+use crate::rules::Rule;
 use crate::turn::scope::Scope;
 use crate::waiting::{Unordered, before};
 
@@ -67,7 +68,9 @@ impl<'a> Claimer<'a> {
         self.env.admit_commit().map_err(transient)?;
         let announced = claimant.clone().want(values.clone()).ok_or_else(CallFailure::moved)?;
         let check = async {
-            self.env.reached(announced, self.time_left()).await?;
+            if Rule::DurableAnnouncement.holds() {
+                self.env.reached(announced, self.time_left()).await?;
+            }
             let (began, mut backoff) = (self.env.time(), BACKOFF);
             loop {
                 let (mut round, mut has_passed) = (None, false);

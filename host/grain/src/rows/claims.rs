@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use granary_core::system::{Stance, UniqueValue};
 
+use crate::rules::Rule;
+
 /// The claims of a running turn.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims {
@@ -44,7 +46,7 @@ impl Claims {
 
     /// Ends a check that has found no obstacle. Returns false if the turn has yielded meanwhile, and must check again.
     pub fn pass(&mut self, round: u64, values: &[UniqueValue]) -> bool {
-        if round != self.round {
+        if round != self.round && Rule::Rounds.holds() {
             return false;
         }
         self.values.extend(values.iter().map(|value| (value.clone(), true)));
@@ -59,7 +61,7 @@ impl Claims {
 
     /// Answers a rival.
     pub fn contest(&mut self, value: &[u8], has_priority: bool) -> Stance {
-        match self.has_passed(value) {
+        match self.has_passed(value).filter(|_| Rule::RunningTurn.holds()) {
             None => Stance::Clear,
             Some(false) if has_priority => {
                 self.round += 1;

@@ -7,6 +7,7 @@ use granary_core::system::{Contest, RowReply, Stance, UniqueValue};
 
 use super::finder::Rival;
 use super::gaps::{Audience, Gaps, incomplete};
+use crate::rules::Rule;
 
 /// Fails if an index with these gaps may hide a holder of the claimant's value.
 pub fn require_coverage(claimant: &GrainName, gaps: &Gaps, has_check_begun: bool) -> Result<(), CallFailure> {
@@ -16,7 +17,7 @@ pub fn require_coverage(claimant: &GrainName, gaps: &Gaps, has_check_begun: bool
     if !gaps.is_covered() {
         return Err(incomplete(&gaps.missing(kind, Audience::User)));
     }
-    if lacks_others && !has_check_begun {
+    if lacks_others && !has_check_begun && Rule::AwaitUpgrades.holds() {
         let detail =
             format!("a new unique index takes no values until all grains are upgraded (see `granary indexes {kind}`)");
         return Err(CallFailure::before(Code::Incomplete, detail));

@@ -7,6 +7,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::identity::Identity;
 use granary_core::system::{Frame, Offer, SOCKET_TOPIC, Socket, SocketEvent, SocketId, SocketOutput, Sockets};
 
+use crate::rules::Rule;
 use crate::staged::TurnEffects;
 
 /// Sockets per grain. Every image and full copy of the grain carries them, and a guest can list all at once.
@@ -120,10 +121,10 @@ impl TurnEffects {
         let staged = self.sockets.as_ref().and_then(|staged| staged.marks.get(&id));
         let mark = staged.or_else(|| self.committed_sockets()?.marks.get(&id));
         let mark = mark.copied().unwrap_or(0);
-        if !socket.is_open || frame.number <= mark {
+        if !socket.is_open || (frame.number <= mark && Rule::SkipFrames.holds()) {
             return None;
         }
-        if frame.number - mark > 1 {
+        if frame.number.saturating_sub(mark) > 1 {
             self.close_socket(id, 1011, "a message was lost");
             return None;
         }
