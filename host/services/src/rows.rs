@@ -1,22 +1,16 @@
-//! Lookups, unique values and the change feed. The rules are in [`granary_grain::rows`] and [`granary_protocol::rows`].
-//!
-//! The host that gets a request asks the replicas (`replicas`) and merges their answers (`pages`). With a shared
-//! store it asks only that.
+//! Lookups, unique values and the change feed. This service has their RPCs and background tasks, and runs the coordinator in
+//! [`granary_rows`] on this host (`row_host`).
 //!
 //! **Not here:** evaluating rows (`granary_runtime`), storing them (`granary_storage`), live lists (`streams`).
 
-mod checks;
 mod cursors;
-mod doubts;
-mod duplicates;
 mod feed;
 mod fences;
 mod fuzzing;
 mod lookup;
-mod pages;
 mod replicas;
+mod row_host;
 mod status;
-mod unique;
 mod upkeep;
 
 use std::collections::HashMap;
@@ -25,29 +19,28 @@ use std::time::Duration;
 
 use granary_base::boxed;
 use granary_cluster::Router;
-use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainName, GrainType, HostId, ModuleHash, Revision};
+use granary_core::api::CallFailure;
+use granary_core::id::{GrainName, GrainType, ModuleHash, Revision};
 use granary_core::system::UniqueValue;
+use granary_core::time::Time;
 use granary_grain::rows::bodies::{Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
 pub(crate) use granary_grain::rows::gaps::Gaps;
 use granary_grain::rows::lookup::require_row;
-use granary_protocol::rows::layout::{Index, Layout};
+use granary_protocol::rows::layout::{Index, IndexId, Layout};
 use granary_protocol::rows::quorums::Topology;
+use granary_rows::{Coordinator, State, after};
 use granary_runtime::activation::GrainStore;
-use granary_runtime::modules::{Deployment, Modules};
+use granary_runtime::modules::{ConsensusFuture, Deployment, IndexChecks, Modules};
 use granary_storage::{RowSource, StorageError};
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::Instant;
 
-use self::doubts::Attempts;
 pub use self::feed::FeedRequest;
 pub(crate) use self::feed::Tail;
 #[cfg(test)]
 pub(crate) use self::fences::{DrainRows, UpdateCheck};
 pub use self::fuzzing::fuzz_rows;
 pub use self::lookup::Prepared;
-pub(crate) use self::pages::{Read, Reading};
 use self::replicas::Installing;
 #[cfg(test)]
 pub(crate) use self::replicas::{AwaitChange, CountRows, ListChanges, ReadRecords, ScanIndex};
@@ -63,9 +56,8 @@ pub struct RowService {
     modules: Modules,
     /// The module and revision for which each type was last defined.
     defined: Mutex<HashMap<GrainType, (ModuleHash, Revision)>>,
-    topology: Mutex<Option<Arc<Topology>>>,
     installing: tokio::sync::Mutex<Installing>,
-    attempts: Attempts,
+    state: State,
     reads: Semaphore,
     /// Rings when a type's layout has changed.
     redefined: Notify,
@@ -80,9 +72,8 @@ impl RowService {
             store: store.clone(),
             modules: modules.clone(),
             defined: Mutex::default(),
-            topology: Mutex::default(),
             installing: tokio::sync::Mutex::default(),
-            attempts: Attempts::default(),
+            state: State::default(),
             reads: Semaphore::new(READS),
             redefined: Notify::new(),
             queued: Arc::default(),
@@ -153,21 +144,28 @@ impl RowService {
         Ok(())
     }
 
+    pub(crate) fn coordinator(self: &Arc<Self>) -> Coordinator {
+        Coordinator::new(self.clone())
+    }
+
+    /// The point on this host's clock that is `duration` from now.
+    pub(crate) fn later(&self, duration: Duration) -> Time {
+        after(self.host.now(), duration)
+    }
+
     fn topology(&self) -> Result<Arc<Topology>, CallFailure> {
-        let Some(cluster) = self.host.cluster() else {
-            return Ok(Arc::new(Topology::single(self.host.id)));
-        };
-        if cluster.shared_store().is_some() {
-            // The same on all hosts, so that any of them can continue a feed.
-            return Ok(Arc::new(Topology::single(HostId([0; 16]))));
-        }
-        let joining = || CallFailure::before(Code::NoQuorum, "this host has not joined its cluster yet: retry later");
-        let (config, mut cached) = (
-            cluster.config().ok_or_else(joining)?,
-            self.topology.lock().expect("no panic under this lock"),
-        );
-        cached.take_if(|cached| cached.config().is_none_or(|it| !Arc::ptr_eq(it, &config)));
-        Ok(cached.get_or_insert_with(|| Arc::new(Topology::new(config))).clone())
+        granary_rows::topology(self)
+    }
+}
+
+impl IndexChecks for RowService {
+    fn void(
+        self: Arc<Self>,
+        kind: GrainType,
+        index: IndexId,
+        version: u64,
+    ) -> ConsensusFuture<'static, Result<(), CallFailure>> {
+        Box::pin(async move { self.coordinator().void(&kind, index, version).await })
     }
 }
 
@@ -180,10 +178,14 @@ impl RowFinder for RowService {
     }
 
     fn rival(self: Arc<Self>, claimant: GrainName, value: UniqueValue, timeout: Duration) -> Finding<Option<Rival>> {
-        Box::pin(async move { self.find_rival(&claimant, value, Instant::now() + timeout).await })
+        Box::pin(async move {
+            self.coordinator()
+                .find_rival(&claimant, value, self.later(timeout))
+                .await
+        })
     }
 
     fn has_check_begun(self: Arc<Self>, kind: GrainType, index: Index, timeout: Duration) -> Finding<bool> {
-        Box::pin(async move { self.is_closed(&kind, &index, Instant::now() + timeout).await })
+        Box::pin(async move { self.coordinator().is_closed(&kind, &index, self.later(timeout)).await })
     }
 }

@@ -1,6 +1,6 @@
 //! How an activation takes part in the claims on unique values. The rules are in [`Claims`].
 //!
-//! **Not here:** looking for rivals (`granary_services`).
+//! **Not here:** looking for rivals (`granary_rows`).
 
 use granary_core::id::Lsn;
 use granary_core::system::{Contest, Row, RowReply, Stance, SystemChange, UniqueValue};

@@ -1,6 +1,6 @@
 //! Where turns' lookups go.
 //!
-//! **Not here:** asking the replicas (`granary_services`).
+//! **Not here:** asking the replicas (`granary_rows`).
 
 use std::pin::Pin;
 use std::sync::Arc;

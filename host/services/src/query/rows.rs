@@ -9,17 +9,17 @@ use granary_core::time::Time;
 use granary_protocol::query::{Completeness, Cut};
 use granary_protocol::rows::layout::{Index, Members};
 use granary_protocol::rows::page::{PageRow, Range};
+use granary_rows::{Read, Reading};
 use granary_runtime::modules::Deployment;
 use granary_storage::LACKING_KEYS;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use super::batch::{PlannedResult, result_schema};
 use super::folder::Folder;
 use super::reduction::{Fold, Reduction};
 use super::shape::Shape;
 use super::{Query, QueryOrder};
-use crate::rows::{Gaps, Read, Reading, RowService};
+use crate::rows::{Gaps, RowService};
 
 /// Rows per page. Hosts end a page earlier if its rows are large.
 const PAGE: usize = 4096;
@@ -44,9 +44,9 @@ impl RowScan {
             index: Index::PRIMARY,
             range: Range::prefix(order.prefix.as_bytes()),
             limit: PAGE,
-            wait_until: Instant::now() + order.timeout / 5,
+            wait_until: rows.later(order.timeout / 5),
             waits_for_grains: true,
-            deadline: Instant::now() + order.timeout,
+            deadline: rows.later(order.timeout),
         };
         let mut scan = RowScan {
             rows: rows.clone(),
@@ -62,7 +62,7 @@ impl RowScan {
     }
 
     fn read_next(&mut self) {
-        let (rows, reading) = (self.rows.clone(), self.reading.clone());
+        let (rows, reading) = (self.rows.coordinator(), self.reading.clone());
         self.next.spawn(async move { rows.page(&reading).await });
     }
 }
@@ -78,7 +78,7 @@ impl Query {
             .await
             .and_then(Result::ok)
             .ok_or_else(CallFailure::stopped)??;
-        let is_late = Instant::now() >= scan.reading.deadline;
+        let is_late = self.service.host.now() >= scan.reading.deadline;
         if let Some(bound) = page.bound.as_ref().filter(|_| !is_late) {
             scan.reading.range = scan.reading.range.after(bound);
             scan.read_next();

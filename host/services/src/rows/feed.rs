@@ -13,11 +13,12 @@ use granary_protocol::rows::feed::{Changed, Cursor};
 use granary_protocol::rows::layout::Index;
 use granary_protocol::rows::page::Range;
 use granary_protocol::rows::record::Content;
+use granary_rows::{Reach, Reading, Round};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::replicas::{AwaitChange, ListChanges, Reach, Round};
-use super::{Gaps, Reading, RowService, cursors};
+use super::replicas::{AwaitChange, ListChanges};
+use super::{Gaps, RowService, cursors};
 use crate::local_host::RPC_TIMEOUT;
 
 /// How long the work for one response may take, apart from waiting for a change.
@@ -93,12 +94,10 @@ impl RowService {
 
     /// The cursor of a scan that begins now.
     pub(crate) async fn end_of_feed(self: &Arc<Self>, kind: &GrainType) -> Result<Cursor, CallFailure> {
-        let (until, request) = (Instant::now() + 2 * WAIT_SLICE, |_, _| {
-            ListChanges(kind.clone(), None, 0)
-        });
+        let (until, request) = (Instant::now() + 2 * WAIT_SLICE, |_| ListChanges(kind.clone(), None, 0));
         loop {
             let round = self
-                .round((Reach::All, Instant::now() + RPC_TIMEOUT), request, Option::is_some)
+                .round((Reach::All, self.later(RPC_TIMEOUT)), request, Option::is_some)
                 .await?;
             if round.quorums().covers_all() {
                 let ends = parts(&round).map(|(host, changed)| (host, changed.next));
@@ -123,11 +122,11 @@ impl RowService {
             index: Index::PRIMARY,
             range: Range::prefix(&[]).after(after),
             limit,
-            wait_until: Instant::now() + WAIT_SLICE,
+            wait_until: self.later(WAIT_SLICE),
             waits_for_grains: false,
-            deadline: Instant::now() + TIMEOUT,
+            deadline: self.later(TIMEOUT),
         };
-        let mut read = self.page(&reading).await?;
+        let mut read = self.coordinator().page(&reading).await?;
         // A grain without a row method is listed once it has been upgraded.
         read.gaps.lacking = 0;
         if !read.gaps.is_empty() {
@@ -180,9 +179,9 @@ impl RowService {
         cursor: &mut Cursor,
         limit: usize,
     ) -> Result<Option<Tail>, CallFailure> {
-        let (deadline, mut next, holders) = (Instant::now() + TIMEOUT, cursor.clone(), self.topology()?.holders.len());
+        let (deadline, mut next, holders) = (self.later(TIMEOUT), cursor.clone(), self.topology()?.holders.len());
         let share = (limit * 3).div_ceil(holders).min(limit);
-        let request = |host, _| {
+        let request = |host| {
             ListChanges(
                 kind.clone(),
                 Some(cursor.positions.get(&host).copied().unwrap_or_default()),
@@ -194,7 +193,10 @@ impl RowService {
         let Some(keys) = next.advance(parts(&round)).filter(|_| is_followed) else {
             return Ok(None);
         };
-        let (contents, unconfirmed) = self.confirm(kind, keys.into_iter().collect(), deadline).await?;
+        let (contents, unconfirmed) = self
+            .coordinator()
+            .confirm(kind, keys.into_iter().collect(), deadline)
+            .await?;
         if !unconfirmed.is_empty() {
             return Err(incomplete(
                 &Gaps {

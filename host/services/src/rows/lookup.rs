@@ -1,4 +1,4 @@
-//! Reads the page of a caller's lookup from the replicas.
+//! Checks a caller's lookup against its type's current revision, and has the coordinator read its page.
 //!
 //! **Not here:** which lookups are valid, and what their pages show ([`granary_grain::rows::lookup`]).
 
@@ -11,23 +11,17 @@ use granary_base::boxed;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::GrainType;
 use granary_core::identity::User;
-use granary_grain::rows::filling::{Filling, PAGE_BYTES};
-use granary_grain::rows::gaps::{Gaps, MISSING_KEYS};
+use granary_grain::rows::filling::PAGE_BYTES;
+use granary_grain::rows::gaps::MISSING_KEYS;
 use granary_grain::rows::lookup::{Plan, without_type};
-use granary_protocol::rows::check::Checks;
 use granary_runtime::modules::Deployment;
 use granary_storage::{LACKING_KEYS, RESPONSE_BYTES};
 use tokio::time::Instant;
 
-use super::doubts::Doubt;
-use super::duplicates::first_doubled;
-use super::{Reading, RowService};
+use super::RowService;
 
 // One round of the replicas must be able to fill a page, and to name the grains that it lacks.
 const _: () = assert!(RESPONSE_BYTES >= PAGE_BYTES && LACKING_KEYS >= MISSING_KEYS);
-
-/// How long a lookup waits for an index to become complete. Small ones are, that soon after their deploy.
-const COMPLETION_WAIT: Duration = Duration::from_secs(2);
 
 /// A lookup that its caller may make.
 #[derive(Clone, Debug)]
@@ -97,54 +91,8 @@ impl RowService {
         lookup: &Prepared,
         timeout: Duration,
     ) -> Result<(Page, Option<Vec<u8>>), CallFailure> {
-        let (kind, now, metrics) = (&lookup.deployment.kind, Instant::now(), &self.host.metrics);
-        metrics.lookups.inc();
-        let mut reading = Reading {
-            kind: kind.clone(),
-            index: lookup.index.clone(),
-            range: lookup.rest.clone(),
-            limit: lookup.limit,
-            wait_until: now
-                + if lookup.is_partial {
-                    COMPLETION_WAIT / 10
-                } else {
-                    COMPLETION_WAIT
-                }
-                .min(timeout / 2),
-            waits_for_grains: !lookup.is_partial,
-            deadline: now + timeout,
-        };
-        let (mut filling, mut gaps, mut checks) = (Filling::new(lookup.limit), Gaps::default(), Checks::default());
-        let mut doubled = None;
-        loop {
-            let mut read = self.page(&reading).await?;
-            doubled = doubled.or_else(|| first_doubled(&lookup.index, &read.page.rows));
-            read.page.truncate(filling.room);
-            lookup.fill(&mut filling, read.page.rows, read.page.bound);
-            gaps.add(read.gaps);
-            checks.add(read.checks);
-            match filling.next_round(now.elapsed() < timeout / 2) {
-                Some((bound, entries)) if gaps.is_empty() || lookup.is_partial => {
-                    (reading.range, reading.limit) = (reading.range.after(bound), entries);
-                }
-                _ => break,
-            }
-        }
-        if !gaps.is_empty() {
-            metrics.incomplete_lookups.inc();
-        }
-        let mut missing = lookup.missing(kind, &gaps)?;
-        if missing.is_empty() && lookup.index.is_unique {
-            let mut doubt = self
-                .doubt_uniqueness(&lookup.deployment, &lookup.index, checks, reading.wait_until)
-                .await;
-            // Other hosts may already run a revision without the index.
-            if let Some(row) = doubled.filter(|_| doubt.is_none()) {
-                let found = self.duplicate(kind, &lookup.index, &row).await?;
-                doubt = found.map(|_| Doubt::Duplicates([row].into()));
-            }
-            missing.extend(doubt.map(|doubt| doubt.missing(kind, lookup.audience())));
-        }
-        Ok((lookup.page(&filling, &gaps, missing)?, filling.bound))
+        self.host.metrics.lookups.inc();
+        let current = lookup.deployment.deployed();
+        self.coordinator().look_up(current, lookup, timeout).await
     }
 }

@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_api::rows::{IndexStatus, Indexes};
+use granary_api::rows::{Duplicate, IndexStatus, Indexes};
 use granary_base::boxed;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainType;
 use granary_grain::rows::gaps::{Audience, incomplete};
 use granary_protocol::rows::layout::IndexId;
+use granary_rows::{CHECK_WAIT, Doubt, Reach, after};
 use granary_storage::TableStatus;
-use tokio::time::Instant;
 
 use super::RowService;
-use super::doubts::{CHECK_WAIT, Doubt};
-use super::replicas::{CountRows, Reach};
+use super::replicas::CountRows;
 use crate::local_host::RPC_TIMEOUT;
 
 /// How long the status waits for indexes that are about to be built.
@@ -23,19 +22,22 @@ const BUILD_WAIT: Duration = Duration::from_millis(200);
 impl RowService {
     #[boxed]
     pub async fn status(self: &Arc<Self>, kind: &GrainType) -> Result<Indexes, CallFailure> {
-        let (deployment, now) = (self.deployment(kind).await?, Instant::now());
+        let (deployment, now) = (self.deployment(kind).await?, self.host.now());
+        let (coordinator, current) = (self.coordinator(), deployment.deployed());
         let mut indexes = Vec::new();
         for (spec, index) in deployment.contract.indexes() {
-            let deadline = Instant::now() + RPC_TIMEOUT;
-            let read = self.index_state(kind, index, now + BUILD_WAIT, deadline).await?;
+            let deadline = self.later(RPC_TIMEOUT);
+            let read = coordinator
+                .index_state(kind, index, after(now, BUILD_WAIT), deadline)
+                .await?;
             let (mut missing, mut duplicates) = (read.gaps.missing(kind, Audience::Status), Vec::new());
-            let until = Instant::now() + CHECK_WAIT;
+            let until = self.later(CHECK_WAIT);
             if index.is_unique
                 && missing.is_empty()
-                && let Some(mut doubt) = self.doubt_uniqueness(&deployment, index, read.checks, until).await
+                && let Some(mut doubt) = coordinator.doubt_uniqueness(current, index, read.checks, until).await
             {
                 if let Doubt::Duplicates(rows) = &doubt {
-                    duplicates = self.remaining_duplicates(kind, index, rows).await?;
+                    duplicates = coordinator.remaining_duplicates(kind, index, rows).await?;
                     if duplicates.is_empty() {
                         doubt = Doubt::Unchecked;
                     }
@@ -49,13 +51,13 @@ impl RowService {
                 complete: missing.is_empty(),
                 progress: 1.0,
                 missing,
-                duplicates,
+                duplicates: duplicates.into_iter().map(shown).collect(),
             };
             indexes.push((status, index.id, read.gaps.is_building || read.gaps.lacking > 0));
         }
-        let request = |_, _| CountRows(kind.clone());
+        let request = |_| CountRows(kind.clone());
         let round = self
-            .round((Reach::All, Instant::now() + RPC_TIMEOUT), request, Option::is_some)
+            .round((Reach::All, self.later(RPC_TIMEOUT)), request, Option::is_some)
             .await?;
         // While all hosts are building, the indexes say so. Otherwise a count of 0 would be a lie.
         if round.answers.is_empty() && round.unready.is_empty() {
@@ -83,4 +85,8 @@ impl RowService {
             indexes: indexes.into_iter().map(|(status, ..)| status).collect(),
         })
     }
+}
+
+fn shown(granary_rows::Duplicate { values, keys }: granary_rows::Duplicate) -> Duplicate {
+    Duplicate { values, keys }
 }

@@ -10,14 +10,11 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
 use granary_core::message::Work;
+use granary_grain::deployed::Deployed;
 use granary_protocol::slot::Slot;
-use granary_runtime::modules::Deployment;
 use tokio::time::Instant;
 
 use super::RowService;
-use super::pages::agreed;
-use super::replicas::{Reach, ReadRecords};
-use crate::local_host::RPC_TIMEOUT;
 
 /// How often queued rows are written on a host that serves lookups. A lookup has to write those of at most this long.
 const WRITE_INTERVAL: Duration = Duration::from_millis(250);
@@ -45,18 +42,20 @@ impl RowService {
     /// Runs until the task is dropped.
     #[boxed]
     pub async fn run(self: Arc<Self>) {
+        let coordinator = self.coordinator();
         tokio::join!(
             self.build(),
             self.settle(),
             self.refresh(),
             self.share_checks(),
-            self.check_new_indexes()
+            coordinator.check_new_indexes()
         );
     }
 
-    pub(super) fn with_rows(&self) -> Vec<Arc<Deployment>> {
+    pub(super) fn with_rows(&self) -> Vec<Arc<Deployed>> {
         let all = self.modules.all().into_iter();
-        all.filter(|current| current.contract.row.is_some()).collect()
+        let with_rows = all.filter(|current| current.contract.row.is_some());
+        with_rows.map(|current| current.deployed().clone()).collect()
     }
 
     /// Follows the deploys, and does storage's work.
@@ -116,19 +115,7 @@ impl RowService {
             .await;
         let count = found.records.len();
         if count > 0 {
-            let keys = Vec::from_iter(found.records.iter().map(|(key, _)| key.clone()));
-            let request = |_, _| ReadRecords(kind.clone(), keys.clone(), false);
-            let round = self
-                .round((Reach::All, Instant::now() + RPC_TIMEOUT), request, Option::is_some)
-                .await?;
-            let (quorums, mut at) = (round.quorums(), 0..);
-            found.records.retain(|(key, stamp)| {
-                let (grain, at) = (GrainName::new(kind.clone(), key.clone()), at.next().unwrap_or_default());
-                // That a quorum has no record yet says nothing: it may still accept one of the replaced rows.
-                agreed(&quorums, &grain, &round.answers, at)
-                    .flatten()
-                    .is_some_and(|held| held.stamp.id == stamp.id)
-            });
+            found.records = self.coordinator().settled(kind, found.records).await?;
         }
         if after.is_some() || found.records.len() < count {
             let retry_at = behind.get(kind).map_or(Instant::now() + SETTLE_RETRY, |it| it.retry_at);
@@ -175,9 +162,7 @@ impl RowService {
                 has_more |= next.is_some();
                 *after = next;
             }
-            let has_index = |it: &Deployment, id| it.contract.index_by_id(id).is_some();
-            self.attempts
-                .retain(|kind, id| all.iter().any(|it| it.kind == *kind && has_index(it, id)));
+            self.coordinator().forget_dropped(&all);
             if !has_more {
                 tokio::time::timeout(if all.is_empty() { INTERVAL } else { WRITE_INTERVAL }, redefined)
                     .await

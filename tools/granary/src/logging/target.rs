@@ -11,6 +11,7 @@ const PREFIXES: &[(&str, &str)] = &[
     ("granary_outgoing", "granary_host::outgoing"),
     ("granary_postgres", "granary_host::postgres"),
     ("granary_protocol", "granary_core"),
+    ("granary_rows", "granary_host::operations::rows"),
     (
         "granary_runtime::activation::driver::upgrading",
         "granary_host::activation::driver",
@@ -59,6 +60,7 @@ mod tests {
             ("granary_http::exchange", "granary_host::http::exchange"),
             ("granary_protocol::configuration", "granary_core::configuration"),
             ("granary_runtime::activation::store", "granary_host::activation::parts"),
+            ("granary_rows::checks", "granary_host::operations::rows::checks"),
             ("granary_runtime::calls", "granary_host::calls"),
             ("granary_services::balance", "granary_host::operations::balance"),
             ("granary_services::balance::drain", "granary_host::operations::drain"),

@@ -63,7 +63,33 @@ const ONLY: &[(&str, &[&str])] = &[
             "tracing",
         ],
     ),
-    ("granary-sim", &["blake3", "granary-core", "granary-protocol"]),
+    // futures-util only combines futures, so any executor can run them.
+    (
+        "granary-rows",
+        &[
+            "futures-util",
+            "granary-core",
+            "granary-grain",
+            "granary-macros",
+            "granary-protocol",
+            "serde_json",
+            "tracing",
+        ],
+    ),
+    (
+        "granary-sim",
+        &[
+            "blake3",
+            "granary-core",
+            "granary-grain",
+            "granary-local",
+            "granary-protocol",
+            "granary-rows",
+            "granary-schema",
+            "serde",
+            "serde_json",
+        ],
+    ),
 ];
 /// A package and what it must not depend on.
 const NEVER: &[(&str, &[&str])] = &[
@@ -86,6 +112,7 @@ const HOST: &[&str] = &[
     "granary-http",
     "granary-outgoing",
     "granary-protocol",
+    "granary-rows",
     "granary-runtime",
     "granary-services",
     "granary-storage",

@@ -1,27 +1,25 @@
 //! Runs the check of a unique index. Its steps and rules are in [`granary_protocol::rows::check`].
 //!
-//! **Not here:** when one runs (`doubts`), each host's part (`fences`), and the scan (`duplicates`).
+//! **Not here:** when one runs (`attempts`), each host's part (`fences`), and the scan (`duplicates`).
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use granary_cluster::{Handler, Rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, HostId};
+use granary_grain::deployed::Deployed;
+use granary_macros::boxed;
 use granary_protocol::rows::check::{CheckUpdate, Checks};
 use granary_protocol::rows::layout::{Index, IndexId};
 use granary_protocol::rows::page::{Page, Range};
 use granary_protocol::rows::quorums::Quorums;
-use granary_runtime::modules::{ConsensusFuture, Deployment, IndexChecks};
-use tokio::time::Instant;
+use granary_protocol::rows::rules::Rule;
 
-use super::RowService;
-use super::doubts::Doubt;
-use super::fences::{DrainRows, UpdateCheck};
-use super::pages::{GRAINS_AT_ONCE, no_entries};
-use super::replicas::{Reach, ScanIndex};
-use crate::local_host::RPC_TIMEOUT;
+use crate::coordinator::{Coordinator, ROUND_TIMEOUT};
+use crate::doubts::Doubt;
+use crate::host::{Backend, Response};
+use crate::pages::{GRAINS_AT_ONCE, no_entries};
+use crate::replicas::{Reach, Recipient};
 
 /// Entries that each replica lists at a time.
 const PAGE: usize = 1000;
@@ -30,27 +28,22 @@ const VOID_RETRY: Duration = Duration::from_millis(250);
 
 /// One attempt to check an index.
 struct Check<'a> {
-    service: &'a Arc<RowService>,
+    coordinator: &'a Coordinator,
     kind: &'a GrainType,
     index: IndexId,
     /// Whether the type has had another revision. Otherwise every host that has run it knows the index.
     needs_fence: bool,
 }
 
-impl RowService {
+impl Coordinator {
     /// Returns the number of a check that holds.
-    pub(super) async fn check(
-        self: &Arc<Self>,
-        deployment: &Deployment,
-        index: &Index,
-        seen: Checks,
-    ) -> Result<u64, Doubt> {
+    pub(crate) async fn check(&self, deployment: &Deployed, index: &Index, seen: Checks) -> Result<u64, Doubt> {
         let (kind, members) = (&deployment.kind, self.members());
         let check = Check {
-            service: self,
+            coordinator: self,
             kind,
             index: index.id,
-            needs_fence: !self.has_one_revision(kind),
+            needs_fence: !self.host.has_one_revision(kind),
         };
         let known = check.read_states(seen).await?;
         if known.hold() {
@@ -60,11 +53,11 @@ impl RowService {
         // A drained turn may have added a grain. Its upgrade has to come first, or a duplicate would leave it stuck.
         self.whole_page(kind, index, &no_entries()).await?;
         let number = known.next_number(fence);
-        let update = |update| UpdateCheck(kind.clone(), index.id, update);
+        let update = |to, update| self.host.clone().update_check(to, kind.clone(), index.id, update);
         check
-            .ask_members(|| update(CheckUpdate::Begin { number, fence }))
+            .ask_members(|to| update(to, CheckUpdate::Begin { number, fence }))
             .await?;
-        if check.needs_fence && self.replicated().is_some() {
+        if check.needs_fence && self.host.backend() == Backend::Replicas && Rule::SealDisputed.holds() {
             check.seal_disputed().await?;
         }
         let duplicates = self.duplicates(kind, index).await?;
@@ -78,61 +71,60 @@ impl RowService {
         }
         let found = deployment.contract.index_by_id(index.id);
         tracing::info!(%kind, index = found.map(|(spec, _)| spec.name.as_str()), "checked a unique index for duplicates");
-        let passed = |_, _| update(CheckUpdate::passed(number));
-        let deadline = Instant::now() + 2 * RPC_TIMEOUT;
+        let passed = |it: Recipient| update(it.to, CheckUpdate::passed(number));
+        let deadline = self.later(2 * ROUND_TIMEOUT);
         self.round((Reach::All, deadline), passed, |()| true).await?;
         // A mark may have come meanwhile, or the database may have lost the check in a failover.
-        let read = self.index_state(kind, index, Instant::now(), deadline).await?;
+        let read = self.index_state(kind, index, self.now(), deadline).await?;
         (read.gaps.is_covered() && read.checks.hold())
             .then_some(number)
             .ok_or(Doubt::Unchecked)
     }
-}
 
-impl IndexChecks for RowService {
+    /// Makes sure that no lookup trusts a check of an index from before this version of the table, which lacks it.
+    ///
     /// A host that already runs the current revision drops the index when it reads the request, and marks it on its return.
-    fn void(
-        self: Arc<Self>,
-        kind: GrainType,
-        index: IndexId,
-        version: u64,
-    ) -> ConsensusFuture<'static, Result<(), CallFailure>> {
-        Box::pin(async move {
-            let deadline = Instant::now() + 2 * RPC_TIMEOUT;
-            loop {
-                let request = |_, _| UpdateCheck(kind.clone(), index, CheckUpdate::Void(version));
-                let round = self.round((Reach::All, deadline), request, |()| true).await?;
-                if round.quorums().covers_all() {
-                    return Ok(());
-                }
-                if Instant::now() + RPC_TIMEOUT >= deadline {
-                    let cause = round.error.unwrap_or_else(|| "too few replicas are ready".to_owned());
-                    let detail =
-                        format!("not all of its rows can be reached ({cause}); see `granary status`, and retry");
-                    return Err(CallFailure::before(Code::NoQuorum, detail));
-                }
-                tokio::time::sleep(VOID_RETRY).await;
+    #[boxed]
+    pub async fn void(&self, kind: &GrainType, index: IndexId, version: u64) -> Result<(), CallFailure> {
+        if !Rule::VoidFirst.holds() {
+            return Ok(());
+        }
+        let deadline = self.later(2 * ROUND_TIMEOUT);
+        loop {
+            let request = |it: Recipient| {
+                self.host
+                    .clone()
+                    .update_check(it.to, kind.clone(), index, CheckUpdate::Void(version))
+            };
+            let round = self.round((Reach::All, deadline), request, |()| true).await?;
+            if round.quorums().covers_all() {
+                return Ok(());
             }
-        })
+            if self.later(ROUND_TIMEOUT) >= deadline {
+                let cause = round.error.unwrap_or_else(|| "too few replicas are ready".to_owned());
+                let detail = format!("not all of its rows can be reached ({cause}); see `granary status`, and retry");
+                return Err(CallFailure::before(Code::NoQuorum, detail));
+            }
+            self.host.sleep(VOID_RETRY).await;
+        }
     }
 }
 
 impl Check<'_> {
     /// A round would not do: that ends once it has a quorum, and on a shared store it asks no other host.
-    async fn ask_members<R: Rpc>(&self, request: impl Fn() -> R) -> Result<Vec<(HostId, R::Response)>, Doubt>
-    where
-        RowService: Handler<R>,
-    {
-        let host = &self.service.host;
-        let (responses, silent) = host.gather(self.service, |_| request(), RPC_TIMEOUT).await;
-        let (_, down) = host.peers();
-        let awaited = silent.into_iter().find(|it| self.needs_fence || !down.contains(it));
+    async fn ask_members<T>(&self, request: impl Fn(HostId) -> Response<T>) -> Result<Vec<(HostId, T)>, Doubt> {
+        let (responses, silent) = self.coordinator.gather(request).await;
+        let ((_, down), needs_all) = (self.coordinator.peers(), self.needs_fence && Rule::AllMembers.holds());
+        let awaited = silent.into_iter().find(|it| needs_all || !down.contains(it));
         awaited.map_or(Ok(responses), |host| Err(Doubt::Awaits(host)))
     }
 
     async fn read_states(&self, mut before: Checks) -> Result<Checks, Doubt> {
         loop {
-            let request = || ScanIndex::without_rows(self.kind, self.index, no_entries(), 1);
+            let request = |to| {
+                self.coordinator
+                    .scan_without_rows(to, self.kind, self.index, no_entries(), 1)
+            };
             let responses = self.ask_members(request).await?;
             let unready = responses.iter().find(|(_, (_, it))| !it.index.is_defined);
             if let Some((host, _)) = unready {
@@ -149,7 +141,8 @@ impl Check<'_> {
 
     /// Returns the version of the table of revisions that all members have.
     async fn drain(&self) -> Result<u64, Doubt> {
-        let versions = self.ask_members(|| DrainRows(self.kind.clone(), self.index)).await?;
+        let request = |to| self.coordinator.host.clone().drain(to, self.kind.clone(), self.index);
+        let versions = self.ask_members(request).await?;
         let newest = versions.iter().filter_map(|(_, version)| *version).max().unwrap_or(0);
         let behind = versions.iter().find(|(_, version)| *version != Some(newest));
         behind.map_or(Ok(newest), |(host, _)| Err(Doubt::Awaits(*host)))
@@ -160,7 +153,7 @@ impl Check<'_> {
         loop {
             let page = self.list_all_replicas(&range).await?;
             for keys in page.disputed.chunks(GRAINS_AT_ONCE) {
-                try_join_all(keys.iter().map(|key| self.service.seal(self.kind, key))).await?;
+                try_join_all(keys.iter().map(|key| self.coordinator.seal(self.kind, key))).await?;
             }
             let Some(bound) = page.bound else { return Ok(()) };
             range = range.after(&bound);
@@ -168,13 +161,11 @@ impl Check<'_> {
     }
 
     async fn list_all_replicas(&self, range: &Range) -> Result<Page, Doubt> {
-        let topology = &self.service.topology()?;
+        let topology = &self.coordinator.topology()?;
         let list = |host: HostId| async move {
-            let request = ScanIndex::without_rows(self.kind, self.index, range.clone(), PAGE);
             match self
-                .service
-                .host
-                .request(self.service, host, request, RPC_TIMEOUT)
+                .coordinator
+                .scan_without_rows(host, self.kind, self.index, range.clone(), PAGE)
                 .await
             {
                 Ok((standing, it)) if it.index.is_built && !topology.is_outdated(&standing) => Ok((standing, it.page)),
@@ -185,9 +176,13 @@ impl Check<'_> {
                 }
             }
         };
-        let lists = try_join_all(Vec::from_iter(topology.holders.iter().copied().map(list))).await?;
+        let mut holders = topology.holders.clone();
+        if !Rule::AllMembers.holds() {
+            holders = &holders - &self.coordinator.peers().1;
+        }
+        let lists = try_join_all(Vec::from_iter(holders.iter().copied().map(list))).await?;
         let (standings, pages): (Vec<_>, Vec<_>) = lists.into_iter().unzip();
-        let quorums = Quorums::new(topology, topology.holders.iter().copied().zip(&standings).collect());
+        let quorums = Quorums::new(topology, holders.into_iter().zip(&standings).collect());
         Ok(Page::merge(self.kind, range, &quorums, pages))
     }
 }

@@ -1,26 +1,22 @@
 //! Finds the values of a unique index that several grains have.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use granary_api::rows::Duplicate;
 use granary_core::api::CallFailure;
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType};
-use granary_core::system::SystemWork;
 use granary_grain::rows::gaps::{Audience, incomplete};
+use granary_macros::boxed;
 use granary_protocol::rows::layout::{Index, Members};
 use granary_protocol::rows::page::{Entry, Page, PageRow, Range};
-use granary_storage::LACKING_KEYS;
+use granary_protocol::rows::reads::LACKING_KEYS;
+use granary_protocol::rows::rules::Rule;
 use serde_json::value::RawValue;
-use tokio::time::Instant;
 
-use super::RowService;
-use super::doubts::Doubt;
-use super::unique::reading;
-use crate::local_host::RPC_TIMEOUT;
+use crate::coordinator::{Coordinator, ROUND_TIMEOUT};
+use crate::doubts::Doubt;
 
 /// The values that a check lists.
 const DUPLICATES: usize = 100;
@@ -31,10 +27,20 @@ const PAGE_TRIES: usize = 2;
 /// The pauses while a grain is too busy to be sealed.
 const SEAL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
-impl RowService {
+/// A value of a unique index that several grains have.
+#[derive(Debug)]
+pub struct Duplicate {
+    /// The JSON of each field.
+    pub values: Vec<Box<RawValue>>,
+    /// The first of those grains.
+    pub keys: Vec<String>,
+}
+
+impl Coordinator {
     /// Lists those of a check's duplicates that are still there. Operators delete grains by this list, so it must be fresh.
-    pub(super) async fn remaining_duplicates(
-        self: &Arc<Self>,
+    #[boxed]
+    pub async fn remaining_duplicates(
+        &self,
         kind: &GrainType,
         index: &Index,
         rows: &[PageRow],
@@ -45,13 +51,13 @@ impl RowService {
             remaining.extend(found.into_iter().flatten());
         }
         if remaining.is_empty() {
-            self.attempts.expire(kind, index.id);
+            self.host.state().attempts.expire(kind, index.id, self.now());
         }
         Ok(remaining)
     }
 
     /// A row for each of the first values that several grains have.
-    pub(super) async fn duplicates(self: &Arc<Self>, kind: &GrainType, index: &Index) -> Result<Vec<PageRow>, Doubt> {
+    pub(crate) async fn duplicates(&self, kind: &GrainType, index: &Index) -> Result<Vec<PageRow>, Doubt> {
         let (mut range, mut last, mut duplicates) = (Range::prefix(&[]), None::<Entry>, BTreeMap::new());
         while duplicates.len() < DUPLICATES {
             let page = self.whole_page(kind, index, &range).await?;
@@ -86,7 +92,7 @@ impl RowService {
 
     /// One of the rows with these values, if there are several once the turns of the `pending` grains have ended.
     async fn shared_row(
-        self: &Arc<Self>,
+        &self,
         kind: &GrainType,
         index: &Index,
         values: &[u8],
@@ -98,7 +104,7 @@ impl RowService {
             return Ok(None);
         };
         let rivals = Vec::from_iter(pending.iter().filter(|key| holder.entry.key().as_ref() != Some(*key)));
-        if rows.len() == 1 && !rivals.is_empty() {
+        if rows.len() == 1 && !rivals.is_empty() && Rule::AwaitClaimants.holds() {
             for key in rivals {
                 self.seal(kind, key).await?;
             }
@@ -108,15 +114,10 @@ impl RowService {
     }
 
     /// A page without gaps. A transient gap must not cost the whole check.
-    pub(super) async fn whole_page(
-        self: &Arc<Self>,
-        kind: &GrainType,
-        index: &Index,
-        range: &Range,
-    ) -> Result<Page, CallFailure> {
+    pub(crate) async fn whole_page(&self, kind: &GrainType, index: &Index, range: &Range) -> Result<Page, CallFailure> {
         let mut tries = 1..PAGE_TRIES;
         loop {
-            let mut reading = reading(kind, index, &[], Instant::now() + RPC_TIMEOUT);
+            let mut reading = self.reading(kind, index, &[], self.later(ROUND_TIMEOUT));
             reading.range = range.clone();
             let read = self.page(&reading).await?;
             if read.gaps.is_empty() {
@@ -129,23 +130,23 @@ impl RowService {
     }
 
     /// Waits for a grain's running turn, and decides all its commits that are in doubt.
-    pub(super) async fn seal(&self, kind: &GrainType, key: &GrainKey) -> Result<(), Doubt> {
+    pub(crate) async fn seal(&self, kind: &GrainType, key: &GrainKey) -> Result<(), Doubt> {
         let (grain, mut backoff) = (GrainName::new(kind.clone(), key.clone()), SEAL_BACKOFF);
-        let until = Instant::now() + RPC_TIMEOUT;
+        let until = self.later(ROUND_TIMEOUT);
         tracing::debug!(%grain, "sealing a grain for the check of a unique index");
         loop {
-            match self.host.calls.peek::<bool>(&grain, SystemWork::Seal).await {
+            match self.host.seal(&grain).await {
                 Ok(_) => return Ok(()),
-                Err(failure) if failure.code.is_retryable() && Instant::now() < until => {}
+                Err(failure) if failure.code.is_retryable() && self.now() < until => {}
                 Err(failure) => return Err(Doubt::Undecided(key.clone(), failure.detail)),
             }
-            tokio::time::sleep(backoff.advance()).await;
+            self.host.sleep(backoff.advance()).await;
         }
     }
 
     /// Lists the grains that share a row's entry. It looks again, because the value may only have changed hands.
-    pub(super) async fn duplicate(
-        self: &Arc<Self>,
+    pub(crate) async fn duplicate(
+        &self,
         kind: &GrainType,
         index: &Index,
         row: &PageRow,
@@ -154,7 +155,7 @@ impl RowService {
             return Ok(None);
         };
         let read = self
-            .page(&reading(kind, index, row.entry.values(), Instant::now() + RPC_TIMEOUT))
+            .page(&self.reading(kind, index, row.entry.values(), self.later(ROUND_TIMEOUT)))
             .await?;
         if !read.gaps.is_covered() {
             return Err(incomplete(&read.gaps.missing(kind, Audience::Service)));
@@ -171,7 +172,7 @@ impl RowService {
 }
 
 /// The first row of a page whose unique value the next one has too.
-pub(super) fn first_doubled(index: &Index, rows: &[PageRow]) -> Option<PageRow> {
+pub(crate) fn first_doubled(index: &Index, rows: &[PageRow]) -> Option<PageRow> {
     let mut groups = index
         .is_unique
         .then_some(rows)?

@@ -1,39 +1,39 @@
 //! Looks for the rivals of a claim on a unique value.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, GrainType};
 use granary_core::system::UniqueValue;
+use granary_core::time::Time;
 use granary_grain::rows::finder::Rival;
 use granary_grain::rows::gaps::{Audience, incomplete};
 use granary_grain::rows::rivals::{contest, require_coverage, rival};
+use granary_macros::boxed;
 use granary_protocol::rows::layout::{Index, IndexId};
 use granary_protocol::rows::page::Range;
-use tokio::time::Instant;
 
-use super::pages::no_entries;
-use super::{Reading, RowService};
-use crate::local_host::RPC_TIMEOUT;
+use crate::coordinator::{Coordinator, ROUND_TIMEOUT};
+use crate::pages::{Reading, no_entries};
 
 /// Entries that are read at a time.
 const PAGE: usize = 1000;
 /// How often a claim that takes long makes sure that its index still exists.
 const DROP_POLL: Duration = Duration::from_millis(20);
 
-impl RowService {
+impl Coordinator {
     /// See [`RowFinder::rival`](granary_grain::rows::finder::RowFinder::rival).
-    pub(super) async fn find_rival(
-        self: &Arc<Self>,
+    #[boxed]
+    pub async fn find_rival(
+        &self,
         claimant: &GrainName,
         value: UniqueValue,
-        deadline: Instant,
+        deadline: Time,
     ) -> Result<Option<Rival>, CallFailure> {
-        let revisions = self.modules.revisions(&claimant.kind)?;
+        self.host.current(&claimant.kind)?;
         let find = || {
-            let ((id, values), current) = (IndexId::of(&value)?, revisions.current());
+            let ((id, values), (_, current)) = (IndexId::of(&value)?, self.host.current(&claimant.kind).ok()?);
             let (_, index) = current.contract.index_by_id(id)?;
             Some((index.clone(), values))
         };
@@ -41,23 +41,23 @@ impl RowService {
         let Some((index, values)) = find() else { return Ok(None) };
         let mut search = pin!(self.search(claimant, &index, values, deadline));
         loop {
-            match tokio::time::timeout(DROP_POLL, &mut search).await {
-                Err(_) | Ok(Err(_)) if find().is_none() => return Ok(None),
-                Err(_) => {}
-                Ok(found) => return found,
+            match self.until(self.later(DROP_POLL), &mut search).await {
+                None | Some(Err(_)) if find().is_none() => return Ok(None),
+                None => {}
+                Some(found) => return found,
             }
         }
     }
 
     async fn search(
-        self: &Arc<Self>,
+        &self,
         claimant: &GrainName,
         index: &Index,
         values: &[u8],
-        deadline: Instant,
+        deadline: Time,
     ) -> Result<Option<Rival>, CallFailure> {
         let (kind, value) = (&claimant.kind, index.id.unique_value(values));
-        let (mut reading, mut busy) = (reading(kind, index, values, deadline), None);
+        let (mut reading, mut busy) = (self.reading(kind, index, values, deadline), None);
         reading.waits_for_grains = false;
         loop {
             let read = self.scan(&reading).await?;
@@ -88,31 +88,27 @@ impl RowService {
     }
 
     /// See [`RowFinder::has_check_begun`](granary_grain::rows::finder::RowFinder::has_check_begun).
-    pub(super) async fn is_closed(
-        self: &Arc<Self>,
-        kind: &GrainType,
-        index: &Index,
-        deadline: Instant,
-    ) -> Result<bool, CallFailure> {
-        let mut reading = reading(kind, index, &[], deadline);
-        (reading.range, reading.wait_until) = (no_entries(), Instant::now());
+    #[boxed]
+    pub async fn is_closed(&self, kind: &GrainType, index: &Index, deadline: Time) -> Result<bool, CallFailure> {
+        let mut reading = self.reading(kind, index, &[], deadline);
+        (reading.range, reading.wait_until) = (no_entries(), self.now());
         let read = self.scan(&reading).await?;
         match read.gaps.lacks_hosts {
             true => Err(incomplete(&read.gaps.missing(kind, Audience::User))),
             false => Ok(read.checks.has_begun()),
         }
     }
-}
 
-/// All entries with a prefix.
-pub(super) fn reading(kind: &GrainType, index: &Index, prefix: &[u8], deadline: Instant) -> Reading {
-    Reading {
-        kind: kind.clone(),
-        index: index.clone(),
-        range: Range::prefix(prefix),
-        limit: PAGE,
-        wait_until: Instant::now() + RPC_TIMEOUT,
-        waits_for_grains: true,
-        deadline,
+    /// All entries with a prefix.
+    pub(crate) fn reading(&self, kind: &GrainType, index: &Index, prefix: &[u8], deadline: Time) -> Reading {
+        Reading {
+            kind: kind.clone(),
+            index: index.clone(),
+            range: Range::prefix(prefix),
+            limit: PAGE,
+            wait_until: self.later(ROUND_TIMEOUT),
+            waits_for_grains: true,
+            deadline,
+        }
     }
 }

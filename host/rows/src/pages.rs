@@ -1,56 +1,58 @@
 //! Reads one page of an index from the replicas, and settles their disagreements.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use granary_core::api::CallFailure;
+use granary_core::api::{CallFailure, Committed};
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType};
-use granary_core::system::{Contest, RowReply, SystemWork};
+use granary_core::system::{Contest, RowReply};
+use granary_core::time::Time;
+use granary_grain::rows::gaps::Gaps;
+use granary_macros::boxed;
 use granary_protocol::rows::check::Checks;
 use granary_protocol::rows::layout::Index;
 use granary_protocol::rows::page::{Page, Range};
 use granary_protocol::rows::quorums::{Quorums, Verdict, Vote};
-use granary_protocol::rows::record::Content;
-use granary_storage::{Held, Scan, Scanned};
-use tokio::time::Instant;
+use granary_protocol::rows::reads::{Held, Scan, Scanned};
+use granary_protocol::rows::record::{Content, Stamp};
 
-use super::replicas::{Reach, ReadRecords, Round, ScanIndex};
-use super::{Gaps, RowService};
+use crate::coordinator::{Coordinator, ROUND_TIMEOUT};
+use crate::replicas::{Reach, Recipient, Round};
 
 /// The pauses while a lookup waits for an index to become complete.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
 /// Grains that one lookup asks at a time.
-pub(super) const GRAINS_AT_ONCE: usize = 16;
+pub(crate) const GRAINS_AT_ONCE: usize = 16;
 
 /// What to read, and for how long.
 #[derive(Clone, Debug)]
-pub(crate) struct Reading {
-    pub(crate) kind: GrainType,
-    pub(crate) index: Index,
-    pub(crate) range: Range,
-    pub(crate) limit: usize,
+pub struct Reading {
+    pub kind: GrainType,
+    pub index: Index,
+    pub range: Range,
+    pub limit: usize,
     /// Until then, an index that is being built or lacks hosts is tried again.
-    pub(crate) wait_until: Instant,
+    pub wait_until: Time,
     /// Whether that also holds while grains lack the index's fields.
-    pub(crate) waits_for_grains: bool,
-    pub(crate) deadline: Instant,
+    pub waits_for_grains: bool,
+    pub deadline: Time,
 }
 
 /// A page with what the hosts have said about its index.
 #[derive(Debug)]
-pub(crate) struct Read {
-    pub(crate) page: Page,
-    pub(crate) gaps: Gaps,
-    pub(super) checks: Checks,
-    pub(crate) holders: usize,
+pub struct Read {
+    pub page: Page,
+    pub gaps: Gaps,
+    pub checks: Checks,
+    pub holders: usize,
 }
 
-impl RowService {
+impl Coordinator {
     /// A page whose rows are all confirmed. It may be short.
-    pub(crate) async fn page(self: &Arc<Self>, reading: &Reading) -> Result<Read, CallFailure> {
+    #[boxed]
+    pub async fn page(&self, reading: &Reading) -> Result<Read, CallFailure> {
         let mut read = self.scan(reading).await?;
         if !read.page.open.is_empty() {
             let (contents, unconfirmed) = self
@@ -67,23 +69,26 @@ impl RowService {
     }
 
     /// The first round, which may leave grains open.
-    pub(super) async fn scan(self: &Arc<Self>, reading: &Reading) -> Result<Read, CallFailure> {
+    pub(crate) async fn scan(&self, reading: &Reading) -> Result<Read, CallFailure> {
         self.scan_with(Reach::Enough, reading).await
     }
 
-    async fn scan_with(self: &Arc<Self>, mut reach: Reach, reading: &Reading) -> Result<Read, CallFailure> {
+    async fn scan_with(&self, mut reach: Reach, reading: &Reading) -> Result<Read, CallFailure> {
         let mut backoff = BACKOFF;
         loop {
             // Each of many hosts has a part of the page. Half as much again makes it likely that they fill it.
             let share = (reading.limit * 9).div_ceil(2 * self.topology()?.holders.len()) + 4;
-            let request = |_, has_same: bool| {
-                ScanIndex(Scan {
-                    kind: reading.kind.clone(),
-                    index: reading.index.id,
-                    range: reading.range.clone(),
-                    limit: share.min(reading.limit),
-                    with_rows: !has_same,
-                })
+            let request = |it: Recipient| {
+                self.host.clone().scan(
+                    it.to,
+                    Scan {
+                        kind: reading.kind.clone(),
+                        index: reading.index.id,
+                        range: reading.range.clone(),
+                        limit: share.min(reading.limit),
+                        with_rows: !it.has_same,
+                    },
+                )
             };
             let mut round = self
                 .round((reach, reading.deadline), request, |it| it.index.is_built)
@@ -91,7 +96,7 @@ impl RowService {
             let gaps = gaps(&mut round);
             let is_done = gaps.is_covered() && (gaps.lacking == 0 || !reading.waits_for_grains);
             let pause = backoff.advance();
-            if is_done || Instant::now() + pause >= reading.wait_until.min(reading.deadline) {
+            if is_done || self.later(pause) >= reading.wait_until.min(reading.deadline) {
                 let checks = Checks::of(round.answers.iter().map(|it| it.index.check));
                 let pages = std::mem::take(&mut round.answers)
                     .into_iter()
@@ -106,17 +111,18 @@ impl RowService {
             }
             // A replica that lags may lack grains that the others have seen upgraded.
             reach = Reach::All;
-            tokio::time::sleep(pause).await;
+            self.host.sleep(pause).await;
         }
     }
 
     /// What all live hosts say about an index, without its entries. It waits for an incomplete one until `wait_until`.
-    pub(super) async fn index_state(
-        self: &Arc<Self>,
+    #[boxed]
+    pub async fn index_state(
+        &self,
         kind: &GrainType,
         index: &Index,
-        wait_until: Instant,
-        deadline: Instant,
+        wait_until: Time,
+        deadline: Time,
     ) -> Result<Read, CallFailure> {
         let reading = Reading {
             kind: kind.clone(),
@@ -131,11 +137,12 @@ impl RowService {
     }
 
     /// The last durable contents of these grains, and the grains for which there is no telling.
-    pub(super) async fn confirm(
-        self: &Arc<Self>,
+    #[boxed]
+    pub async fn confirm(
+        &self,
         kind: &GrainType,
         mut keys: Vec<GrainKey>,
-        deadline: Instant,
+        deadline: Time,
     ) -> Result<(Vec<(GrainKey, Content)>, Vec<GrainKey>), CallFailure> {
         let (mut contents, mut unconfirmed, mut backoff) = (Vec::new(), Vec::new(), BACKOFF);
         loop {
@@ -146,26 +153,26 @@ impl RowService {
             contents.extend(found);
             unconfirmed.extend(failed);
             let pause = backoff.advance();
-            if keys.is_empty() || Instant::now() + pause >= deadline {
+            if keys.is_empty() || self.later(pause) >= deadline {
                 unconfirmed.extend(keys);
                 return Ok((contents, unconfirmed));
             }
-            tokio::time::sleep(pause).await;
+            self.host.sleep(pause).await;
         }
     }
 
     /// The grains in `early` were asked before a quorum served their slot. That hurries its handover, but is not final.
     async fn confirm_once(
-        self: &Arc<Self>,
+        &self,
         kind: &GrainType,
         keys: Vec<GrainKey>,
         early: &mut BTreeSet<GrainKey>,
-        deadline: Instant,
+        deadline: Time,
     ) -> Result<(Vec<(GrainKey, Content)>, Vec<GrainKey>), CallFailure> {
         let (mut contents, mut open, mut unconfirmed) = (Vec::with_capacity(keys.len()), Vec::new(), Vec::new());
         let mut rest = &keys[..];
         while !rest.is_empty() {
-            let request = |_, _| ReadRecords(kind.clone(), rest.to_vec(), true);
+            let request = |it: Recipient| self.host.clone().read_records(it.to, kind.clone(), rest.to_vec(), true);
             let round = self.round((Reach::All, deadline), request, Option::is_some).await?;
             let count = round.answers.iter().flatten().map(Vec::len).min().unwrap_or(rest.len());
             let (quorums, (now, later)) = (round.quorums(), rest.split_at(count.clamp(1, rest.len())));
@@ -204,25 +211,47 @@ impl RowService {
     }
 
     /// Reads a grain's row from its activation.
-    pub(super) async fn ask(
+    pub(crate) async fn ask(
         &self,
         grain: &GrainName,
         contest: Option<Contest>,
-        deadline: Instant,
+        deadline: Time,
     ) -> Result<RowReply, CallFailure> {
-        self.host.metrics.row_reads.inc();
-        let reply = tokio::time::timeout_at(deadline, self.host.calls.peek(grain, SystemWork::ReadRow(contest))).await;
-        reply.unwrap_or_else(|_| Err(CallFailure::deadline(granary_core::api::Committed::No)))
+        let reply = self.until(deadline, self.host.read_row(grain, contest)).await;
+        reply.unwrap_or_else(|| Err(CallFailure::deadline(Committed::No)))
+    }
+
+    /// Those of this host's records whose version a quorum has, so that the rows which they have replaced can be dropped.
+    #[boxed]
+    pub async fn settled(
+        &self,
+        kind: &GrainType,
+        mut records: Vec<(GrainKey, Stamp)>,
+    ) -> Result<Vec<(GrainKey, Stamp)>, CallFailure> {
+        let keys = Vec::from_iter(records.iter().map(|(key, _)| key.clone()));
+        let request = |it: Recipient| self.host.clone().read_records(it.to, kind.clone(), keys.clone(), false);
+        let round = self
+            .round((Reach::All, self.later(ROUND_TIMEOUT)), request, Option::is_some)
+            .await?;
+        let (quorums, mut at) = (round.quorums(), 0..);
+        records.retain(|(key, stamp)| {
+            let (grain, at) = (GrainName::new(kind.clone(), key.clone()), at.next().unwrap_or_default());
+            // That a quorum has no record yet says nothing: it may still accept one of the replaced rows.
+            agreed(&quorums, &grain, &round.answers, at)
+                .flatten()
+                .is_some_and(|held| held.stamp.id == stamp.id)
+        });
+        Ok(records)
     }
 }
 
 /// The range for a scan that only wants the state of an index. No entry begins with a zero.
-pub(super) fn no_entries() -> Range {
+pub(crate) fn no_entries() -> Range {
     Range::prefix(&[0])
 }
 
 /// The record of the grain at position `at` that a quorum has, or `Some(None)` if a quorum has none.
-pub(super) fn agreed<'a>(
+fn agreed<'a>(
     quorums: &Quorums<'_>,
     grain: &GrainName,
     answers: &'a [Option<Vec<Option<Held>>>],
@@ -276,7 +305,7 @@ fn gaps(round: &mut Round<Scanned>) -> Gaps {
 
 impl<T> Round<T> {
     /// The number of grains of which each host has counted its replicas. It is exact if all hosts have all grains.
-    pub(super) fn estimate(&self, counts: impl Iterator<Item = u64> + Clone) -> u64 {
+    pub fn estimate(&self, counts: impl Iterator<Item = u64> + Clone) -> u64 {
         let (most, hosts) = (counts.clone().max().unwrap_or(0), counts.clone().count() as u64);
         let replicas = self.topology.config().map_or(1, |config| u64::from(config.r));
         let holders = self.topology.holders.len() as u64;
