@@ -5,20 +5,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Wake, Waker};
 
-use granary_core::id::GrainName;
-
 use crate::program::Running;
 
-#[derive(Default)]
-pub(crate) struct Executor {
-    tasks: RefCell<BTreeMap<u64, Task>>,
+/// Tasks that may each have an `Owner`, with which they end. The simulator of clusters uses it too.
+pub struct Executor<Owner> {
+    tasks: RefCell<BTreeMap<u64, Task<Owner>>>,
     ready: Arc<Ready>,
 }
 
-struct Task {
+struct Task<Owner> {
     future: Running<'static, ()>,
-    /// The grain whose job this is.
-    grain: Option<GrainName>,
+    owner: Option<Owner>,
     waker: Waker,
 }
 
@@ -36,28 +33,44 @@ impl Wake for Wakeup {
     }
 }
 
-impl Executor {
+impl<Owner> Default for Executor<Owner> {
+    fn default() -> Self {
+        Executor {
+            tasks: RefCell::default(),
+            ready: Arc::default(),
+        }
+    }
+}
+
+impl<Owner> std::fmt::Debug for Executor<Owner> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Executor").finish_non_exhaustive()
+    }
+}
+
+impl<Owner: PartialEq> Executor<Owner> {
     /// `number` must be new.
-    pub(crate) fn spawn(&self, number: u64, grain: Option<GrainName>, future: Running<'static, ()>) {
+    pub fn spawn(&self, number: u64, owner: Option<Owner>, future: Running<'static, ()>) {
         let waker = Waker::from(Arc::new(Wakeup(self.ready.clone(), number)));
         waker.wake_by_ref();
-        self.tasks.borrow_mut().insert(number, Task { future, grain, waker });
+        self.tasks.borrow_mut().insert(number, Task { future, owner, waker });
     }
 
-    /// Drops a grain's jobs.
-    pub(crate) fn abort(&self, grain: &GrainName) {
-        let is_its = |_: &u64, task: &mut Task| task.grain.as_ref() == Some(grain);
+    /// Drops an owner's tasks.
+    pub fn abort(&self, owner: &Owner) {
+        let is_its = |_: &u64, task: &mut Task<Owner>| task.owner.as_ref() == Some(owner);
         let aborted = Vec::from_iter(self.tasks.borrow_mut().extract_if(.., is_its));
         // A guest's destructors run now, and may do anything.
         drop(aborted);
     }
 
-    pub(crate) fn is_idle(&self) -> bool {
+    /// Whether no task is left.
+    pub fn is_idle(&self) -> bool {
         self.tasks.borrow().is_empty()
     }
 
     /// Polls one of the tasks that are ready, and returns whether there was one. `choose` picks it among so many.
-    pub(crate) fn poll_one(&self, choose: impl FnOnce(usize) -> usize) -> bool {
+    pub fn poll_one(&self, choose: impl FnOnce(usize) -> usize) -> bool {
         let next = {
             let mut ready = self.ready.0.lock().unwrap_or_else(PoisonError::into_inner);
             let count = ready.len();

@@ -28,6 +28,7 @@ mod world;
 
 pub use self::clients::Call;
 pub use self::events::{Event, Observer};
+pub use self::executor::Executor;
 pub use self::faults::{CRASHING_STEP, Fail, INJECTED_TRAP};
 pub use self::local::Local;
 pub use self::options::Options;

@@ -28,7 +28,7 @@ const AT_ONCE: u64 = 4;
 pub struct Local {
     pub(crate) shared: Shared,
     guests: Rc<Guests>,
-    executor: Rc<Executor>,
+    executor: Rc<Executor<GrainName>>,
 }
 
 impl Local {
