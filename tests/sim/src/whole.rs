@@ -10,10 +10,11 @@
 //! to be served by all its replicas, and every host has to find every grain with one hop. No acknowledged commit may be
 //! missing, and a replica that was away has to catch up. No host may cause a storm of messages at any time.
 //!
-//! **Not here:** membership (its own tests have a network), turns, reads.
+//! **Not here:** membership (its own tests have a network), and real turns ([`crate::grains`]).
 
 mod convergence;
 mod disk;
+mod driven;
 mod faults;
 mod files;
 mod grains;
@@ -27,7 +28,7 @@ mod scenarios;
 mod traffic;
 mod traps;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use granary_core::id::{GrainName, HostId};
 use granary_core::time::Time;
@@ -40,6 +41,7 @@ use granary_protocol::replication::messages::GrainState;
 use granary_protocol::routing::ForwardState;
 
 use self::disk::File;
+pub(crate) use self::driven::Upcall;
 use self::grains::Grains;
 pub use self::history::{Broken, History};
 use self::host::Host;
@@ -110,6 +112,22 @@ enum Event {
     Mend(faults::Mend),
 }
 
+impl Event {
+    /// The host that has to run for it.
+    fn host(&self) -> Option<usize> {
+        match self {
+            Event::Deliver { to: at, .. }
+            | Event::ClientRequest { to: at, .. }
+            | Event::Synced { at, .. }
+            | Event::Loaded { at, .. }
+            | Event::Checkpoint { at, .. }
+            | Event::Tidy { at, .. }
+            | Event::Wake { at, .. } => Some(*at),
+            Event::Client(..) | Event::Glance | Event::Fault | Event::Mend(_) => None,
+        }
+    }
+}
+
 /// The result of a run.
 #[derive(Debug)]
 pub struct Report {
@@ -125,10 +143,10 @@ pub struct Report {
 
 /// A simulated cluster whose hosts run all of the protocols.
 pub struct Whole {
-    now: Time,
+    pub(crate) now: Time,
     queue: BTreeMap<(Time, u64), Event>,
     queued: u64,
-    dice: Dice,
+    pub(crate) dice: Dice,
     hosts: Vec<Host>,
     inputs: VecDeque<(usize, Input)>,
     is_giving: bool,
@@ -141,12 +159,20 @@ pub struct Whole {
     broken_rule: Option<Rule>,
     /// Anti-entropy messages that wait in send queues for hosts that are down, by receiver and sender.
     queued_for: BTreeMap<(usize, HostId), Vec<PeerMessage>>,
+    /// Hosts whose replication messages are lost, although all their others arrive.
+    pub(crate) muted: BTreeSet<usize>,
+    /// While this is set, those messages are delayed here instead.
+    delayed: Option<Vec<Event>>,
+    /// Whether the faults include new hosts, whose handovers cost more than all the rest.
+    has_joins: bool,
+    /// Set if the activations are not this module's, but those of a driver.
+    upcalls: Option<VecDeque<Upcall>>,
     grains: Grains,
-    history: History,
+    pub(crate) history: History,
     requests: ClientRequests,
     traffic: Traffic,
-    coverage: Coverage,
-    broken: Option<Broken>,
+    pub(crate) coverage: Coverage,
+    pub(crate) broken: Option<Broken>,
 }
 
 impl Whole {
@@ -168,7 +194,13 @@ impl Whole {
     }
 
     fn new(seed: u64, hosts: u8, broken_rule: Option<Rule>) -> Whole {
-        let mut world = Whole {
+        let mut world = Whole::stopped(seed, hosts, broken_rule);
+        world.start_all();
+        world
+    }
+
+    fn stopped(seed: u64, hosts: u8, broken_rule: Option<Rule>) -> Whole {
+        Whole {
             now: Time(SECOND),
             queue: BTreeMap::new(),
             queued: 0,
@@ -181,16 +213,22 @@ impl Whole {
             is_lost: |_| false,
             broken_rule,
             queued_for: BTreeMap::new(),
+            muted: BTreeSet::new(),
+            delayed: None,
+            has_joins: true,
+            upcalls: None,
             grains: Grains::new(),
             history: History::default(),
             requests: ClientRequests::default(),
             traffic: Traffic::default(),
             coverage: Coverage::default(),
             broken: None,
-        };
-        (0..world.hosts.len()).for_each(|at| world.start(at));
-        world.push(0, Event::Glance);
-        world
+        }
+    }
+
+    fn start_all(&mut self) {
+        (0..self.hosts.len()).for_each(|at| self.start(at));
+        self.push(0, Event::Glance);
     }
 
     fn live(seed: u64, broken_rule: Option<Rule>) -> Report {
@@ -230,6 +268,9 @@ impl Whole {
     }
 
     fn happen(&mut self, event: Event) {
+        if let Some(until) = event.host().and_then(|at| self.paused_until(at)) {
+            return self.push(until.nanos_since(self.now), event);
+        }
         match event {
             Event::Deliver { to, from, message } if !self.hosts[to].is_up() => self.keep_queued(to, from, *message),
             Event::Deliver { to, from, message } => {
@@ -263,7 +304,8 @@ impl Whole {
         self.hosts[at].is_up() && self.hosts[at].incarnation == life
     }
 
-    fn start(&mut self, at: usize) {
+    pub(crate) fn start(&mut self, at: usize) {
+        self.hosts[at].disk.has_reader = self.upcalls.is_some();
         let (seed, rule) = (self.dice.roll(), self.broken_rule);
         self.hosts[at].disk.compares_numbers = rule == Some(Rule::SameNumber);
         self.hosts[at].disk.shares_sectors = rule == Some(Rule::SharedSector);
@@ -272,6 +314,7 @@ impl Whole {
             self.hold(|_| Err(format!("a host starts with what it has: {host:?}: {what}")));
             return;
         }
+        self.upcall(Upcall::Started(at));
         let is_first = at == 0 && self.hosts[at].incarnation == 1;
         let founds = is_first.then(|| Member {
             host: self.hosts[at].id,
@@ -285,12 +328,12 @@ impl Whole {
         self.deliver_queued(at);
     }
 
-    fn index(&self, host: HostId) -> usize {
+    pub(crate) fn index(&self, host: HostId) -> usize {
         usize::from(host.0[0]) - 1
     }
 
     /// Hands a machine its input, and carries out its outputs. Inputs that these cause follow in their order.
-    fn step(&mut self, at: usize, input: Input) {
+    pub(crate) fn step(&mut self, at: usize, input: Input) {
         self.inputs.push_back((at, input));
         if self.is_giving {
             return;
@@ -328,6 +371,19 @@ impl Whole {
         match output {
             Output::Send { to, message } => self.send(at, to, message),
             Output::Load { name } => self.load(at, name),
+            Output::Opened { .. }
+            | Output::Event { .. }
+            | Output::Confirmed { .. }
+            | Output::Edit { .. }
+            | Output::Edited { .. }
+            | Output::Route(_)
+            | Output::Absent(_)
+            | Output::NeedTableVersion
+            | Output::LateRow(_)
+                if self.upcalls.is_some() =>
+            {
+                self.upcall(Upcall::Output(at, output))
+            }
             Output::Opened { token, opened } => self.opened(at, token, opened),
             Output::Event { token, event } => self.apply_event(at, token, event),
             Output::Confirmed { token, is_confirmed } => self.confirmed(at, token, is_confirmed),
@@ -362,7 +418,7 @@ impl Whole {
         }
     }
 
-    fn passes(&mut self, from: usize, to: usize) -> bool {
+    pub(crate) fn passes(&mut self, from: usize, to: usize) -> bool {
         !self.cuts.contains(&(from, to)) && !self.dice.permille(self.loss_permille)
     }
 
@@ -373,7 +429,18 @@ impl Whole {
         if at >= self.hosts.len() || (self.is_lost)(&message) || !self.passes(from, at) {
             return;
         }
+        let is_muted = self.muted.contains(&from) && matches!(message, PeerMessage::Replication(_));
         let from = self.hosts[from].id;
+        if is_muted {
+            let message = Box::new(message);
+            return self.delayed.iter_mut().for_each(|all| {
+                all.push(Event::Deliver {
+                    to: at,
+                    from,
+                    message: message.clone(),
+                })
+            });
+        }
         let copies = if self.dice.permille(10) { 2 } else { 1 };
         for _ in 0..copies {
             // Mostly quick, now and then so slow that others overtake it.
@@ -388,6 +455,9 @@ impl Whole {
     /// alive.
     fn glance(&mut self) {
         for viewer in 0..self.hosts.len() {
+            if self.paused_until(viewer).is_some() {
+                continue;
+            }
             if self.hosts[viewer].is_up() {
                 self.step(viewer, Input::Load(LoadReport::default()));
             }
@@ -403,7 +473,7 @@ impl Whole {
     fn glance_at(&mut self, viewer: usize, other: usize) {
         let (host, incarnation) = (self.hosts[other].id, self.hosts[other].incarnation);
         let is_cut = self.cuts.contains(&(viewer, other)) || self.cuts.contains(&(other, viewer));
-        let is_there = self.hosts[other].is_up() && !is_cut;
+        let is_there = self.hosts[other].is_up() && !is_cut && self.paused_until(other).is_none();
         let was = self.hosts[viewer].seen.get(&host).copied();
         if was.is_some_and(|was| was.status == MemberStatus::Left) {
             return;

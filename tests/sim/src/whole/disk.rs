@@ -4,15 +4,17 @@
 //! of each file a front part of any length. A write to the log that is under way can leave a whole sector as noise. Of a
 //! checkpoint under way a crash leaves any of the images, and the whole log. A start reads nothing else.
 //!
-//! The guest of these grains has a memory of one global, which each commit writes: the last commit has the whole state.
+//! A simulated guest keeps its memory in globals, which each commit writes: the last commit has the whole memory.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, VecDeque};
 
 use granary_core::commit::{Commit, CommitChange, Delta, Head, NOTHING};
 use granary_core::id::{GrainId, GrainName, Lsn, Seq};
+use granary_core::system::SystemState;
 use granary_protocol::cluster::ClusterRecord;
 use granary_protocol::cluster::persistence::Files;
+use granary_protocol::configuration::config::ConfigNumber;
 use granary_protocol::replication::messages::{Accepted, CommitHash, GrainState};
 use granary_protocol::replication::record;
 
@@ -23,10 +25,11 @@ const SECTOR_COMMITS: u64 = 8;
 
 /// A grain in storage.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Stored {
+pub(crate) struct Stored {
     head: Head,
     /// `None` when the grain is deleted.
     pub(super) state: Option<Delta>,
+    pub(crate) system: SystemState,
 }
 
 /// A file that is synced.
@@ -42,7 +45,7 @@ enum Written {
 }
 
 /// Decoded only if the host restarts. A rewrite has records for all 4,096 slots, and most are replaced unread.
-type LazyRecords = LazyCell<Vec<ClusterRecord>, Box<dyn FnOnce() -> Vec<ClusterRecord>>>;
+type LazyRecords = LazyCell<Vec<ClusterRecord>, Box<dyn FnOnce() -> Vec<ClusterRecord> + Send>>;
 
 /// Images that are being written.
 struct Checkpoint {
@@ -52,7 +55,7 @@ struct Checkpoint {
 
 /// A host's simulated files: log, journal and images, synced apart from each other.
 #[derive(Default)]
-pub(super) struct Disk {
+pub(crate) struct Disk {
     /// Commits behind place `freed`.
     log: VecDeque<Commit>,
     freed: u64,
@@ -64,9 +67,15 @@ pub(super) struct Disk {
     images: BTreeMap<GrainName, Stored>,
     checkpoint: Option<Checkpoint>,
     /// A running host's knowledge of log and images.
-    index: BTreeMap<GrainName, Stored>,
+    pub(crate) index: BTreeMap<GrainName, Stored>,
     /// The last deletion of each grain that the host has accepted.
     deletions: BTreeMap<GrainId, CommitHash>,
+    /// Whether somebody [takes](Disk::take_durable) the commits.
+    pub(super) has_reader: bool,
+    /// Those that it has not taken yet, with their places.
+    unread: VecDeque<(u64, Commit)>,
+    /// The last configuration for which a replica was sealed.
+    pub(crate) last_seal: ConfigNumber,
     /// Notes for coverage and history, since the last look.
     pub(super) noted: Vec<Noted>,
     /// A broken rule, for a mutation: an image is taken for another one of the same number.
@@ -93,10 +102,13 @@ impl Files for Disk {
             self.noted.push(Noted::Broken(what));
         }
         let stored = self.index.get(&commit.grain);
-        if let Some(Stored { head, state: None }) = stored {
+        if let Some(Stored { head, state: None, .. }) = stored {
             self.deletions.insert(commit.grain.id(), head.hash);
         }
         self.log.push_back(commit.clone());
+        if self.has_reader {
+            self.unread.push_back((self.end(), commit.clone()));
+        }
         Lsn(self.end())
     }
 
@@ -104,6 +116,9 @@ impl Files for Disk {
         if let ClusterRecord::Replica(_, record) = record {
             self.noted.push(Noted::Record(kind(record)));
             self.note_deletion(record);
+            if let record::ReplicaRecord::Seal { n } = record {
+                self.last_seal = self.last_seal.max(*n);
+            }
         }
         self.journal.push(Written::Record(mark, record.clone()));
     }
@@ -116,6 +131,23 @@ impl Files for Disk {
 }
 
 impl Disk {
+    /// A disk without grains, whose journal has these records.
+    pub(super) fn with_journal(records: &[ClusterRecord]) -> Disk {
+        Disk {
+            journal: records
+                .iter()
+                .map(|record| Written::Record(0, record.clone()))
+                .collect(),
+            journal_durable: records.len(),
+            ..Disk::default()
+        }
+    }
+
+    /// The next commit that has become durable.
+    pub(crate) fn take_durable(&mut self) -> Option<Commit> {
+        Some(self.unread.pop_front_if(|(place, _)| *place <= self.log_durable)?.1)
+    }
+
     fn note_deletion(&mut self, record: &record::ReplicaRecord) {
         match record {
             record::ReplicaRecord::Accept { grain, proposal, .. } if proposal.deletes => {
@@ -136,12 +168,13 @@ impl Disk {
         }
     }
 
-    fn end(&self) -> u64 {
+    /// The place of the last commit.
+    pub(crate) fn end(&self) -> u64 {
         self.freed + self.log.len() as u64
     }
 
     /// The place up to which the log is durable.
-    pub(super) fn log_durable(&self) -> Lsn {
+    pub(crate) fn log_durable(&self) -> Lsn {
         Lsn(self.log_durable)
     }
 
@@ -243,6 +276,7 @@ impl Disk {
             kept -= (kept - aligned) % SECTOR_COMMITS;
         }
         self.log.truncate((kept - self.freed) as usize);
+        self.unread.retain(|(place, _)| *place <= kept);
         let spared = dice.below((self.journal.len() - self.journal_durable) as u64 + 1);
         self.journal.truncate(self.journal_durable + spared as usize);
         let records = self.records().into_iter();
@@ -313,7 +347,7 @@ impl Disk {
     }
 
     /// A grain's state, counting all commits given to the log.
-    pub(super) fn state(&self, name: &GrainName) -> Option<GrainState> {
+    pub(crate) fn state(&self, name: &GrainName) -> Option<GrainState> {
         let stored = self.index.get(name)?;
         let accepted = stored.accepted();
         let body = match &stored.state {
@@ -322,6 +356,9 @@ impl Disk {
                 let copy = Commit {
                     ballot: stored.head.ballot,
                     seq: stored.head.seq,
+                    module: stored.head.module,
+                    revision: stored.head.revision,
+                    system: stored.system.to_change(),
                     change: CommitChange::Whole {
                         hash: stored.head.hash,
                         state: Some(state.clone()),
@@ -403,16 +440,18 @@ fn apply(grains: &mut BTreeMap<GrainName, Stored>, commit: &Commit) -> Result<()
         let (grain, seq) = (&commit.grain, commit.seq.0);
         return Err(format!("storage: commit {seq} of {grain} doesn't follow {last:?}"));
     }
-    let state = match &commit.change {
-        CommitChange::Delta(state) => Some(state.clone()),
-        CommitChange::Whole { state, .. } => state.clone(),
-        CommitChange::Delete => None,
-        CommitChange::SystemOnly => return Err(format!("storage: {} has no effects", commit.grain)),
+    let last = grains.remove(&commit.grain);
+    let (state, mut system) = match (&commit.change, last) {
+        (CommitChange::Delta(state), last) => (Some(state.clone()), last.map(|it| it.system).unwrap_or_default()),
+        (CommitChange::Whole { state, .. }, _) => (state.clone(), SystemState::default()),
+        (CommitChange::Delete, _) => (None, SystemState::default()),
+        (CommitChange::SystemOnly, Some(last)) if last.state.is_some() => (last.state, last.system),
+        (CommitChange::SystemOnly, _) => return Err(format!("storage: {} has no state to keep", commit.grain)),
     };
-    match head.is_nothing() {
-        true => grains.remove(&commit.grain),
-        false => grains.insert(commit.grain.clone(), Stored { head, state }),
-    };
+    system.apply(commit.system.clone());
+    if !head.is_nothing() {
+        grains.insert(commit.grain.clone(), Stored { head, state, system });
+    }
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use super::host::Host;
 use super::{Event, MILLI, Rule, SECOND, Whole};
 
 /// Hosts of a run, those that are gone included.
-const HOSTS_MOST: usize = 8;
+pub(super) const HOSTS_MOST: usize = 8;
 /// So long after a host was lost, no new configuration has it, unless the one before had.
 const FORGOTTEN: u64 = 10 * SECOND;
 /// Hosts at a time.
@@ -51,7 +51,7 @@ impl Whole {
                     self.loss_permille = 150;
                     self.push(lasts, Event::Mend(Mend::Quiet));
                 }
-                14..=15 => self.join(&up),
+                14..=15 if self.has_joins => self.join(&up),
                 16 => self.outage(&up),
                 17..=18 => self.hand_over(at),
                 19..=21 => self.slow_down(at, lasts),
@@ -112,7 +112,7 @@ impl Whole {
 
     /// Crashes a host: unsynced data is lost, or written by luck.
     fn stop(&mut self, at: usize, lasts: u64) {
-        self.hosts[at].crash(&mut self.dice);
+        self.kill(at);
         if !self.hosts[at].is_over {
             self.push(lasts, Event::Mend(Mend::Start(at)));
         }
@@ -136,7 +136,7 @@ impl Whole {
         self.push(lasts, Event::Mend(Mend::Join(cuts)));
     }
 
-    fn join(&mut self, up: &[usize]) {
+    pub(crate) fn join(&mut self, up: &[usize]) {
         if up.len() < RUNNING_MOST && self.hosts.len() < HOSTS_MOST {
             self.coverage.count("fault", "join");
             let at = self.hosts.len();

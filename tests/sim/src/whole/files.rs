@@ -5,7 +5,7 @@ use granary_protocol::cluster::Input;
 use granary_protocol::replication::messages::GrainState;
 
 use super::disk::{File, Noted};
-use super::{Event, MILLI, SECOND, Whole};
+use super::{Event, MILLI, SECOND, Upcall, Whole};
 
 impl Whole {
     /// Takes note of a host's new writes, and begins to sync them.
@@ -13,7 +13,10 @@ impl Whole {
         for noted in std::mem::take(&mut self.hosts[at].disk.noted) {
             match noted {
                 Noted::Record(name) => self.coverage.count("record", name),
-                Noted::Forgotten(grain, deletion) => self.hold(|world| world.history.forget(grain, deletion)),
+                Noted::Forgotten(grain, deletion) => {
+                    self.hold(|world| world.history.forget(grain, deletion));
+                    self.upcall(Upcall::Forgotten(grain, deletion));
+                }
                 Noted::Broken(what) => self.hold(|_| Err(what)),
             }
         }
@@ -81,7 +84,8 @@ impl Whole {
             self.dice.between(100 * MILLI, 3 * SECOND)
         };
         self.push(pause, Event::Checkpoint { at, life });
-        if self.dice.percent(60) {
+        // A rewrite takes as long as a second of a driver's work.
+        if self.dice.percent(if self.upcalls.is_some() { 4 } else { 60 }) {
             self.tidy(at, life, true);
         }
     }

@@ -38,6 +38,8 @@ pub(super) struct Host {
     pub(super) seen: BTreeMap<HostId, Seen>,
     /// Since when this host can't reach others.
     pub(super) missing: BTreeMap<HostId, Time>,
+    /// The host runs nothing until then.
+    pub(super) paused_until: Time,
     pub(super) wake_at: Option<Time>,
     pub(super) is_tidying: bool,
     /// Whether the host knows of lagging slots.
@@ -62,6 +64,7 @@ impl Host {
             tokens: 0,
             seen: BTreeMap::new(),
             missing: BTreeMap::new(),
+            paused_until: Time(0),
             wake_at: None,
             is_tidying: false,
             reports_lag: false,
@@ -114,7 +117,7 @@ impl Host {
         self.reads.clear();
         self.seen.clear();
         self.missing.clear();
-        self.wake_at = None;
+        (self.wake_at, self.paused_until) = (None, Time(0));
         self.is_tidying = false;
         self.reports_lag = false;
     }

@@ -137,7 +137,7 @@ impl Whole {
     }
 
     /// The first obstacle to all slots being served by all their replicas; empty when there is none.
-    pub(super) fn unserved(&self) -> String {
+    pub(crate) fn unserved(&self) -> String {
         let Some(config) = self.history.config() else {
             return "no configuration".to_owned();
         };
