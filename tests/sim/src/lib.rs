@@ -12,7 +12,8 @@
 //! 4. [`checkers`] find broken rules, [`coverage`] counts the reached events.
 //! 5. [`whole`] is the other world: nobody there has an authority's knowledge, hosts agree on configurations, hand
 //!    slots over and find grains by themselves. Dearer, so fewer seeds.
-//! 6. [`seeds`] are run on all cores.
+//! 6. [`grains`] runs the grain engine and the coordinator of rows on those hosts.
+//! 7. [`seeds`] are run on all cores.
 //!
 //! **Not here:** sockets, tokio, real disks and processes; tests of the whole host have those.
 
@@ -24,6 +25,7 @@ pub mod dice;
 pub mod disk;
 pub mod faults;
 pub mod floors;
+pub mod grains;
 pub mod guest;
 pub mod layout;
 pub mod network;

@@ -1,5 +1,5 @@
-//! `granary-sim [--seeds N] [--seed S] [--mutation M] [--outside] [--lines N] [--whole]`: runs seeds, prints findings
-//! and how to repeat them.
+//! `granary-sim [--seeds N] [--seed S] [--mutation M] [--outside] [--lines N] [--whole] [--grains] [--scenario NAME]`: runs
+//! seeds, prints findings and how to repeat them.
 #![allow(clippy::print_stdout, reason = "a command line talks on stdout")]
 
 use std::ops::ControlFlow;
@@ -9,6 +9,7 @@ use std::time::Instant;
 use granary_protocol::replication::mutation::Mutation;
 use granary_sim::coverage::Coverage;
 use granary_sim::floors;
+use granary_sim::grains::{self, Scenario};
 use granary_sim::queue::SECONDS;
 use granary_sim::replicated::{Replicated, Setup};
 use granary_sim::seeds;
@@ -16,7 +17,7 @@ use granary_sim::whole::{Rule, Whole};
 use granary_sim::world::{Plan, Report, World};
 
 const USAGE: &str = "\
-usage: granary-sim [--seeds N] [--seed S] [--mutation M] [--outside] [--lines N] [--whole]
+usage: granary-sim [--seeds N] [--seed S] [--mutation M] [--outside] [--lines N] [--whole] [--grains] [--scenario NAME]
 
   --seeds N     run seeds 0 to N-1, or N of them from S on; 500 without
   --seed S      the first seed; alone: only this one, with a trace of its end when something is found
@@ -27,6 +28,9 @@ usage: granary-sim [--seeds N] [--seed S] [--mutation M] [--outside] [--lines N]
   --outside     check only what clients could notice
   --lines N     of a trace, even if nothing is found; 400 without
   --whole       clusters of whole machines instead of replication under an authority; takes seeds and a mutation
+  --grains      the grain engine and the coordinator of rows on whole clusters; takes seeds, lines, and a mutation
+                from the list below
+  --scenario S  with --grains: run only this one, instead of the one that each seed or the mutation selects
 ";
 
 /// Findings that are printed; a rule that is broken everywhere needs no more.
@@ -40,6 +44,8 @@ struct Order {
     outside_only: bool,
     lines: Option<usize>,
     whole: bool,
+    grains: bool,
+    scenario: Option<Scenario>,
 }
 
 impl Order {
@@ -54,8 +60,14 @@ impl Order {
                 "--lines" => order.lines = Some(args.next()?.parse().ok()?),
                 "--outside" => order.outside_only = true,
                 "--whole" => order.whole = true,
+                "--grains" => order.grains = true,
+                "--scenario" => order.scenario = Some(Scenario::named(&args.next()?)?),
                 _ => return None,
             }
+        }
+        if order.grains {
+            let is_known = order.mutation.is_none() || order.grain_mutation().is_some();
+            return (is_known && !order.whole && !order.outside_only).then_some(order);
         }
         let is_plain = !order.outside_only && order.lines.is_none();
         let is_known = match &order.mutation {
@@ -63,7 +75,14 @@ impl Order {
             Some(_) if order.whole => order.rule().is_some(),
             Some(name) => mutation(name).is_some(),
         };
-        ((is_plain || !order.whole) && is_known).then_some(order)
+        ((is_plain || !order.whole) && is_known && order.scenario.is_none()).then_some(order)
+    }
+
+    /// The rule that grains break, and the scenario that finds it.
+    fn grain_mutation(&self) -> Option<(grains::Mutation, Scenario)> {
+        let name = self.mutation.as_deref()?;
+        let (_, mutation, scenario, _) = grains::Mutation::ALL.iter().find(|(known, ..)| *known == name)?;
+        Some((*mutation, Scenario::named(scenario)?))
     }
 
     /// The rule that whole clusters break.
@@ -120,10 +139,20 @@ fn mutation(text: &str) -> Option<Mutation> {
 fn main() -> ExitCode {
     let Some(order) = Order::read(std::env::args().skip(1)) else {
         eprint!("{USAGE}");
+        let scenarios = Vec::from_iter(Scenario::STORMS.iter().chain(Scenario::SCRIPTS).map(|it| it.name));
+        let mutations = Vec::from_iter(grains::Mutation::ALL.iter().map(|(name, ..)| *name));
+        eprintln!(
+            "\nscenarios: {}\n\nmutations with --grains: {}",
+            scenarios.join(", "),
+            mutations.join(", ")
+        );
         return ExitCode::from(2);
     };
     let first = order.seed.unwrap_or(0);
     let count = order.seeds.unwrap_or(if order.seed.is_some() { 1 } else { 500 });
+    if order.grains {
+        return with_grains(&order, first, count);
+    }
     if order.whole {
         return whole(&order, first, count);
     }
@@ -191,6 +220,37 @@ fn whole(order: &Order, first: u64, count: u64) -> ExitCode {
     let seconds = began.elapsed().as_secs_f64();
     println!("{count} seeds from {first}: {found} findings in {seconds:.1} s");
     match (found > 0) == rule.is_some() {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::FAILURE,
+    }
+}
+
+fn with_grains(order: &Order, first: u64, count: u64) -> ExitCode {
+    let (began, mut found, mut coverage) = (Instant::now(), 0, Coverage::default());
+    let (mutation, finder) = order.grain_mutation().unzip();
+    let scenario = |seed| order.scenario.or(finder).unwrap_or_else(|| Scenario::of(seed));
+    let run = |seed| grains::run(scenario(seed), seed, mutation, count == 1);
+    seeds::each(first..first.saturating_add(count), run, |seed, report| {
+        coverage.add(&report.coverage);
+        if report.broken.is_some() || order.lines.is_some() {
+            let skipped = report.trace.len().saturating_sub(order.lines.unwrap_or(400));
+            report.trace[skipped..].iter().for_each(|line| println!("{line}"));
+        }
+        let Some(broken) = report.broken else {
+            return ControlFlow::Continue(());
+        };
+        found += 1;
+        let (repeat, name) = (order.repeat(seed), scenario(seed).name);
+        println!("seed {seed}: {broken}\n  repeat with: {repeat} --grains --scenario {name}");
+        match mutation.is_some() || found == PRINTED {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    });
+    print!("{}", coverage.table());
+    let seconds = began.elapsed().as_secs_f64();
+    println!("{count} seeds from {first}: {found} findings in {seconds:.1} s");
+    match (found > 0) == mutation.is_some() {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,
     }

@@ -1,0 +1,166 @@
+//! The rules that a run can break on purpose, each with a scenario and a seed that notice.
+
+use granary_grain::rules::{self as grain, Rule as Grain};
+use granary_protocol::rows::rules::{self as rows, Rule as Rows};
+
+/// A broken rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutation {
+    /// One of the grain engine.
+    Grain(Grain),
+    /// One of the protocols of rows, or of their coordinator.
+    Rows(Rows),
+    /// A sender uses a ticket without confirming that it still owns its grain. The driver keeps this rule.
+    FrozenSender,
+    /// A host loses its fences when it restarts. The driver keeps this rule.
+    ForgottenFence,
+}
+
+impl Mutation {
+    /// Each with its name on the command line, the scenario that finds it, and the first seed that does.
+    pub const ALL: &[(&str, Mutation, &str, u64)] = &[
+        ("gate", Mutation::Grain(Grain::Gate), "messages", 0),
+        ("skip-duplicates", Mutation::Grain(Grain::SkipDuplicates), "messages", 0),
+        (
+            "durable-replies",
+            Mutation::Grain(Grain::DurableReplies),
+            "lost-delivery",
+            0,
+        ),
+        ("require-ticket", Mutation::Grain(Grain::RequireTicket), "messages", 0),
+        ("expire-tickets", Mutation::Grain(Grain::ExpireTickets), "messages", 0),
+        ("frozen-sender", Mutation::FrozenSender, "frozen-sender", 0),
+        ("compare-mark", Mutation::Grain(Grain::CompareMark), "messages", 0),
+        ("new-generation", Mutation::Grain(Grain::NewGeneration), "messages", 0),
+        (
+            "keep-on-deletion",
+            Mutation::Grain(Grain::KeepOnDeletion),
+            "messages",
+            0,
+        ),
+        (
+            "undo-on-failed-call",
+            Mutation::Grain(Grain::UndoOnFailedCall),
+            "retries",
+            0,
+        ),
+        ("follow-record", Mutation::Grain(Grain::FollowRecord), "retries", 0),
+        ("match-record", Mutation::Grain(Grain::MatchRecord), "retries", 0),
+        ("expire-doubts", Mutation::Grain(Grain::ExpireDoubts), "retries", 0),
+        (
+            "stop-compensation",
+            Mutation::Grain(Grain::StopCompensation),
+            "retries",
+            0,
+        ),
+        ("consume-results", Mutation::Grain(Grain::ConsumeResults), "tasks", 0),
+        ("durable-steps", Mutation::Grain(Grain::DurableSteps), "tasks", 0),
+        ("reply-to-failures", Mutation::Grain(Grain::ReplyToFailures), "tasks", 0),
+        ("pin", Mutation::Grain(Grain::Pin), "tasks", 0),
+        (
+            "fresh-wait-ids",
+            Mutation::Grain(Grain::FreshWaitIds),
+            "restarted-tasks",
+            0,
+        ),
+        ("end-with-memory", Mutation::Grain(Grain::EndWithMemory), "tasks", 0),
+        (
+            "reply-before-deletion",
+            Mutation::Grain(Grain::ReplyBeforeDeletion),
+            "tasks",
+            0,
+        ),
+        (
+            "durable-release",
+            Mutation::Grain(Grain::DurableRelease),
+            "lost-removal",
+            0,
+        ),
+        ("skip-frames", Mutation::Grain(Grain::SkipFrames), "sockets", 0),
+        (
+            "durable-announcement",
+            Mutation::Grain(Grain::DurableAnnouncement),
+            "simultaneous-claims",
+            0,
+        ),
+        (
+            "running-turn",
+            Mutation::Grain(Grain::RunningTurn),
+            "simultaneous-claims",
+            0,
+        ),
+        ("rounds", Mutation::Grain(Grain::Rounds), "simultaneous-claims", 0),
+        (
+            "await-upgrades",
+            Mutation::Grain(Grain::AwaitUpgrades),
+            "lacking-grain",
+            0,
+        ),
+        (
+            "claim-on-upgrade",
+            Mutation::Grain(Grain::ClaimOnUpgrade),
+            "late-upgrade",
+            0,
+        ),
+        ("all-members", Mutation::Rows(Rows::AllMembers), "absent-member", 0),
+        (
+            "mark-unclaimed",
+            Mutation::Rows(Rows::MarkUnclaimed),
+            "lagging-replicas",
+            0,
+        ),
+        ("fence", Mutation::Rows(Rows::Fence), "delayed-commit", 2),
+        ("forgotten-fence", Mutation::ForgottenFence, "delayed-commit", 2),
+        (
+            "seal-disputed",
+            Mutation::Rows(Rows::SealDisputed),
+            "minority-commit",
+            0,
+        ),
+        (
+            "seal-commits",
+            Mutation::Grain(Grain::SealCommits),
+            "minority-commit",
+            0,
+        ),
+        (
+            "await-claimants",
+            Mutation::Rows(Rows::AwaitClaimants),
+            "slow-claimant",
+            0,
+        ),
+        ("doubled-page", Mutation::Rows(Rows::DoubledPage), "copied-duplicate", 0),
+        ("void-first", Mutation::Rows(Rows::VoidFirst), "copied-duplicate", 0),
+        (
+            "versioned-checks",
+            Mutation::Rows(Rows::VersionedChecks),
+            "copied-duplicate",
+            0,
+        ),
+        ("mark-returned", Mutation::Rows(Rows::MarkReturned), "stale-result", 0),
+        (
+            "shared-marks",
+            Mutation::Rows(Rows::SharedMarks),
+            "replaced-witnesses",
+            0,
+        ),
+        ("absence", Mutation::Rows(Rows::Absence), "removed-host", 0),
+        (
+            "give-up-stalled",
+            Mutation::Rows(Rows::GiveUpStalled),
+            "refusing-replica",
+            0,
+        ),
+    ];
+}
+
+/// Breaks this rule on this thread, and no other.
+pub(super) fn break_rule(mutation: Option<Mutation>) {
+    let (of_grain, of_rows) = match mutation {
+        Some(Mutation::Grain(rule)) => (Some(rule), None),
+        Some(Mutation::Rows(rule)) => (None, Some(rule)),
+        _ => (None, None),
+    };
+    grain::BROKEN.set(of_grain);
+    rows::BROKEN.set(of_rows);
+}

@@ -1,0 +1,130 @@
+//! What must hold for the commits that a quorum has. Guests say what they have done, and that counts once their commit is chosen.
+
+mod effects;
+mod rows;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use granary_core::commit::{Commit, CommitChange};
+use granary_core::id::{GrainId, GrainName, Revision};
+use granary_core::system::{Edit, Effects};
+use granary_core::time::Time;
+use granary_protocol::replication::messages::CommitHash;
+use serde_json::Value;
+
+pub(super) use self::effects::Event;
+use self::effects::Ledger;
+pub(super) use self::rows::Lookup;
+use self::rows::Rows;
+use super::World;
+
+#[derive(Default)]
+pub(super) struct Oracle {
+    /// The commits that are not known to be chosen.
+    proposed: BTreeMap<CommitHash, Proposed>,
+    /// Each grain that has proposed a commit, and its effects after the last chosen one.
+    pub(super) grains: BTreeMap<GrainName, Option<Arc<Effects>>>,
+    pub(super) ledger: Ledger,
+    pub(super) rows: Rows,
+}
+
+struct Proposed {
+    grain: GrainName,
+    before: Option<CommitHash>,
+    at: Time,
+    events: Vec<Event>,
+    effects: Option<Arc<Effects>>,
+}
+
+impl Oracle {
+    /// The first thing that has yet to happen, if any.
+    pub(super) fn outstanding(&self) -> Option<String> {
+        let unfinished = self.grains.iter().find_map(|(grain, effects)| {
+            let (_, task) = effects.as_ref()?.tasks()?.unfinished.first()?;
+            Some(format!("every task ends: {task} of {grain}"))
+        });
+        unfinished.or_else(|| self.ledger.outstanding())
+    }
+}
+
+impl World {
+    /// Notes a commit that leaves a host, with the grain's effects after it.
+    pub(super) fn proposed(
+        &mut self,
+        at: usize,
+        commit: &Commit,
+        hash: CommitHash,
+        mut events: Vec<Event>,
+        effects: Option<Arc<Effects>>,
+    ) {
+        for edit in commit.system.effects.iter().flat_map(|change| &change.edits) {
+            if let Edit::DeadLetter(_, Some(dead)) = edit {
+                let args: Value = serde_json::from_slice(&dead.message.args).unwrap_or_default();
+                let is_counted = ["receive", "pay"].contains(&&*dead.message.method);
+                events.extend(args["id"].as_u64().filter(|_| is_counted).map(Event::GaveUp));
+            }
+        }
+        let (grain, history) = (commit.grain.clone(), &mut self.whole.history);
+        let before = history.moment(grain.id(), commit.prev_hash);
+        history.propose(hash, before, (commit.change != CommitChange::Delete).then_some(0));
+        self.note(|| {
+            let row = commit
+                .system
+                .row()
+                .map(|row| row.map(|it| (&it.json, it.wanted.len(), it.table_version)));
+            let row = row.map_or_else(String::new, |row| format!(" with the row {row:?}"));
+            format!("host {at} proposes commit {} of {grain}{row}: {events:?}", commit.seq.0)
+        });
+        self.oracle.grains.entry(grain.clone()).or_default();
+        let at = self.whole.now;
+        self.oracle.proposed.insert(
+            hash,
+            Proposed {
+                grain,
+                before,
+                at,
+                events,
+                effects,
+            },
+        );
+    }
+
+    /// Notes that a quorum has this commit, and so all before it.
+    pub(super) fn chosen(&mut self, grain: GrainId, mut last: Option<CommitHash>) {
+        let is_one_history = self.whole.history.acknowledge(grain, last);
+        self.check(is_one_history);
+        let mut chain = Vec::new();
+        while let Some(commit) = last.and_then(|hash| self.oracle.proposed.remove(&hash)) {
+            last = commit.before;
+            chain.push(commit);
+        }
+        for Proposed {
+            grain,
+            at,
+            events,
+            effects,
+            ..
+        } in chain.into_iter().rev()
+        {
+            self.note(|| format!("a quorum has a commit of {grain}: {events:?}"));
+            for event in events {
+                self.whole.coverage.count("chosen", event.name());
+                let is_legal = self.oracle.ledger.apply(&grain, &event);
+                self.check(is_legal);
+            }
+            if grain.kind.as_str() == "member" {
+                let row = effects.as_ref().and_then(|it| it.row.as_ref()?.json.clone());
+                self.oracle.rows.chosen(&grain.key, row, at..self.whole.now);
+            }
+            self.oracle.grains.insert(grain, effects);
+        }
+    }
+
+    /// Notes that a host has called the unique index of a revision complete.
+    pub(super) fn called_complete(&mut self, at: usize, revision: Revision) {
+        self.note(|| format!("host {at} calls the index of revision {} complete", revision.0));
+        self.whole.coverage.count("lookup", "complete");
+        self.oracle.rows.complete.entry(revision).or_insert(self.whole.now);
+    }
+}

@@ -1,0 +1,140 @@
+//! The rules of lookups and unique values, which are checked at the end of a run.
+//!
+//! A commit is chosen at some moment between its proposal and the time at which a host learns of that. So a row is *certain*
+//! from the latter until its successor's proposal, and *possible* from its own proposal until its successor is known.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use granary_core::id::{GrainKey, Revision};
+use granary_core::time::Time;
+use serde_json::Value;
+
+use crate::grains::releases::{Release, Releases};
+use crate::whole::Broken;
+
+const NEVER: Time = Time(u64::MAX);
+
+#[derive(Default)]
+pub(in crate::grains) struct Rows {
+    /// Each member's rows, oldest first.
+    histories: BTreeMap<GrainKey, Vec<Version>>,
+    /// When each revision's unique index was first called complete.
+    pub(super) complete: BTreeMap<Revision, Time>,
+    pub(in crate::grains) lookups: Vec<Lookup>,
+}
+
+struct Version {
+    json: Option<Arc<str>>,
+    chosen: Range<Time>,
+}
+
+/// A lookup of one name or of all, with all its pages.
+#[derive(Debug)]
+pub(in crate::grains) struct Lookup {
+    pub(in crate::grains) during: Range<Time>,
+    pub(in crate::grains) name: Option<String>,
+    pub(in crate::grains) rows: Vec<(String, String)>,
+    /// Whether it is one complete page of the unique index.
+    pub(in crate::grains) vouches: bool,
+}
+
+/// A time in which a member has certainly had a name in the same row.
+#[derive(Debug)]
+struct Holding<'a> {
+    key: &'a GrainKey,
+    name: String,
+    during: Range<Time>,
+}
+
+impl Rows {
+    pub(super) fn chosen(&mut self, key: &GrainKey, json: Option<Arc<str>>, chosen: Range<Time>) {
+        let history = self.histories.entry(key.clone()).or_default();
+        if history.last().is_none_or(|last| last.json != json) {
+            history.push(Version { json, chosen });
+        }
+    }
+
+    pub(in crate::grains) fn check(&self, releases: &Releases) -> Result<(), Broken> {
+        let holdings = self.holdings();
+        for (revision, since) in &self.complete {
+            let mut later = u64::from(revision.0)..=releases.agreed.len() as u64;
+            let dropped = later.find(|version| releases.release(*version) != Release::Unique);
+            check_unique(
+                &holdings,
+                *since..dropped.map_or(NEVER, |version| releases.proposed[&version]),
+            )?;
+        }
+        self.lookups
+            .iter()
+            .try_for_each(|lookup| self.check_lookup(lookup, &holdings))
+    }
+
+    fn holdings(&self) -> Vec<Holding<'_>> {
+        let mut holdings = Vec::new();
+        for (key, history) in &self.histories {
+            for (at, version) in history.iter().enumerate() {
+                let row: Value =
+                    serde_json::from_str(version.json.as_deref().unwrap_or("null")).expect("a row is JSON");
+                let during = version.chosen.end..history.get(at + 1).map_or(NEVER, |next| next.chosen.start);
+                holdings.extend(row["name"].as_str().map(|name| Holding {
+                    key,
+                    name: name.to_owned(),
+                    during,
+                }));
+            }
+        }
+        holdings
+    }
+
+    fn check_lookup(&self, lookup: &Lookup, holdings: &[Holding<'_>]) -> Result<(), Broken> {
+        let Range { start, end } = lookup.during;
+        let is_asked = |it: &&Holding<'_>| lookup.name.as_ref().is_none_or(|name| *name == it.name);
+        let certain = Vec::from_iter(
+            holdings
+                .iter()
+                .filter(is_asked)
+                .filter(|it| it.during.start <= start && end <= it.during.end),
+        );
+        for (at, holding) in certain.iter().enumerate() {
+            if !lookup.rows.iter().any(|(key, _)| key == holding.key.as_str()) {
+                return Err(format!(
+                    "a lookup has every acknowledged row: {lookup:?} lacks {holding:?}"
+                ));
+            }
+            if lookup.vouches && certain[..at].iter().any(|other| other.name == holding.name) {
+                return Err(format!("a complete page has no duplicate: {lookup:?}"));
+            }
+        }
+        for (key, json) in &lookup.rows {
+            let history = GrainKey::new(key).ok().and_then(|key| self.histories.get(&key));
+            let history = history.map_or(&[][..], Vec::as_slice);
+            let is_possible = |(at, version): (usize, &Version)| {
+                let until = history.get(at + 1).map_or(NEVER, |next| next.chosen.end);
+                version.json.as_deref() == Some(json) && version.chosen.start <= end && start <= until
+            };
+            if !history.iter().enumerate().any(is_possible) {
+                return Err(format!("a lookup has only rows that were current: {key} in {lookup:?}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_unique(holdings: &[Holding<'_>], complete: Range<Time>) -> Result<(), Broken> {
+    for (at, one) in holdings.iter().enumerate() {
+        for other in holdings[..at]
+            .iter()
+            .filter(|it| it.name == one.name && it.key != one.key)
+        {
+            let start = complete.start.max(one.during.start).max(other.during.start);
+            if start < complete.end.min(one.during.end).min(other.during.end) {
+                return Err(format!(
+                    "a complete unique index has no duplicate: {one:?} and {other:?} in {complete:?}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! The simulated application's types, and the deploys that the cluster has agreed on. Each gives all types a new revision.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use granary_core::id::{GrainKey, GrainName, GrainType, ModuleHash, Revision};
+use granary_core::time::Time;
+use granary_grain::deployed::Deployed;
+use granary_schema::description::Contract;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// The index of members' names that every release with names has.
+pub(super) const NAMES: &str = "names";
+pub(super) const UNIQUE_NAMES: &str = "unique_names";
+
+/// What a deploy changes, besides the code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Release {
+    /// A member's row has its name.
+    Plain,
+    /// The names are unique.
+    Unique,
+    /// The row lacks the name, although the memory has it.
+    Nameless,
+    /// All types were deleted before this deploy.
+    AfterDeletion,
+}
+
+#[derive(Default)]
+pub(super) struct Releases {
+    /// Version `n` of the table of revisions has the first `n`.
+    pub(super) agreed: Vec<Release>,
+    /// When each version was first proposed.
+    pub(super) proposed: BTreeMap<u64, Time>,
+    deployed: BTreeMap<(GrainType, u64), Arc<Deployed>>,
+}
+
+pub(super) fn kind(name: &str) -> GrainType {
+    GrainType::new(name).expect("a type's name")
+}
+
+pub(super) fn grain(of: &str, key: impl ToString) -> GrainName {
+    GrainName::new(kind(of), GrainKey::new(&key.to_string()).expect("a key"))
+}
+
+impl Releases {
+    pub(super) fn release(&self, version: u64) -> Release {
+        self.agreed[version as usize - 1]
+    }
+
+    /// A type's revision in a version of the table, which has the same number.
+    pub(super) fn deployed(&mut self, kind: &GrainType, version: u64) -> Arc<Deployed> {
+        let release = self.release(version);
+        let new = || {
+            Arc::new(Deployed {
+                kind: kind.clone(),
+                revision: Revision(version as u32),
+                module: ModuleHash([version as u8; 32]),
+                at_ms: version,
+                contract: Arc::new(contract(kind, release)),
+                imports_effects: true,
+                is_tombstone: false,
+            })
+        };
+        self.deployed.entry((kind.clone(), version)).or_insert_with(new).clone()
+    }
+}
+
+pub(super) fn contract(kind: &GrainType, release: Release) -> Contract {
+    let description = serde_json::from_value(describe(kind.as_str(), release)).expect("a description");
+    Contract::of(description).expect("a valid description")
+}
+
+fn describe(kind: &str, release: Release) -> Value {
+    let write = |name: &str, params: &[&str]| {
+        let params = Vec::from_iter(params.iter().map(|name| json!({ "name": name })));
+        json!({ "name": name, "kind": "write", "params": params })
+    };
+    let hook = |name| {
+        with(
+            write(name, &["socket", "event"]),
+            json!({ "visibility": "internal", "socket": name }),
+        )
+    };
+    let start = with(write("start", &["id", "steps"]), json!({ "task": true }));
+    let charges = [write("charge", &["id", "part", "note"]), write("refund", &["id"])];
+    let own = match kind {
+        "mailbox" => {
+            json!({ "methods": [write("send", &["to"]), write("remind", &[]), write("receive", &["id"]), write("quit", &[])] })
+        }
+        "worker" => json!({ "methods": [start, write("add", &["id"]), write("quit", &[])], "task_drain": "2s" }),
+        "flow" => json!({ "methods": [start], "workflow": true, "task_drain": "2s" }),
+        "till" => {
+            json!({ "methods": [write("order", &[]), write("pay", &["id"]), write("relay", &["id"])], "retry_for": "10s" })
+        }
+        "bank" => json!({ "methods": charges }),
+        "kiosk" => json!({ "methods": charges, "idempotency_window": "5s" }),
+        "room" => json!({ "methods": [write("open", &["offer"]), hook("message"), hook("close")] }),
+        "member" => {
+            let (result, indexes) = row(release);
+            let row = json!({ "name": "row", "kind": "read", "result": result });
+            let methods = [write("rename", &["name"]), write("reserve", &["name", "ms"]), row];
+            json!({ "methods": methods, "row": { "method": "row", "indexes": indexes } })
+        }
+        other => unreachable!("there is no type `{other}`"),
+    };
+    with(
+        json!({ "name": kind, "durability": "committed", "placement": "prefer-local", "edition": 2 }),
+        own,
+    )
+}
+
+/// The schema of a member's row, and its indexes.
+fn row(release: Release) -> (Value, Value) {
+    let stamp = json!({ "stamp": { "type": "integer" } });
+    let named = with(stamp.clone(), json!({ "name": { "type": "string" } }));
+    let names = json!({ "name": NAMES, "fields": ["name", "stamp"] });
+    let (properties, indexes) = match release {
+        Release::Nameless => (stamp, json!([{ "name": "stamps", "fields": ["stamp"] }])),
+        Release::Plain | Release::AfterDeletion => (named, json!([names])),
+        Release::Unique => (
+            named,
+            json!([names, { "name": UNIQUE_NAMES, "fields": ["name"], "unique": true }]),
+        ),
+    };
+    (json!({ "type": "object", "properties": properties }), indexes)
+}
+
+fn with(mut object: Value, more: Value) -> Value {
+    if let (Some(object), Value::Object(more)) = (object.as_object_mut(), more) {
+        object.extend(more);
+    }
+    object
+}

@@ -1,0 +1,4 @@
+//! Sequences of faults that chance is unlikely to find. The seed still decides all timing, and the oracle what is right.
+
+mod effects;
+mod rows;
