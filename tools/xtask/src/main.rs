@@ -51,7 +51,7 @@ usage: cargo xtask COMMAND
   tidy            check the project's own source rules
   counts          compare core's instruction and allocation counts with the baseline; --renew updates it
   fuzz TARGET     run a fuzz target: --seconds N, --keep adds new inputs to the corpus
-  simulate [ARGS] run the cluster simulator: --seeds N, --seed S, --mutation M, --whole
+  simulate [ARGS] run the cluster simulator: --seeds N, --seed S, --mutation M, --whole, --grains
   soak            run the long tests on an idle machine: --list, --only PART, --minutes N, --faults
   openapi         test the OpenAPI document against a live host: --seconds N, --planted
   dashboard       test the dashboard in Chromium: --times N, --screenshots DIR

@@ -17,13 +17,16 @@ const SHIPPED: &str = "shipped";
 /// Shares of `--minutes`, in percent.
 const CHAOS_PERCENT: u32 = 15;
 const LIFETIMES_PERCENT: u32 = 10;
-const REPLICATION_PERCENT: u32 = 25;
-const WHOLE_PERCENT: u32 = 15;
-const FUZZ_PERCENT: u32 = 100 - CHAOS_PERCENT - LIFETIMES_PERCENT - REPLICATION_PERCENT - WHOLE_PERCENT;
+const REPLICATION_PERCENT: u32 = 15;
+const WHOLE_PERCENT: u32 = 10;
+const GRAINS_PERCENT: u32 = 15;
+const FUZZ_PERCENT: u32 =
+    100 - CHAOS_PERCENT - LIFETIMES_PERCENT - REPLICATION_PERCENT - WHOLE_PERCENT - GRAINS_PERCENT;
 
 /// Seeds per run of the simulator. The time is checked between runs, and whole hosts take far longer to simulate.
 const REPLICATION_BATCH: u64 = 250;
 const WHOLE_BATCH: u64 = 4;
+const GRAINS_BATCH: u64 = 14;
 
 /// Returns an error if it cannot go on. The session records the commands that fail.
 type Work = Box<dyn Fn(&mut Session<'_>) -> Result<(), String>>;
@@ -198,6 +201,7 @@ fn searches(workspace: &Workspace, options: &Options) -> Result<Vec<Part>, Strin
     for (name, flags, batch, percent) in [
         ("simulate-replication", "", REPLICATION_BATCH, REPLICATION_PERCENT),
         ("simulate-whole", " --whole", WHOLE_BATCH, WHOLE_PERCENT),
+        ("simulate-grains", " --grains", GRAINS_BATCH, GRAINS_PERCENT),
     ] {
         let time = options.share(percent);
         let summary = format!("fresh simulator seeds for {} s", time.as_secs());

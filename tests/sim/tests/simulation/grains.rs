@@ -1,0 +1,108 @@
+//! The grain engine and the coordinator of rows on simulated clusters.
+
+#![allow(
+    clippy::print_stdout,
+    reason = "shows what was reached, and which seed finds each mutation"
+)]
+
+use std::ops::ControlFlow;
+
+use granary_sim::coverage::Coverage;
+use granary_sim::grains::{self, Mutation, Scenario};
+use granary_sim::seeds;
+
+const SEEDS_OF_A_STORM: u64 = 4;
+/// Any change to the engine changes what a seed does. So a mutation may take this many, from the one that has found it last.
+const SEEDS_OF_A_MUTATION: u64 = 40;
+
+/// The least counts of all storms together, or nothing was tested.
+const FLOORS: &[(&str, &str, u64)] = &[
+    ("activation", "opened", 300),
+    ("chosen", "dead letter", 5),
+    ("chosen", "frame", 300),
+    ("chosen", "paid", 100),
+    ("chosen", "ran", 100),
+    ("chosen", "refunded", 2),
+    ("chosen", "scheduled", 10),
+    ("chosen", "socket closed", 30),
+    ("chosen", "task ended", 30),
+    ("chosen", "task's reply", 100),
+    ("chosen", "type deleted", 1),
+    ("fault", "crash", 15),
+    ("fault", "isolation", 5),
+    ("fault", "join", 1),
+    ("fault", "lost commits", 30),
+    ("fault", "pause", 10),
+    ("lookup", "complete", 50),
+    ("lookup", "in doubt", 5),
+    ("messages", "late copy", 400),
+    ("messages", "release", 40),
+    ("messages", "sweep", 40),
+    ("row", "check", 15),
+    ("row", "claim", 150),
+    ("row", "contest", 30),
+    ("undone", "duplicate", 60),
+    ("undone", "partly_applied", 3),
+    ("upgrade", "done", 30),
+    ("upgrade", "held back", 3),
+];
+
+fn check_passes(scenario: Scenario, seed: u64) -> Coverage {
+    let (report, name) = (grains::run(scenario, seed, None, false), scenario.name);
+    assert_eq!(
+        report.broken, None,
+        "repeat with: cargo xtask simulate --grains --scenario {name} --seed {seed}"
+    );
+    report.coverage
+}
+
+#[test]
+fn effects_and_rows_keep_their_rules_under_random_faults() {
+    let (storms, mut coverage) = (Scenario::STORMS.len() as u64, Coverage::default());
+    let run = |at| check_passes(Scenario::STORMS[(at % storms) as usize], at / storms);
+    seeds::each(0..storms * SEEDS_OF_A_STORM, run, |_, reached| {
+        coverage.add(&reached);
+        ControlFlow::Continue(())
+    });
+    println!("{}", coverage.table());
+    assert_eq!(coverage.missed(FLOORS), [""; 0], "{}", coverage.table());
+}
+
+#[test]
+fn no_script_breaks_a_rule() {
+    for script in Scenario::SCRIPTS {
+        check_passes(*script, 0);
+    }
+}
+
+#[test]
+fn a_seed_gives_the_same_run_again() {
+    let trace = |seed| grains::run(Scenario::named("indexes").unwrap(), seed, None, true).trace;
+    let first = trace(1);
+    assert!(first.len() > 100 && first == trace(1));
+}
+
+#[test]
+fn each_mutation_is_found() {
+    let find = |at: u64| {
+        let (_, mutation, scenario, first) = Mutation::ALL[at as usize];
+        let scenario = Scenario::named(scenario).unwrap();
+        let finding = |seed| Some((seed, grains::run(scenario, seed, Some(mutation), false).broken?));
+        let (seed, broken) = (first..first + SEEDS_OF_A_MUTATION).find_map(finding)?;
+        // The other tests show that for the first seed.
+        if seed > 0 {
+            check_passes(scenario, seed);
+        }
+        Some((seed, broken))
+    };
+    let mut missed = Vec::new();
+    seeds::each(0..Mutation::ALL.len() as u64, find, |at, found| {
+        let (name, _, scenario, _) = Mutation::ALL[at as usize];
+        match found {
+            Some((seed, broken)) => println!("{name}: {scenario} {seed}: {broken:.70}"),
+            None => missed.push(name),
+        }
+        ControlFlow::Continue(())
+    });
+    assert_eq!(missed, [""; 0]);
+}
