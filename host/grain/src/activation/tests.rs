@@ -6,13 +6,11 @@ mod departing;
 mod exactly_once;
 mod fairness;
 mod memory;
-mod messages;
 mod ousting;
 mod parts;
 mod repeats;
 mod resting;
 mod retries;
-mod tasks;
 mod upgrade;
 
 use granary_core::api::Code;

@@ -1,4 +1,4 @@
-//! Encodings, limits, time rules and the due index. Delivery is modelled in `activation/tests/messages.rs`.
+//! Encodings, limits, time rules and the due index. The simulator (`tests/sim`) checks delivery.
 
 use std::sync::Arc;
 
