@@ -19,9 +19,6 @@
 //! [voids](CheckUpdate::Void) its earlier results. A host also *marks* an index that it has been without, and one that a
 //! value enters without a claim. Hosts [share](Checks::to_share) all this, so that it outlasts them.
 
-#[cfg(test)]
-mod model;
-
 use serde::{Deserialize, Serialize};
 
 use super::rules::Rule;
