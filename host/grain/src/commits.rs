@@ -65,6 +65,11 @@ pub(crate) fn accept_awaited(ledger: &mut Ledger, turn: TurnEffects, caller: &mu
     }
     for (due_ms, message) in turn.messages {
         let number = ledger.next_number();
+        let last = ledger.state().and_then(|state| state.outbox.keys().next_back());
+        assert!(
+            last < Some(&number),
+            "a receiver would skip a message whose number is not the highest"
+        );
         ledger.edit(match due_ms {
             None => Edit::Outbox(number, Some(message)),
             Some(due_ms) => Edit::Delayed((due_ms, number), Some(message)),
@@ -122,6 +127,7 @@ pub(crate) fn take_change(ledger: &mut Ledger, is_vacant: bool) -> Option<Box<Ef
     clock_steps::resume_stranded(ledger);
     endings::release_queued_tasks(ledger);
     committed::finish_row(ledger, is_vacant);
+    assert!(!committed::has_wanted(ledger), "a claim would outlast its turn");
     let state = ledger.state()?;
     // Marks are all that keeps a deleted grain in storage, so it checks even a single one.
     let has_many_marks = state.marks.len() > if is_vacant { 0 } else { MARKS_KEPT };

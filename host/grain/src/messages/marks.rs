@@ -19,6 +19,8 @@ pub(crate) fn mark_of(ledger: &Ledger, sender: &Sender) -> Option<Mark> {
 
 /// Notes that the message with this number has been processed.
 pub(crate) fn advance_mark(ledger: &mut Ledger, sender: &Sender, number: u64, traps: u32) {
+    let goes_back = mark_of(ledger, sender).is_some_and(|mark| number < mark.number);
+    assert!(!goes_back, "a lower mark would let messages run again");
     let at_ms = ledger.wall_ms;
     ledger.edit(Edit::Mark(sender.clone(), Some(Mark { number, traps, at_ms })));
 }

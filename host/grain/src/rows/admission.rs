@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::rows::layout::{IndexId, Members};
-use granary_core::system::Row;
+use granary_core::system::{Row, UniqueValue};
 use granary_schema::description::Contract;
 
 use super::claimer::{CLAIM_TIMEOUT, Claimer, transient};
@@ -41,7 +41,8 @@ pub(super) async fn admit(
             false => Vec::new(),
         };
         let values = new_values(&constraints.current, old, Some(&row), &exempt);
-        claimer.claim(values).await?;
+        claimer.claim(values.clone()).await?;
+        assert_passed(env, &values);
         // A deploy may have added an index meanwhile. Either this sees it, or the drain of its check sees the flag.
         let had_row = env.set_row_admitted(true);
         let (version, current) = env.followed();
@@ -53,6 +54,17 @@ pub(super) async fn admit(
     }
     row.chosen = env.chosen().map_or(u64::MAX, |seq| seq.0);
     Ok(Some(row))
+}
+
+fn assert_passed(env: &dyn Environment, values: &[UniqueValue]) {
+    let mut have_passed = true;
+    if let Some(claimant) = values.first().and_then(|_| env.claimant()) {
+        claimant.with_claims(&mut |claims| have_passed = values.iter().all(|it| claims.has_passed(it) == Some(true)));
+    }
+    assert!(
+        have_passed,
+        "a row would commit a unique value that has not passed its check"
+    );
 }
 
 /// A unique index that only the cluster's revision has, and that the row would bring a value into: now, or with the upgrade

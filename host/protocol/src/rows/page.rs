@@ -63,6 +63,11 @@ pub struct Page {
 impl Page {
     /// Merges the pages of the hosts of `quorums`, which are in the same order.
     pub fn merge(kind: &GrainType, range: &Range, quorums: &Quorums<'_>, hosts: Vec<HostPage>) -> Page {
+        assert_eq!(
+            hosts.len(),
+            quorums.hosts(),
+            "a page would count as another host's vote"
+        );
         // Beyond its last entry, a host that has more has said nothing: neither that it has an entry nor that it has none.
         let lasts = hosts
             .iter()

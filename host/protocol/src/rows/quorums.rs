@@ -140,6 +140,11 @@ impl<'a> Quorums<'a> {
         }
     }
 
+    /// The number of hosts.
+    pub(super) fn hosts(&self) -> usize {
+        self.hosts.len()
+    }
+
     /// Whether every acknowledged row of any grain is on one of the hosts.
     pub fn covers_all(&self) -> bool {
         match &self.topology.config {
