@@ -6,6 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::guest::wit::tokens::{Grant, Revocation};
 use granary_core::guest::{LogLevel, LogSource, Refusal};
 use granary_core::id::{GrainId, GrainName, GrainType, Lsn, RequestId, Revision, Seq};
 use granary_core::message::{Envelope, Reply};
@@ -218,11 +219,11 @@ impl Config for NoConfig {
         Err(not_configured().detail)
     }
 
-    fn issue_token(&self, _: &[u8]) -> Result<Vec<u8>, CallFailure> {
+    fn issue_token(&self, _: Grant) -> Result<String, CallFailure> {
         Err(not_configured())
     }
 
-    fn revoke_tokens<'a>(&'a self, _: &'a [u8]) -> Pending<'a, Result<Vec<u8>, CallFailure>> {
+    fn revoke_tokens(&self, _: Revocation) -> Pending<'_, Result<(), CallFailure>> {
         Box::pin(ready(Err(not_configured())))
     }
 

@@ -15,10 +15,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use granary_core::commit::Delta;
+use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, Fault, FaultKind, GuestEffect, TurnFailure, TurnHost};
 use granary_core::id::GrainName;
-use granary_core::system::{TASK_METHOD, Timing};
-use granary_grain::environment::Guest;
+use granary_core::system::Timing;
+use granary_grain::environment::{Guest, Stepped};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -90,11 +91,10 @@ impl Guest for Instance {
         let (host, args) = (Imports(host), serde_json::from_slice(args).expect("arguments are JSON"));
         let result = match (method, self.grain.kind.as_str()) {
             ("", _) => Ok(Value::Null),
-            (TASK_METHOD, _) => Ok(self.step(&args)),
             ("quit", _) => host.effect(GuestEffect::DeleteSelf).await,
             (_, "mailbox" | "worker") => self.mail(&host, method, &args).await,
             (_, "member") => self.member(&host, method, &args).await,
-            (_, "room") => self.room(&host, method, &args),
+            (_, "room") => self.room(&host, method, &args).await,
             _ => self.payment(&host, method, &args).await,
         };
         match result {
@@ -105,6 +105,10 @@ impl Guest for Instance {
                 code: "unreachable",
             }),
         }
+    }
+
+    async fn step(&mut self, _: Arc<dyn TurnHost>, _: &str, _: &str, step: Step) -> Result<Stepped, TurnFailure> {
+        Ok(Ok(self.run_step(&step)))
     }
 }
 
@@ -218,15 +222,15 @@ impl Instance {
     }
 
     /// Echoes each message, which is its own number.
-    fn room(&mut self, host: &Imports, method: &str, args: &Value) -> Result<Value, Stop> {
+    async fn room(&mut self, host: &Imports, method: &str, args: &Value) -> Result<Value, Stop> {
         let (socket, text) = (
             args[0].as_str().unwrap_or_default().to_owned(),
             args[1]["text"].as_str(),
         );
         let event = match (method, text) {
-            ("open", _) => Event::Accepted(host.accept_socket(&socket)?),
+            ("open", _) => Event::Accepted(host.accept_socket(&socket).await?),
             (_, Some(text)) => {
-                host.send_to_socket(&socket, text)?;
+                host.send_to_socket(&socket, text).await?;
                 Event::Heard(socket, text.parse().expect("a number"))
             }
             _ => Event::Closed(socket),

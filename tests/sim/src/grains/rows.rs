@@ -11,8 +11,9 @@ use granary_core::message::Work;
 use granary_core::system::{Contest, RowReply, SystemWork, UniqueValue};
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::Pending;
+use granary_grain::rows::bodies::{Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
-use granary_grain::rows::lookup::{Plan, parse_guest_lookup};
+use granary_grain::rows::lookup::Plan;
 use granary_protocol::cluster::Input;
 use granary_protocol::configuration::config::Config;
 use granary_protocol::rows::check::{CheckState, CheckUpdate};
@@ -309,15 +310,15 @@ impl RowHost for Node {
 }
 
 impl RowFinder for Node {
-    fn find(self: Arc<Self>, kind: GrainType, lookup: Vec<u8>, timeout: Duration) -> Finding<Vec<u8>> {
+    fn find(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Page> {
         Box::pin(async move {
-            let ((index, lookup), (_, current)) = (parse_guest_lookup(&lookup)?, RowHost::current(&*self, &kind)?);
+            let (_, current) = RowHost::current(&*self, &kind)?;
             let plan = Plan::new(&current, &index, &lookup, None)?;
             let (page, _) = self.coordinator().look_up(&current, &plan, timeout).await?;
             if page.complete && plan.index.is_unique {
                 self.sim.with(|world| world.called_complete(self.at, current.revision));
             }
-            Ok(serde_json::to_vec(&page).expect("a page is made of texts and JSON"))
+            Ok(page)
         })
     }
 

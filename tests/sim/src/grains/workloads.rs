@@ -12,6 +12,7 @@ use granary_core::system::{
 };
 use granary_grain::rows::bodies::Page;
 use granary_grain::rows::finder::RowFinder;
+use granary_grain::rows::lookup::parse_lookup;
 use granary_grain::sockets::frames;
 use serde_json::{Value, json};
 
@@ -143,15 +144,14 @@ impl Sim {
     }
 
     async fn page(&self, at: usize, request: &Value) -> Result<Page, CallFailure> {
-        let request = request.to_string().into_bytes();
-        let find = |node| RowFinder::find(Arc::new(node), kind("member"), request, Duration::from_secs(3));
+        let mut lookup = parse_lookup(request.to_string().as_bytes())?;
+        let index = lookup.index.take().expect("a guest names its index");
+        let find = |node| RowFinder::find(Arc::new(node), kind("member"), index, lookup, Duration::from_secs(3));
         let page = self
             .request(None, at, find)
             .await
             .unwrap_or_else(|_| Err(CallFailure::stopped()));
-        let page =
-            page.inspect_err(|failure| self.lock().note(|| format!("a lookup on host {at} fails: {failure}")))?;
-        Ok(serde_json::from_slice(&page).expect("a page"))
+        page.inspect_err(|failure| self.lock().note(|| format!("a lookup on host {at} fails: {failure}")))
     }
 
     /// Holds one socket from its offer to its end, through any hosts, and checks that each message is echoed once.

@@ -1,10 +1,12 @@
-//! The host functions that the guests use, in the form that released modules do.
+//! The host functions that the guests use.
 
 use std::sync::Arc;
 
-use granary_core::guest::{GuestCall, GuestEffect, TurnHost};
+use granary_core::guest::wit::sockets::{Message, Payload};
+use granary_core::guest::wit::{rows, sockets};
+use granary_core::guest::{GuestCall, GuestCallError, GuestEffect, TurnHost};
 use granary_core::id::{GrainName, GrainType};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Stop;
 
@@ -27,39 +29,33 @@ impl Imports {
     }
 
     pub(super) async fn call(&self, to: &GrainName, method: &str, args: &Value) -> Result<(), Stop> {
-        self.invoke(call(to.kind.as_str(), to.key.as_str(), method, args)).await
+        let calls = vec![call(to.kind.as_str(), to.key.as_str(), method, args)];
+        self.0.clone().invoke(calls).await.remove(0).map(drop).map_err(stop)
     }
 
     pub(super) async fn claim(&self, kind: &GrainType, index: &str, value: &Value) -> Result<(), Stop> {
-        self.invoke(call(
-            "#rows",
-            kind.as_str(),
-            "claim",
-            &json!({ "index": index, "values": [value] }),
-        ))
-        .await
+        let params = (kind.to_string(), index.to_owned(), vec![value.to_string()]);
+        self.0.call(rows::CLAIM, params).await.map_err(stop)
     }
 
     /// Returns the socket's ID.
-    pub(super) fn accept_socket(&self, offer: &str) -> Result<String, Stop> {
-        let id = self.function("socket.accept", &json!({ "offer": offer }))?;
-        Ok(serde_json::from_slice(&id).expect("an ID is a string"))
+    pub(super) async fn accept_socket(&self, offer: &str) -> Result<String, Stop> {
+        let params = (offer.to_owned(), "null".to_owned());
+        self.0.call(sockets::ACCEPT, params).await.map_err(stop)
     }
 
-    pub(super) fn send_to_socket(&self, id: &str, text: &str) -> Result<(), Stop> {
-        self.function("socket.send", &json!({ "to": [id], "text": text }))
-            .map(drop)
+    pub(super) async fn send_to_socket(&self, id: &str, text: &str) -> Result<(), Stop> {
+        let message = Message {
+            payload: Payload::Text(text.to_owned()),
+            to: Some(vec![id.to_owned()]),
+            except: Vec::new(),
+        };
+        self.0.call(sockets::SEND, (message,)).await.map_err(stop)
     }
+}
 
-    async fn invoke(&self, call: GuestCall) -> Result<(), Stop> {
-        let reply = self.0.clone().invoke(vec![call]).await.remove(0);
-        reply.map(drop).map_err(|it| Stop::failed(&it.code, it.message))
-    }
-
-    fn function(&self, name: &str, args: &Value) -> Result<Vec<u8>, Stop> {
-        let result = self.0.function(name, args.to_string().as_bytes());
-        result.map_err(|it| Stop::failed(it.code.as_str(), it.detail))
-    }
+fn stop(error: GuestCallError) -> Stop {
+    Stop::failed(&error.code, error.message)
 }
 
 fn call(kind: &str, key: &str, method: &str, args: &Value) -> GuestCall {

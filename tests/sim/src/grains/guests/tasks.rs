@@ -1,6 +1,7 @@
 //! A task that sleeps, calls grains, starts other tasks and passes restart points. It speaks the protocol of tasks, and checks
 //! that the host's table agrees with its memory.
 
+use granary_core::guest::wit::tasks::{Outcome, Report, Step, TaskCall, Wait, WaitKind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -34,21 +35,28 @@ enum Kind {
 
 impl Instance {
     /// Answers a step or a poll.
-    pub(super) fn step(&mut self, args: &Value) -> Value {
-        self.try_step(&args[0]).unwrap_or_else(|broken| {
-            self.sim.lock().fail(format!("{broken}: {} has got {args}", self.grain));
-            json!({})
-        })
+    pub(super) fn run_step(&mut self, step: &Step) -> Report {
+        let (waits, outcome) = self.try_step(step).unwrap_or_else(|broken| {
+            self.sim
+                .lock()
+                .fail(format!("{broken}: {} has got {step:?}", self.grain));
+            (None, None)
+        });
+        Report {
+            ready: Vec::new(),
+            waits: Vec::from_iter(waits),
+            withdrawn: Vec::new(),
+            outcome,
+        }
     }
 
-    fn try_step(&mut self, request: &Value) -> Result<Value, Broken> {
-        let live = request["live"].as_array().map_or(&[][..], Vec::as_slice);
-        self.memory.tasks.retain(|task, _| live.iter().any(|it| it == task));
-        let Some(task) = request["task"].as_str() else {
-            return Ok(json!({}));
+    fn try_step(&mut self, step: &Step) -> Result<(Option<Wait>, Option<Outcome>), Broken> {
+        self.memory.tasks.retain(|task, _| step.live.contains(task));
+        let Some(task) = &step.task else {
+            return Ok((None, None));
         };
-        if let Some(args) = request["args"].as_str() {
-            let [id, steps] = serde_json::from_str(args).expect("a task has two arguments");
+        if let Some(start) = &step.start {
+            let [id, steps] = serde_json::from_str(&start.args).expect("a task has two arguments");
             self.events.push(Event::Started(id, steps));
             self.memory.tasks.insert(
                 task.to_owned(),
@@ -66,62 +74,66 @@ impl Instance {
             .get(task)
             .cloned()
             .ok_or("a live task is in the memory")?;
-        match (
-            function.pending,
-            request["results"].as_array().map_or(&[][..], Vec::as_slice),
-        ) {
+        match (function.pending, &step.results[..]) {
             (None, []) => {}
-            (Some(_), []) => return Ok(json!({})),
-            (Some(pending), [result]) if result["wait"] == function.waits => self.check(pending, result)?,
+            (Some(_), []) => return Ok((None, None)),
+            (Some(pending), [result]) if result.number == function.waits => self.check(pending, &result.outcome)?,
             _ => return Err("a step gets the result of its task's wait, once".to_owned()),
         }
         if function.steps == 0 {
             self.memory.tasks.remove(task);
             self.events.push(Event::Ended);
-            return Ok(json!({ "outcome": { "value": function.id.to_string() } }));
+            return Ok((None, Some(Outcome::Value(function.id.to_string()))));
         }
         let wait = self.wait(&mut function);
         self.memory.tasks.insert(task.to_owned(), function);
-        Ok(json!({ "waits": [wait] }))
+        Ok((Some(wait), None))
     }
 
-    fn wait(&mut self, function: &mut Function) -> Value {
+    fn wait(&mut self, function: &mut Function) -> Wait {
         let (id, now_ms) = (self.new_id(), self.sim.lock().wall_ms());
         (function.steps, function.waits) = (function.steps - 1, function.waits + 1);
         let (number, key) = (function.waits, self.sim.below(WORKERS).to_string());
-        let call = |method, args: Value| json!({ "wait": number, "kind": "call", "type": "worker", "key": key, "method": method, "args": args.to_string() });
-        let (kind, wait) = match self.sim.below(8) {
-            0 => (
-                Kind::Sleep,
-                json!({ "wait": number, "kind": "sleep", "until_ms": now_ms }),
-            ),
+        let call = |method: &str, args: Value| {
+            WaitKind::Call(TaskCall {
+                grain_type: "worker".to_owned(),
+                key,
+                method: method.to_owned(),
+                args: args.to_string(),
+            })
+        };
+        let (kind, what, restart) = match self.sim.below(8) {
+            0 => (Kind::Sleep, WaitKind::Sleep(now_ms), None),
             1 | 2 => {
                 let restart = json!([function.id, function.steps]).to_string();
-                (
-                    Kind::Sleep,
-                    json!({ "wait": number, "kind": "sleep", "until_ms": now_ms + 1500, "restart": restart }),
-                )
+                (Kind::Sleep, WaitKind::Sleep(now_ms + 1500), Some(restart))
             }
-            3 if function.steps > CHILD_STEPS => (Kind::Child, call("start", json!([id, CHILD_STEPS]))),
-            _ => (Kind::Call, call("add", json!([id]))),
+            3 if function.steps > CHILD_STEPS => (Kind::Child, call("start", json!([id, CHILD_STEPS])), None),
+            _ => (Kind::Call, call("add", json!([id])), None),
         };
         function.pending = Some((kind, id));
         self.events.push(Event::Waited(id));
-        wait
+        Wait {
+            number,
+            kind: what,
+            restart,
+            is_shielded: false,
+        }
     }
 
-    fn check(&mut self, (kind, id): (Kind, u64), result: &Value) -> Result<(), Broken> {
+    fn check(&mut self, (kind, id): (Kind, u64), result: &Outcome) -> Result<(), Broken> {
         if !self.sim.lock().oracle.ledger.waits.contains(&id) {
             return Err("a step begins once its task's previous one is durable".to_owned());
         }
-        let is_right = match (kind, result["value"].as_str(), result["error"]["code"].as_str()) {
-            (Kind::Sleep, value, _) => value == Some("null"),
-            (_, Some(value), _) => value.parse() == Ok(id),
-            (Kind::Call, None, code) => matches!(code, Some("trap" | "deadlock")),
-            (Kind::Child, None, code) => matches!(code, Some("killed" | "deadlock")),
+        let is_right = match (kind, result) {
+            (Kind::Sleep, _) => *result == Outcome::Value("null".to_owned()),
+            (_, Outcome::Value(value)) => value.parse() == Ok(id),
+            (Kind::Call, Outcome::Error(error)) => matches!(&*error.code, "trap" | "deadlock"),
+            (Kind::Child, Outcome::Error(error)) => matches!(&*error.code, "killed" | "deadlock"),
         };
         if kind == Kind::Call {
-            self.events.push(Event::Replied(id, result["value"].is_string()));
+            self.events
+                .push(Event::Replied(id, matches!(result, Outcome::Value(_))));
         }
         is_right
             .then_some(())
