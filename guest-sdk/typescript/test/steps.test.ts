@@ -71,7 +71,7 @@ class Guest {
       ready: [...ready],
       waits: flat,
       withdrawn: [...withdrawn],
-      ...(outcome && { outcome: { [outcome.kind]: outcome.value } }),
+      ...(outcome && { outcome: JSON.parse(JSON.stringify({ [outcome.kind]: outcome.value })) }),
     };
   }
 }
