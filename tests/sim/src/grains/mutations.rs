@@ -17,7 +17,7 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    /// Each with its name on the command line, the scenario that finds it, and the first seed that does.
+    /// Each with its name on the command line, the scenario that finds it, and a seed that does.
     pub const ALL: &[(&str, Mutation, &str, u64)] = &[
         ("gate", Mutation::Grain(Grain::Gate), "messages", 0),
         ("skip-duplicates", Mutation::Grain(Grain::SkipDuplicates), "messages", 0),
@@ -28,9 +28,9 @@ impl Mutation {
             0,
         ),
         ("require-ticket", Mutation::Grain(Grain::RequireTicket), "messages", 0),
-        ("expire-tickets", Mutation::Grain(Grain::ExpireTickets), "messages", 0),
+        ("expire-tickets", Mutation::Grain(Grain::ExpireTickets), "messages", 3),
         ("frozen-sender", Mutation::FrozenSender, "frozen-sender", 0),
-        ("compare-mark", Mutation::Grain(Grain::CompareMark), "messages", 0),
+        ("compare-mark", Mutation::Grain(Grain::CompareMark), "messages", 1),
         ("new-generation", Mutation::Grain(Grain::NewGeneration), "messages", 0),
         (
             "keep-on-deletion",
@@ -46,7 +46,7 @@ impl Mutation {
         ),
         ("follow-record", Mutation::Grain(Grain::FollowRecord), "retries", 0),
         ("match-record", Mutation::Grain(Grain::MatchRecord), "retries", 0),
-        ("expire-doubts", Mutation::Grain(Grain::ExpireDoubts), "retries", 0),
+        ("expire-doubts", Mutation::Grain(Grain::ExpireDoubts), "retries", 10),
         (
             "stop-compensation",
             Mutation::Grain(Grain::StopCompensation),
@@ -55,20 +55,20 @@ impl Mutation {
         ),
         ("consume-results", Mutation::Grain(Grain::ConsumeResults), "tasks", 0),
         ("durable-steps", Mutation::Grain(Grain::DurableSteps), "tasks", 0),
-        ("reply-to-failures", Mutation::Grain(Grain::ReplyToFailures), "tasks", 0),
-        ("pin", Mutation::Grain(Grain::Pin), "tasks", 0),
+        ("reply-to-failures", Mutation::Grain(Grain::ReplyToFailures), "tasks", 2),
+        ("pin", Mutation::Grain(Grain::Pin), "tasks", 1),
         (
             "fresh-wait-ids",
             Mutation::Grain(Grain::FreshWaitIds),
             "restarted-tasks",
             0,
         ),
-        ("end-with-memory", Mutation::Grain(Grain::EndWithMemory), "tasks", 0),
+        ("end-with-memory", Mutation::Grain(Grain::EndWithMemory), "tasks", 2),
         (
             "reply-before-deletion",
             Mutation::Grain(Grain::ReplyBeforeDeletion),
             "tasks",
-            0,
+            4,
         ),
         (
             "durable-release",

@@ -114,7 +114,8 @@ impl Sim {
             let until = world.whole.now.plus_nanos(lasts_ms * MILLIS);
             match world.below(8) {
                 0 => {
-                    world.whole.pause(at, lasts_ms * MILLIS);
+                    // Often long enough for another host to take its grains over.
+                    world.whole.pause(at, 2 * lasts_ms * MILLIS);
                     "pause"
                 }
                 1 => {

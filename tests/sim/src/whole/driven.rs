@@ -105,8 +105,11 @@ impl Whole {
 
     /// Crashes a host, and starts it again after a while.
     pub(crate) fn restart(&mut self, at: usize, nanos: u64) {
-        self.mend_one(Mend::Crash(at));
-        self.push(nanos, Event::Mend(Mend::Start(at)));
+        if self.hosts[at].is_up() && !self.hosts[at].is_over {
+            self.coverage.count("fault", "crash after lost commits");
+            self.kill(at);
+            self.push(nanos, Event::Mend(Mend::Start(at)));
+        }
     }
 
     pub(crate) fn slow_down_log(&mut self, at: usize, nanos: u64) {

@@ -107,6 +107,7 @@ impl Ledger {
                 self.added.contains_key(id) == *has_run,
                 "a task hears what its call has done",
             ),
+            Event::Charged(id, _) if self.refunded.contains(id) => (false, "no retry continues after a compensation"),
             Event::Charged(id, part) => (
                 self.charged.insert((*id, *part)),
                 "a retried delivery's call takes effect once",

@@ -9,14 +9,15 @@ use crate::grains::releases::{Release, grain};
 use crate::grains::{Sim, World};
 
 impl Sim {
-    /// A receiver runs messages, but its host crashes before a quorum has their commits.
+    /// A receiver runs messages and another grain is sealed, but their host crashes before a quorum has those commits.
     pub(in crate::grains) async fn lost_delivery(&self) {
         self.begin(Release::Plain).await;
         self.activate(2, grain("mailbox", 2)).await;
+        self.activate(2, grain("mailbox", 3)).await;
         self.send_some(0).await;
         self.lock().whole.muted.insert(2);
         self.send_some(0).await;
-        let sealed = self.system::<bool>(2, grain("mailbox", 2), SystemWork::Seal).await;
+        let sealed = self.system::<bool>(2, grain("mailbox", 3), SystemWork::Seal).await;
         self.expect(
             sealed.is_err(),
             "a reply about a grain's effects waits for their commit",
