@@ -16,8 +16,8 @@ mod channel;
 mod environment;
 mod guests;
 mod jobs;
+mod live_host;
 mod mutations;
-mod node;
 mod oracle;
 mod releases;
 mod revisions;
@@ -371,10 +371,10 @@ impl World {
             self.hosts[at].fences.clear();
         }
         self.whole.step(at, Input::RowFences(self.hosts[at].fences.clone()));
-        let node = self.node(at);
-        self.spawn(Some(at), node.clone().follow());
-        self.spawn(Some(at), node.clone().schedule());
-        self.start_upkeep(&node);
+        let host = self.live_host(at);
+        self.spawn(Some(at), host.clone().follow());
+        self.spawn(Some(at), host.clone().schedule());
+        self.start_upkeep(&host);
     }
 
     fn apply_output(&mut self, at: usize, output: Output) {

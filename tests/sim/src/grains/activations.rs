@@ -135,19 +135,19 @@ impl World {
 
     fn carry_out(&mut self, number: usize, output: Output, out: &mut Vec<Output>) {
         let (at, name) = (self.actives[number].at, self.actives[number].name.clone());
-        let node = self.node(at);
+        let host = self.live_host(at);
         match output {
             Output::Load | Output::Run(_) | Output::Upgrade => {
                 self.actives[number].jobs += 1;
-                self.spawn(Some(at), node.work(number, output));
+                self.spawn(Some(at), host.work(number, output));
             }
             Output::Commit(order) => {
                 let appended = self.commit(number, order);
                 self.handle(number, appended, out);
             }
-            Output::Send(shipment) => self.spawn(Some(at), node.ship(number, shipment)),
-            Output::Release(release) => self.spawn(Some(at), node.release(name, release)),
-            Output::Held(held) => self.spawn(Some(at), node.break_cycle(name, held)),
+            Output::Send(shipment) => self.spawn(Some(at), host.ship(number, shipment)),
+            Output::Release(release) => self.spawn(Some(at), host.release(name, release)),
+            Output::Held(held) => self.spawn(Some(at), host.break_cycle(name, held)),
             Output::Answer { token, reply, .. } => {
                 if let Some(caller) = self.process(at).replies.remove(&token) {
                     caller.send(reply);

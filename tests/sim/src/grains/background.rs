@@ -14,8 +14,8 @@ use granary_grain::tasks::cycles::{self, Search};
 use granary_protocol::slot::Slot;
 
 use super::World;
+use super::live_host::LiveHost;
 use super::mutations::Mutation;
-use super::node::Node;
 
 /// Unacknowledged messages count as due after this long.
 const SENDING_MS: u64 = 2000;
@@ -24,7 +24,7 @@ const RANK_MS: u64 = 500;
 /// Batches that the network may still deliver again.
 const LATE_BATCHES: usize = 48;
 
-impl Node {
+impl LiveHost {
     /// Wakes the grains that are due by this host's replicas, until the host crashes.
     pub(super) async fn schedule(self) {
         let mut woken: BTreeMap<GrainName, Time> = BTreeMap::new();

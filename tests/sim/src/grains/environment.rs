@@ -24,19 +24,19 @@ use granary_grain::waiting::before;
 use granary_schema::description::Contract;
 
 use super::activations::Active;
-use super::node::Node;
+use super::live_host::LiveHost;
 
 /// The surroundings of one activation.
 #[derive(Clone)]
 pub(super) struct Surroundings {
-    pub(super) node: Node,
+    pub(super) host: LiveHost,
     pub(super) number: usize,
     pub(super) name: GrainName,
 }
 
 impl Surroundings {
     fn with<T>(&self, act: impl FnOnce(&mut Active) -> T) -> T {
-        act(&mut self.node.sim.lock().actives[self.number])
+        act(&mut self.host.sim.lock().actives[self.number])
     }
 }
 
@@ -53,7 +53,7 @@ impl Environment for Surroundings {
         Box::pin(async move {
             let mut replies = Vec::new();
             for call in calls {
-                replies.push((self.node.serve_nested(call).await, Lsn(0)));
+                replies.push((self.host.serve_nested(call).await, Lsn(0)));
             }
             replies
         })
@@ -64,43 +64,43 @@ impl Environment for Surroundings {
     }
 
     fn fill_random(&self, bytes: &mut [u8]) {
-        bytes.fill_with(|| self.node.sim.below(256) as u8);
+        bytes.fill_with(|| self.host.sim.below(256) as u8);
     }
 
     fn log(&self, _: RequestId, _: LogLevel, _: LogSource, message: &str) {
-        self.node.sim.lock().note(|| format!("{} logs {message}", self.name));
+        self.host.sim.lock().note(|| format!("{} logs {message}", self.name));
     }
 
     fn report(&self, _: RequestId, report: Report<'_>) {
         if let Some((_, message)) = report.record() {
-            self.node.sim.lock().note(|| format!("{}: {message}", self.name));
+            self.host.sim.lock().note(|| format!("{}: {message}", self.name));
         }
     }
 }
 
 impl Clock for Surroundings {
     fn time(&self) -> Time {
-        self.node.time()
+        self.host.time()
     }
 
     fn wall_ms(&self) -> u64 {
-        self.node.wall_ms()
+        self.host.wall_ms()
     }
 
     fn sleep(&self, duration: Duration) -> Pending<'static, ()> {
-        self.node.sleep(duration)
+        self.host.sleep(duration)
     }
 }
 
 impl Revisions for Surroundings {
     fn current(&self) -> Arc<Deployed> {
-        let current = self.node.sim.lock().current(self.node.at, &self.name.kind);
+        let current = self.host.sim.lock().current(self.host.at, &self.name.kind);
         current.expect("a host runs no turn before it has a revision")
     }
 
     fn numbered(&self, revision: Revision) -> Pending<'_, Result<Arc<Deployed>, CallFailure>> {
         let deployed = self
-            .node
+            .host
             .sim
             .lock()
             .releases
@@ -109,7 +109,7 @@ impl Revisions for Surroundings {
     }
 
     fn find<'a>(&'a self, _: &'a Deployed, kind: &'a GrainType) -> Pending<'a, Result<Arc<Deployed>, CallFailure>> {
-        Box::pin(ready(self.node.sim.lock().current(self.node.at, kind)))
+        Box::pin(ready(self.host.sim.lock().current(self.host.at, kind)))
     }
 
     fn is_leaving(&self, revision: Revision) -> bool {
@@ -162,11 +162,11 @@ impl Indexes for Surroundings {
     }
 
     fn finder(&self) -> Result<Arc<dyn RowFinder>, CallFailure> {
-        Ok(Arc::new(self.node.clone()))
+        Ok(Arc::new(self.host.clone()))
     }
 
     fn constraints(&self) -> Pending<'_, Result<Constraints, CallFailure>> {
-        Box::pin(self.node.constraints(&self.name.kind))
+        Box::pin(self.host.constraints(&self.name.kind))
     }
 
     fn followed(&self) -> (u64, Arc<Contract>) {
@@ -185,8 +185,8 @@ impl Indexes for Surroundings {
 
 impl Claimant for Surroundings {
     fn want(self: Arc<Self>, values: Vec<UniqueValue>) -> Option<Lsn> {
-        self.node.sim.count("row", "claim");
-        self.node.sim.lock().step(self.number, Input::Want(values));
+        self.host.sim.count("row", "claim");
+        self.host.sim.lock().step(self.number, Input::Want(values));
         self.with(|active| Some(active.machine.claims()?.1))
     }
 

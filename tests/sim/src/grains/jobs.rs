@@ -19,13 +19,13 @@ use super::activations::Image;
 use super::channel::channel;
 use super::environment::Surroundings;
 use super::guests::{Instance, Memory};
-use super::node::Node;
+use super::live_host::LiveHost;
 use super::releases::Release;
 
 /// How long replicas have to promise.
 const PROMISE_MS: u64 = 4000;
 
-impl Node {
+impl LiveHost {
     /// Carries out an activation's order that takes time, and answers it.
     pub(super) async fn work(self, number: usize, order: Output) {
         let input = match order {
@@ -102,7 +102,7 @@ impl Node {
         let memory = active.last.memory.clone().map(|(_, memory)| memory).unwrap_or_default();
         let release = world.releases.release(running.revision.0.into());
         let env = Surroundings {
-            node: self.clone(),
+            host: self.clone(),
             number,
             name: active.name.clone(),
         };

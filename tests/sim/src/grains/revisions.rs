@@ -13,7 +13,7 @@ use granary_protocol::configuration::config::ConfigNumber;
 
 use super::World;
 use super::channel::{Sender, channel};
-use super::node::Node;
+use super::live_host::LiveHost;
 use super::releases::{Release, UNIQUE_NAMES, contract, grain, kind};
 
 /// How far a host has followed the table of revisions.
@@ -72,7 +72,7 @@ impl World {
     }
 }
 
-impl Node {
+impl LiveHost {
     fn following<T>(&self, act: impl FnOnce(&mut Following) -> T) -> T {
         act(&mut self.sim.lock().process(self.at).following)
     }

@@ -19,7 +19,7 @@ use granary_rows::after;
 use serde_json::Value;
 
 use super::channel::channel;
-use super::node::{Lost, Node};
+use super::live_host::{LiveHost, Lost};
 use super::{Sim, World};
 
 /// How long a client waits for a reply.
@@ -49,7 +49,7 @@ impl Sim {
             ..envelope(RequestId([1; 16]), grain, work, self.in_ms(ms))
         };
         let reply = self
-            .request(None, at, |node| Box::pin(async move { node.serve(envelope).await }))
+            .request(None, at, |host| Box::pin(async move { host.serve(envelope).await }))
             .await;
         reply.unwrap_or_else(|_| lost()).result
     }
@@ -87,7 +87,7 @@ pub(super) fn call(method: &str, args: &Value) -> Work {
     }
 }
 
-impl Node {
+impl LiveHost {
     /// Makes a request about a grain's effects, whose reply is a `T`.
     pub(super) async fn system<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
         let reply = self.host_request(grain, Work::System(Arc::new(work))).await?;
@@ -161,8 +161,8 @@ impl Node {
             };
             let (me, there) = self.sim.with(|world| (world.whole.id(self.at), world.whole.index(to)));
             let (grain, deadline) = (envelope.grain.id(), envelope.deadline.plus_nanos(100_000_000));
-            let sent = self.sim.request(Some(self.at), there, move |node| {
-                node.attempt(envelope, Some(me), state)
+            let sent = self.sim.request(Some(self.at), there, move |host| {
+                host.attempt(envelope, Some(me), state)
             });
             match self.sim.until(deadline, sent).await {
                 Some(Ok((attempt, _))) => {

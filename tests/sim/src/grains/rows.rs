@@ -24,7 +24,7 @@ use granary_protocol::rows::record::module_tag;
 use granary_rows::{Backend, Coordinator, Records, Response, RowHost, SharedChecks, State, after, standing, topology};
 
 use super::World;
-use super::node::Node;
+use super::live_host::LiveHost;
 use super::releases::kind;
 use super::table::Table;
 
@@ -42,15 +42,15 @@ impl World {
     }
 
     /// Starts a host's background work on rows.
-    pub(super) fn start_upkeep(&mut self, node: &Node) {
-        let (at, coordinator) = (Some(node.at), node.coordinator());
+    pub(super) fn start_upkeep(&mut self, host: &LiveHost) {
+        let (at, coordinator) = (Some(host.at), host.coordinator());
         self.spawn(at, async move { coordinator.check_new_indexes().await });
-        self.spawn(at, node.clone().share());
-        self.spawn(at, node.clone().settle_and_refresh());
+        self.spawn(at, host.clone().share());
+        self.spawn(at, host.clone().settle_and_refresh());
     }
 }
 
-impl Node {
+impl LiveHost {
     pub(super) fn coordinator(&self) -> Coordinator {
         Coordinator::new(Arc::new(self.clone()))
     }
@@ -99,7 +99,7 @@ impl Node {
     fn rpc<T: Send + 'static>(
         &self,
         to: HostId,
-        handle: impl FnOnce(Node) -> Pending<'static, Result<T, CallFailure>> + Send + 'static,
+        handle: impl FnOnce(LiveHost) -> Pending<'static, Result<T, CallFailure>> + Send + 'static,
     ) -> Response<T> {
         let (sim, from) = (self.sim.clone(), Some(self.at));
         Box::pin(async move {
@@ -145,7 +145,7 @@ impl Node {
     }
 }
 
-impl RowHost for Node {
+impl RowHost for LiveHost {
     fn state(&self) -> &State {
         &self.coordinator
     }
@@ -195,9 +195,9 @@ impl RowHost for Node {
     }
 
     fn scan(self: Arc<Self>, to: HostId, scan: Scan) -> Response<(Standing, Scanned)> {
-        self.rpc(to, move |node| {
-            let now = node.sim.now();
-            Box::pin(ready(node.answer(|table| table.scan(&scan, now))))
+        self.rpc(to, move |host| {
+            let now = host.sim.now();
+            Box::pin(ready(host.answer(|table| table.scan(&scan, now))))
         })
     }
 
@@ -208,14 +208,14 @@ impl RowHost for Node {
         keys: Vec<GrainKey>,
         with_rows: bool,
     ) -> Response<(Standing, Records)> {
-        self.rpc(to, move |node| {
-            Box::pin(ready(node.answer(|table| table.read(&keys, with_rows))))
+        self.rpc(to, move |host| {
+            Box::pin(ready(host.answer(|table| table.read(&keys, with_rows))))
         })
     }
 
     fn drain(self: Arc<Self>, to: HostId, kind: GrainType, index: IndexId) -> Response<Option<u64>> {
-        self.rpc(to, move |node| {
-            Box::pin(async move { node.coordinator().handle_drain(&kind, index).await })
+        self.rpc(to, move |host| {
+            Box::pin(async move { host.coordinator().handle_drain(&kind, index).await })
         })
     }
 
@@ -226,8 +226,8 @@ impl RowHost for Node {
         index: IndexId,
         update: CheckUpdate,
     ) -> Response<(Standing, ())> {
-        self.rpc(to, move |node| {
-            Box::pin(async move { Ok((node.coordinator().handle_update(kind, index, update).await?, ())) })
+        self.rpc(to, move |host| {
+            Box::pin(async move { Ok((host.coordinator().handle_update(kind, index, update).await?, ())) })
         })
     }
 
@@ -309,7 +309,7 @@ impl RowHost for Node {
     }
 }
 
-impl RowFinder for Node {
+impl RowFinder for LiveHost {
     fn find(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Page> {
         Box::pin(async move {
             let (_, current) = RowHost::current(&*self, &kind)?;

@@ -95,8 +95,8 @@ impl Sim {
     }
 
     pub(super) async fn deploy(&self, at: usize, release: Release) -> Result<(), CallFailure> {
-        let deployed = self.request(None, at, move |node| {
-            Box::pin(async move { node.deploy(release).await })
+        let deployed = self.request(None, at, move |host| {
+            Box::pin(async move { host.deploy(release).await })
         });
         deployed.await.unwrap_or_else(|_| Err(CallFailure::stopped()))
     }

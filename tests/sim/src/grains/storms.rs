@@ -6,7 +6,7 @@ use granary_core::system::{Batch, Receipt, SystemWork};
 use granary_grain::activation::Input;
 use granary_grain::environment::Pending;
 
-use super::node::Node;
+use super::live_host::LiveHost;
 use super::releases::Release;
 use super::{Sim, World};
 use crate::queue::MILLIS;
@@ -192,7 +192,7 @@ impl Sim {
             .flatten()
             .unwrap_or_default();
         let marks = Vec::from_iter(effects.marks.iter().map(|(sender, mark)| (sender.clone(), mark.number)));
-        let sweep = move |node: Node| Box::pin(async move { node.sweep(&grain, marks, delay_ms).await }) as _;
+        let sweep = move |host: LiveHost| Box::pin(async move { host.sweep(&grain, marks, delay_ms).await }) as _;
         _ = self.request::<()>(None, at, sweep).await;
     }
 }

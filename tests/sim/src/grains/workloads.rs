@@ -146,7 +146,7 @@ impl Sim {
     async fn page(&self, at: usize, request: &Value) -> Result<Page, CallFailure> {
         let mut lookup = parse_lookup(request.to_string().as_bytes())?;
         let index = lookup.index.take().expect("a guest names its index");
-        let find = |node| RowFinder::find(Arc::new(node), kind("member"), index, lookup, Duration::from_secs(3));
+        let find = |host| RowFinder::find(Arc::new(host), kind("member"), index, lookup, Duration::from_secs(3));
         let page = self
             .request(None, at, find)
             .await

@@ -16,7 +16,7 @@ const BROKEN_MS: u64 = 300;
 
 /// One life of a host. Its tasks end with it.
 #[derive(Clone)]
-pub(super) struct Node {
+pub(super) struct LiveHost {
     pub(super) sim: Sim,
     pub(super) at: usize,
     pub(super) coordinator: Arc<granary_rows::State>,
@@ -30,8 +30,8 @@ pub(super) enum Lost {
 }
 
 impl World {
-    pub(super) fn node(&self, at: usize) -> Node {
-        Node {
+    pub(super) fn live_host(&self, at: usize) -> LiveHost {
+        LiveHost {
             sim: self.sim(),
             at,
             coordinator: self.hosts[at].process.coordinator.clone(),
@@ -56,7 +56,7 @@ impl Sim {
         &self,
         from: Option<usize>,
         to: usize,
-        handle: impl FnOnce(Node) -> Pending<'static, T> + Send + 'static,
+        handle: impl FnOnce(LiveHost) -> Pending<'static, T> + Send + 'static,
     ) -> Result<T, Lost> {
         let is_local = from == Some(to);
         self.travel(is_local).await;
@@ -64,8 +64,8 @@ impl Sim {
         let is_sent = self.with(|world| {
             let is_sent = world.whole.cluster(to).is_some() && world.carries(from, Some(to));
             if is_sent {
-                let node = world.node(to);
-                world.spawn(Some(to), async move { sender.send(handle(node).await) });
+                let host = world.live_host(to);
+                world.spawn(Some(to), async move { sender.send(handle(host).await) });
             }
             is_sent
         });
@@ -90,7 +90,7 @@ impl Sim {
     }
 }
 
-impl Clock for Node {
+impl Clock for LiveHost {
     fn time(&self) -> Time {
         self.sim.now()
     }
