@@ -15,10 +15,10 @@ scenarios! {
         caller_learns_of_a_rollback,
         edition_1_commits_failures,
         retry_keeps_its_edition,
+        failed_activate_changes_nothing,
     ],
     virtual_only: [
         fallback_is_kept,
-        failed_activate_changes_nothing,
         retry_follows_another_activation,
         nested_refund_compensates,
         edition_1_repeats_no_activate,

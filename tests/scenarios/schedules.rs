@@ -1,12 +1,17 @@
-//! Schedules. Daylight saving and the arithmetic of missed runs are tested in core.
+//! Schedules. Daylight saving and the arithmetic of missed runs are tested in `granary_grain`.
 
 use serde_json::{Value, json};
 
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [replaced_listed_and_checked, grain_deletes_itself, standing_order_survives_a_crash],
-    virtual_only: [every_kind_runs_on_time],
+    on_hosts: [
+        every_kind_runs_on_time,
+        replaced_listed_and_checked,
+        grain_deletes_itself,
+        standing_order_survives_a_crash,
+    ],
+    virtual_only: [],
 }
 
 const HOUR_MS: u64 = 3_600_000;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::workspace::{Package, Workspace};
 
-/// Built separately, because it enables core's `mutations` feature, which no host may get.
+/// Built separately, because it enables the `mutations` features of `grain` and `protocol`, which no host may get.
 const SIMULATOR: &str = "granary-sim";
 /// Has no tests, and enables additional features of shared dependencies.
 const BINDINGS: &str = "bindings";
