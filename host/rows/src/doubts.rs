@@ -119,7 +119,9 @@ impl Progress {
             if attempt.next.is_some() {
                 return Poll::Ready(());
             }
-            attempt.waiting.push(context.waker().clone());
+            if !attempt.waiting.iter().any(|known| known.will_wake(context.waker())) {
+                attempt.waiting.push(context.waker().clone());
+            }
             Poll::Pending
         })
         .await;
