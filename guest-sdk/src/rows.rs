@@ -171,7 +171,7 @@ impl Context {
 /// `duplicate`, or any failure of a call.
 #[doc(hidden)]
 pub fn claim(ctx: &Context, grain_type: &str, index: &str, values: &impl Serialize) -> Result<(), CallError> {
-    let json = finite::to_json(values, 1);
+    let json = finite::to_json(values, 2);
     let values = json.and_then(|json| serde_json::from_slice::<Vec<Box<RawValue>>>(&json));
     let values = values.map_err(|error| <CallError>::bad_arguments(unwritable(&error)));
     ctx.causes.call(values.and_then(|values| {

@@ -2614,14 +2614,14 @@ pub mod granary {
                     }
                 }
             }
-            /// Selects rows. Each value of a field is JSON, so that numbers keep their digits.
+            /// Selects rows. Values, bounds and the prefix are JSON, so that numbers keep their digits. A bound of `null` is none.
             #[derive(Clone)]
             pub struct Lookup {
                 /// The name of the index.
                 pub index: _rt::String,
                 /// Values for the first fields of the index.
                 pub equals: _rt::Vec<_rt::String>,
-                /// The next field starts with this text, which is not JSON.
+                /// The next field starts with this text.
                 pub prefix: ::core::option::Option<_rt::String>,
                 /// The next field is above this value.
                 pub gt: ::core::option::Option<_rt::String>,
@@ -3335,7 +3335,8 @@ pub mod granary {
                 }
             }
         }
-        /// The WebSockets of a type that has an HTTP handler or a task. See docs/reference/handler-protocol.md.
+        /// The WebSockets of a type that has an HTTP handler, a socket hook or a task. See
+        /// docs/reference/handler-protocol.md.
         ///
         /// Changes are effects: they commit with the turn, and are refused wherever those of `effects` are. A failure changes
         /// nothing.
@@ -4280,7 +4281,7 @@ pub mod granary {
             }
         }
         /// Records the deliveries of webhooks, so that each takes effect once. The functions are effects, and need a type that
-        /// has an HTTP handler or a task. See docs/reference/handler-protocol.md.
+        /// has an HTTP handler, a socket hook or a task. See docs/reference/handler-protocol.md.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod webhooks {
             #[used]

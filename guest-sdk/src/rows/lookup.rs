@@ -114,7 +114,7 @@ impl<'c, R> Lookup<'c, R> {
     /// # Ok::<(), CallError>(())
     /// ```
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
-        self.request.prefix = Some(prefix.into());
+        self.request.prefix = self.encode(&prefix.into());
         self
     }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "abi.h"
+#include "collector.h"
 #include "internals.h"
 #include "utf8.h"
 
@@ -215,6 +216,8 @@ static JSValue lift(JSContext *ctx, const Type *type, uint8_t *at) {
     case UNSIGNED:
         return JS_NewInt64(ctx, load(at, type->size));
     case TEXT:
+        // A long text from the host is JSON, which the SDK is about to parse.
+        granary_expect_json(list->length);
         return granary_decode_utf8(ctx, (const uint8_t *)list->at, list->length, false);
     case BYTES:
         return JS_NewUint8ArrayCopy(ctx, (const uint8_t *)list->at, list->length);

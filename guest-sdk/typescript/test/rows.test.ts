@@ -74,7 +74,7 @@ test('a cursor continues its own lookup, also after its row has gone', async () 
 });
 
 test('a lookup that does not fit its index is refused', async () => {
-  const { host, keys } = await start();
+  const { host, keys, desk } = await start();
   const misfits = [
     { equals: [1] },
     { equals: ['ann', 'today'] },
@@ -89,9 +89,28 @@ test('a lookup that does not fit its index is refused', async () => {
     { equal: ['ann'] },
   ];
   for (const lookup of misfits) await assert.rejects(keys('byOwner', lookup as Lookup), { code: 'bad_arguments' });
+  for (const lookup of misfits) await assert.rejects(desk.keys('byOwner', [lookup]), { code: 'bad_arguments' });
   await assert.rejects(keys('byColour'), { code: 'unknown_index', committed: 'no' });
   await assert.rejects(host.find('desk', 'byOwner'), { code: 'unknown_index' });
   await assert.rejects(host.find('nothing', 'byOwner'), { code: 'unknown_type' });
+});
+
+test("a grain's lookup takes each option", async () => {
+  const { desk } = await start({ ...BY_TIME, f: opened(1, '\ud83d\ude00') });
+  const find = (lookup: string) =>
+    desk.evaluate(`return (await ctx.find('ticket', 'byOwner', ${lookup})).rows.map(({ key }) => key).join('')`);
+  assert.equal(await find("{ equals: ['ann'], order: 'desc', limit: 3 }"), 'adc');
+  assert.equal(await find("{ equals: ['ann'], gt: new Date(10), lte: new Date(30) }"), 'cda');
+  assert.equal(await find("{ equals: ['ann'], gte: new Date(10), lt: new Date(30), partial: true }"), 'bcd');
+  assert.equal(await find("{ prefix: 'b', cursor: null, gt: null, index: 'byOwner' }"), 'e');
+  assert.equal(await find("{ prefix: '\\ud83d' }"), '');
+});
+
+test('calls and lookups of one batch settle in their order', async () => {
+  const { desk } = await start();
+  const [call, lookup] = ["ctx.grain('nothing', 'a').get()", "ctx.find('ticket', 'byColour')"];
+  assert.deepEqual(await desk.evaluate(`await Promise.all([${call}, ${lookup}])`), ['unknown_type', 'no']);
+  assert.deepEqual(await desk.evaluate(`await Promise.all([${lookup}, ${call}])`), ['unknown_index', 'no']);
 });
 
 test('a value that JSON would turn into null is a TypeError', async () => {

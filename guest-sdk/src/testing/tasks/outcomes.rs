@@ -54,7 +54,7 @@ impl Outcomes {
         is_unstarted
     }
 
-    /// Takes the result of `url.create`.
+    /// Takes the result of `urls.create`.
     #[cfg(feature = "http")]
     pub(in crate::testing) fn note_url(&mut self, path: String) {
         self.urls

@@ -62,6 +62,12 @@ fn a_claim_holds_until_the_turn_ends() {
 }
 
 #[test]
+fn a_claim_of_nan_is_refused() {
+    let claimed = granary_sdk::rows::claim(club().outside(), "member", "by_name", &(f64::NAN,));
+    assert_eq!(code(claimed), "bad_arguments");
+}
+
+#[test]
 fn a_claim_needs_a_turn_that_commits() {
     let host = club();
     assert_eq!(code(host.grain::<Member>("a").claim_in_a_read()), "effect_not_allowed");

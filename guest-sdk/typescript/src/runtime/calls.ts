@@ -53,32 +53,22 @@ export function drain(watcher?: JobWatcher): void {
   for (host.runJobs(watcher); pending; host.runJobs(watcher)) {
     const batch = pending.splice(0, AT_ONCE);
     if (pending.length === 0) pending = undefined;
-    const grains: Pending[] = [];
-    for (const entry of batch) {
-      if (typeof entry.call !== 'function') grains.push(entry);
-      else settle(entry, entry.call);
-    }
-    const replies = grains.length > 0 ? host.invoke(grains.flatMap(({ call }) => call as Call)) : [];
-    for (const [index, entry] of grains.entries()) {
-      const [reply = '', [type, , method]] = [replies[index], entry.call as Call];
-      if (typeof reply === 'string') entry.resolve(decodeResult(`${type}/${method}`, reply));
-      else fail(entry, errorOf(reply));
+    const calls = batch.flatMap(({ call }) => (typeof call === 'function' ? [] : call));
+    const replies = (calls.length > 0 ? host.invoke(calls) : []).values();
+    // The lookups come last, because a call that succeeds would make the host forget their failures.
+    for (const { call, origin, resolve, reject } of batch) {
+      const reply = typeof call === 'function' ? call : (replies.next().value ?? '');
+      try {
+        if (typeof reply === 'function') resolve(reply());
+        else if (typeof reply === 'string') resolve(decodeResult(`${(call as Call)[0]}/${(call as Call)[2]}`, reply));
+        else throw errorOf(reply);
+      } catch (error) {
+        if (!(error instanceof CallError)) throw error;
+        Object.defineProperty(error, 'stack', { get: () => origin.stack, configurable: true });
+        reject(error);
+      }
     }
   }
-}
-
-function settle(entry: Pending, work: () => unknown): void {
-  try {
-    entry.resolve(work());
-  } catch (error) {
-    if (!(error instanceof CallError)) throw error;
-    fail(entry, error);
-  }
-}
-
-function fail({ origin, reject }: Pending, error: CallError): void {
-  Object.defineProperty(error, 'stack', { get: () => origin.stack, configurable: true });
-  reject(error);
 }
 
 export function decodeResult(method: string, reply: string): unknown {

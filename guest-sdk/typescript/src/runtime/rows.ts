@@ -61,7 +61,7 @@ function prepareLookup(type: string, index: string, lookup: Lookup): () => Page<
   const request: wit.Lookup = {
     index,
     equals: equals.map((value) => stringify(value)),
-    prefix,
+    prefix: json(prefix),
     gt: json(gt),
     gte: json(gte),
     lt: json(lt),
@@ -72,7 +72,7 @@ function prepareLookup(type: string, index: string, lookup: Lookup): () => Page<
     partial: partial ?? false,
   };
   // A misspelt option would otherwise find all rows.
-  const [unknown] = Object.entries(others).find(([, value]) => value !== undefined) ?? [];
+  const [unknown] = Object.entries(others).find(([name, value]) => name !== 'index' && value !== undefined) ?? [];
   return () => {
     if (unknown !== undefined) throw errorOf(['bad_arguments', `invalid lookup: unknown field \`${unknown}\``]);
     const { rows, cursor = null, missing } = callImport('rows.find', [type, request], callErrorOf);

@@ -20,7 +20,7 @@ export function awaitCall(type: string, key: string, method: string, args: strin
 }
 
 export function awaitResponse(head: string, body: Uint8Array): Promise<FetchResult> {
-  return new Reply({ kind: 'fetch', head, body: body.length > 0 ? body.slice() : undefined }).begin(
+  return new Reply({ kind: 'fetch', head, body: body.length > 0 ? new Uint8Array(body) : undefined }).begin(
     '`ctx.request`',
   ) as Promise<FetchResult>;
 }

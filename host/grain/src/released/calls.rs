@@ -8,7 +8,7 @@ use granary_core::guest::wit::webhooks::Progress;
 use granary_core::guest::wit::{Functions, sockets, tokens, urls, webhooks};
 use granary_core::guest::{GuestCall, GuestCallError};
 use granary_core::id::Lsn;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::rows::functions::{claim, find, invalid_claim};
@@ -35,7 +35,8 @@ struct Arguments<'a> {
     keep_ms: u64,
     is_done: bool,
     subject: String,
-    #[serde(borrow)]
+    /// `null` is refused, unlike an absent member.
+    #[serde(borrow, deserialize_with = "present")]
     claims: Option<&'a RawValue>,
     lifetime_ms: u64,
 }
@@ -95,6 +96,10 @@ pub(crate) async fn answer_rows(scope: &Scope, call: GuestCall, seen: Lsn) -> Re
         }
         other => Err(unknown("`#rows`", other)),
     }
+}
+
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
+    Deserialize::deserialize(deserializer).map(Some)
 }
 
 fn payload(text: Option<String>, binary: Option<String>) -> Result<Payload, CallFailure> {

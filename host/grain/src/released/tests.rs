@@ -126,6 +126,8 @@ fn other_functions_keep_their_json() {
     check("url.create", json!({}), json!("/path"));
     let grant = json!({"subject": "ann", "claims": "{}", "lifetimeMs": 5});
     check("token.issue", json!({"subject": "ann", "lifetime_ms": 5}), grant);
+    let grant = json!({"subject": "", "claims": "null", "lifetimeMs": 0});
+    check("token.issue", json!({"claims": null}), grant);
     let code = |name, args: &str| calls::answer(&Echo, name, args.as_bytes()).unwrap_err().code;
     assert_eq!(code("socket.send", r#"{"binary": "!"}"#), Code::BadArguments);
     assert_eq!(code("socket.open", "{}"), Code::UnknownMethod);

@@ -90,7 +90,7 @@ impl TryFrom<wit::Lookup> for Lookup {
         let bound = |text: Option<String>| text.filter(|it| it.trim() != "null").map(json).transpose();
         Ok(Lookup {
             equals: Some(lookup.equals.into_iter().map(json).collect::<Result<_, _>>()?),
-            prefix: bound(lookup.prefix.map(|text| serde_json::Value::String(text).to_string()))?,
+            prefix: bound(lookup.prefix)?,
             gt: bound(lookup.gt)?,
             gte: bound(lookup.gte)?,
             lt: bound(lookup.lt)?,

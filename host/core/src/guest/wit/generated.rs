@@ -188,7 +188,7 @@ pub mod rows {
         Desc,
     }
 
-    /// Selects rows. Each value of a field is JSON, so that numbers keep their digits.
+    /// Selects rows. Values, bounds and the prefix are JSON, so that numbers keep their digits. A bound of `null` is none.
     #[derive(Clone, Debug, PartialEq, Eq)]
     #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -197,7 +197,7 @@ pub mod rows {
         pub index: String,
         /// Values for the first fields of the index.
         pub equals: Vec<String>,
-        /// The next field starts with this text, which is not JSON.
+        /// The next field starts with this text.
         pub prefix: Option<String>,
         /// The next field is above this value.
         pub gt: Option<String>,
@@ -279,7 +279,8 @@ pub mod rows {
     };
 }
 
-/// The WebSockets of a type that has an HTTP handler or a task. See docs/reference/handler-protocol.md.
+/// The WebSockets of a type that has an HTTP handler, a socket hook or a task. See
+/// docs/reference/handler-protocol.md.
 ///
 /// Changes are effects: they commit with the turn, and are refused wherever those of `effects` are. A failure changes
 /// nothing.
@@ -383,7 +384,7 @@ pub mod sockets {
 }
 
 /// Records the deliveries of webhooks, so that each takes effect once. The functions are effects, and need a type that
-/// has an HTTP handler or a task. See docs/reference/handler-protocol.md.
+/// has an HTTP handler, a socket hook or a task. See docs/reference/handler-protocol.md.
 pub mod webhooks {
     /// What the grain knows of a delivery.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]

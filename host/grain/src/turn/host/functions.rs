@@ -47,15 +47,15 @@ impl Imports {
         Ok(result.or_else(|failure| self.observed(Err(failure)))?)
     }
 
-    /// Runs a function that waits for other hosts, under the rules of a call that reads.
-    fn wait<'a, T: Send>(&'a self, work: impl Future<Output = Result<T, CallFailure>> + Send + 'a) -> Answering<'a, T> {
-        Box::pin(async move {
-            let result = match self.may_call().await {
-                Ok(()) => work.await,
-                Err(failure) => Err(failure),
-            };
-            self.for_guest(vec![(result, false)]).remove(0)
-        })
+    /// Runs a function that waits for other hosts.
+    async fn wait<T>(&self, work: impl Future<Output = Result<T, CallFailure>>) -> Result<T, CallFailure> {
+        self.may_call().await?;
+        work.await
+    }
+
+    /// The result of such a function, under the rules of a call that reads.
+    fn called<T>(&self, result: Result<T, CallFailure>) -> Answered<T> {
+        self.for_guest(vec![(result, false)]).remove(0)
     }
 }
 
@@ -115,28 +115,33 @@ impl tokens::Host for Imports {
     }
 
     fn revoke(&self, revocation: tokens::Revocation) -> Answering<'_, ()> {
-        self.wait(async {
+        let revoke = async {
             // A revocation takes effect at once, like a call of another grain.
             if !self.scope.may_commit {
                 let detail = "a read method cannot revoke tokens";
                 return Err(CallFailure::before(Code::EffectNotAllowed, detail));
             }
             self.scope.config().revoke_tokens(revocation).await
-        })
+        };
+        Box::pin(async { self.called(self.wait(revoke).await) })
     }
 }
 
 impl rows::Host for Imports {
     fn find(&self, grain_type: String, lookup: rows::Lookup) -> Answering<'_, rows::Page> {
-        let seen = self.calls().seen;
-        self.wait(async move {
-            Ok(indexes::find(&self.scope, &grain_type, lookup.try_into()?, seen)
-                .await?
-                .into())
+        Box::pin(async move {
+            let seen = self.calls().seen;
+            let find = async { indexes::find(&self.scope, &grain_type, lookup.try_into()?, seen).await };
+            // A lookup changes nothing, so its success does not hide the failure of an earlier call.
+            let page = self.wait(find).await.or_else(|failure| self.called(Err(failure)))?;
+            Ok(page.into())
         })
     }
 
     fn claim(&self, grain_type: String, index: String, values: Vec<String>) -> Answering<'_, ()> {
-        self.wait(async move { indexes::claim(&self.scope, &grain_type, &index, &values).await })
+        Box::pin(async move {
+            let claim = indexes::claim(&self.scope, &grain_type, &index, &values);
+            self.called(self.wait(claim).await)
+        })
     }
 }
