@@ -11,7 +11,7 @@ use granary_tests::recovery::{archive, next_point, start_restored};
 use granary_tests::secrets::{self, Key, SECRET};
 use granary_tests::streams::{Events, Socket};
 use granary_tests::web_server::WebServer;
-use granary_tests::{Host, Request, built, courier, tool, wait, xz};
+use granary_tests::{Host, Request, built, courier, tool, wait};
 use serde_json::{Value, json};
 
 fn offline(words: &[&str]) -> Ended {
@@ -253,7 +253,7 @@ fn an_archive_of_format_1_is_restored() {
     let (scratch, key) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
     fs::write(&key, "b".repeat(64)).unwrap();
     let fixture = built::repository().join("tests/releases/archive-1.tar.xz");
-    xz::unpack(&fixture, scratch.path()).unwrap();
+    granary_unpack::unpack(&fixture, scratch.path()).unwrap();
     for (name, flags) in [
         ("plain", &[][..]),
         ("encrypted", &["--archive-key-file", text(key.path())]),

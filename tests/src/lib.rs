@@ -47,7 +47,6 @@ pub mod trace;
 pub mod traders;
 pub mod wait;
 pub mod web_server;
-pub mod xz;
 
 pub use client::{Client, Reply, Request};
 pub use cluster::Cluster;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{Host, Reply, Request, built, wait, xz};
+use crate::{Host, Reply, Request, built, wait};
 
 pub mod effects;
 mod fixture;
@@ -55,7 +55,7 @@ impl Release {
     pub fn extract(&self, name: &str) -> TempDir {
         println!("release {}, fixture `{name}`", self.0);
         let directory = tempfile::tempdir().unwrap();
-        xz::unpack(&self.path(&format!("{name}.tar.xz")), directory.path()).unwrap();
+        granary_unpack::unpack(&self.path(&format!("{name}.tar.xz")), directory.path()).unwrap();
         directory
     }
 }

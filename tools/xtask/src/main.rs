@@ -31,9 +31,6 @@ mod test;
 mod tidy;
 mod work;
 mod workspace;
-#[path = "../../../tests/src/xz.rs"]
-#[allow(unreachable_pub, reason = "the tests' library exports it")]
-mod xz;
 
 use std::process::ExitCode;
 

@@ -18,7 +18,6 @@ use crate::host::Host;
 use crate::http;
 use crate::work::run_quietly;
 use crate::workspace::Workspace;
-use crate::xz;
 
 /// Other modules that many tests upload, as a guest and the bytes appended to it. `granary deploy` runs the init hook of
 /// `probe_relaxed` and uploads the result, whereas most tests upload the file itself.
@@ -76,7 +75,7 @@ fn deploy_released(host: &Host, fixtures: &[PathBuf], scratch: &Path) -> Result<
     let mut modules = BTreeSet::new();
     for fixture in fixtures {
         fs::create_dir_all(scratch).map_err(|error| said(scratch, error))?;
-        xz::unpack(fixture, scratch).map_err(|error| said(fixture, error))?;
+        granary_unpack::unpack(fixture, scratch).map_err(|error| said(fixture, error))?;
         for directory in entries(scratch)? {
             for file in entries(&directory.join("modules"))? {
                 modules.insert(fs::read(&file).map_err(|error| said(&file, error))?);

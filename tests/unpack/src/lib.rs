@@ -1,4 +1,6 @@
 //! Unpacks `.tar.xz` files. Every Linux has `tar`, but not every one has `xz`.
+//!
+//! This is a crate so that it can be optimized: the decoder is generic, and the fixtures have 800 MB, mostly unused log space.
 
 use std::fs::File;
 use std::io::{self, BufReader, Write};
