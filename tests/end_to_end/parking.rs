@@ -24,7 +24,7 @@ pub(crate) fn is_on_disk(folder: &Path, text: &str) -> bool {
         let path = entry.unwrap().path();
         match path.is_dir() {
             true => is_on_disk(&path, text),
-            false => String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).contains(text),
+            false => memchr::memmem::find(&std::fs::read(path).unwrap_or_default(), text.as_bytes()).is_some(),
         }
     })
 }

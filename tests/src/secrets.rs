@@ -50,7 +50,7 @@ pub fn assert_not_stored(host: &Host) {
         // Sockets, and files that a running host has just removed, cannot be read.
         let Ok(bytes) = std::fs::read(path) else { return 0 };
         assert!(
-            !String::from_utf8_lossy(&bytes).contains(SECRET),
+            memchr::memmem::find(&bytes, SECRET.as_bytes()).is_none(),
             "the secret is in {}",
             path.display()
         );
