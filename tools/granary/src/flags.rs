@@ -89,7 +89,10 @@ pub(crate) fn misspelled_variables(command: &Command, names: impl Iterator<Item 
         } else {
             2
         };
-        let distances = known.iter().map(|it| (strsim::damerau_levenshtein(it, &upper), *it));
+        // The distance is at least the difference in length, which is much cheaper to find.
+        let length = upper.chars().count();
+        let similar = known.iter().filter(|it| it.len().abs_diff(length) <= allowed);
+        let distances = similar.map(|it| (strsim::damerau_levenshtein(it, &upper), *it));
         let (distance, nearest) = distances.min()?;
         (distance <= allowed && nearest != name).then(|| (name, nearest.to_owned()))
     };
