@@ -72,6 +72,13 @@ impl Member {
         Ok(ctx.find::<Self>().by_name().first()?.and_then(|found| found.row.name))
     }
 
+    /// Panics if its call has failed, but looks something up first.
+    pub fn rename_other(&mut self, ctx: &Context, other: String, name: String) {
+        let renamed = ctx.grain::<Self>(other).rename(name);
+        ctx.find::<Self>().by_name().first().unwrap();
+        renamed.unwrap();
+    }
+
     pub fn leave(&mut self, ctx: &Context) -> Result<(), CallError> {
         Ok(ctx.delete_self()?)
     }

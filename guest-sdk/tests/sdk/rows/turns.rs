@@ -1,5 +1,7 @@
 //! How rows follow turns: unique values, claims, invalid rows, messages and tasks.
 
+use std::time::Duration;
+
 use granary_sdk::Committed;
 use granary_sdk::testing::{self, DeliveryOutcome, Fail, Host};
 
@@ -138,6 +140,22 @@ fn a_message_that_makes_a_duplicate_is_a_dead_letter() {
     host.settle();
     assert_eq!(host.dead_letters()[0].code, "duplicate");
     assert_eq!(holder(&host, "bob"), "b");
+}
+
+#[test]
+fn a_lookup_does_not_hide_a_transient_failure() {
+    let host = club();
+    let message = host.outside().send::<Member>("a");
+    message.rename_other("b".into(), "zoe".into()).unwrap();
+    // Each attempt in half a minute fails. Any other panic would make a dead letter after five.
+    for _ in 0..300 {
+        host.fail_next::<Member>("b", "overloaded");
+        host.advance(Duration::from_millis(100));
+    }
+    host.advance(Duration::from_secs(600));
+    assert!(!host.take_failures().is_empty());
+    assert_eq!(host.dead_letters(), []);
+    assert_eq!(holder(&host, "zoe"), "b");
 }
 
 #[test]
