@@ -29,6 +29,7 @@ pub mod routing;
 pub mod rows;
 pub mod rules;
 pub mod schedules;
+pub mod sessions;
 pub mod sockets;
 pub mod staged;
 pub mod tasks;

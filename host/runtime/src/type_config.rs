@@ -5,12 +5,11 @@
 //! directly. In a cluster the table is agreed on first, and the file is a copy for the next start.
 //!
 //! **Not here:** the table's rules (`table`), encryption (`secrets`), users' tokens (`tokens`) and their
-//! revocation (`revocations`, `sessions`), replication (`replicated`).
+//! revocation (`sessions`), replication (`replicated`).
 
 mod mounts;
 mod pause;
 mod replicated;
-mod revocations;
 mod rotation;
 mod secrets;
 mod sessions;
@@ -32,12 +31,10 @@ use granary_storage::{Damage, StorageError, type_config as file};
 
 pub use self::mounts::{Mount, Mounts, Pattern};
 use self::replicated::Replicated;
-pub use self::revocations::{REVOCATION_LIMIT, Revocation};
 use self::secrets::{Binding, SecretKey};
 use self::sessions::Sessions;
 use self::table::{ConfigTable, Edit};
 pub use self::table::{Section, TypeConfig};
-pub use self::tokens::is_own_token;
 pub use self::usage::{CRYPTO_ORIGIN, KeyEncoding, Usage};
 
 /// A change to one type's configuration. It has no `Debug`, because it may hold a secret.

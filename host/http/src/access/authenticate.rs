@@ -10,7 +10,7 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 use granary_core::api::Code;
 use granary_core::identity::User;
-use granary_runtime::type_config::is_own_token;
+use granary_grain::sessions::tokens::is_own_token;
 use granary_services::tickets::TICKET_PREFIX;
 use tokio::time::Instant;
 

@@ -15,7 +15,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use granary_base::clock::wall_millis;
 use granary_core::api::Code;
 use granary_core::identity::User;
-use granary_runtime::type_config::is_own_token;
+use granary_grain::sessions::tokens::is_own_token;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use serde_json::{Map, Value};

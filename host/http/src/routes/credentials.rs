@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use granary_api::credentials::{UserToken, UserTokenRequest};
 use granary_base::clock::wall_millis;
 use granary_core::api::Code;
+use granary_grain::sessions::tokens::add_session_claims;
 use granary_services::tickets::TICKET_LIFETIME;
 use serde::Serialize;
 use serde_json::json;
@@ -66,8 +67,7 @@ pub(super) async fn dev_token(
     }
     let lifetime = order.valid.as_deref().map_or(Some(TOKEN_LIFETIME), headers::duration);
     let lifetime = lifetime.ok_or_else(|| bad("`valid` must be a duration such as `10m`"))?;
-    let configs = &api.services.configs;
-    configs.add_session_claims(&order.subject, wall_millis(), &mut order.claims);
+    add_session_claims(&*api.services.configs, &order.subject, wall_millis(), &mut order.claims);
     order.claims.insert("sub".to_owned(), order.subject.into());
     let token = api.security.users.mint(order.claims, lifetime).ok_or_else(absent)?;
     let expires_in = lifetime.as_secs();

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use granary_api::credentials::{RevocationRequest, Revocations};
 use granary_base::clock::wall_millis;
 use granary_core::api::Code;
-use granary_runtime::type_config::{REVOCATION_LIMIT, Revocation};
+use granary_grain::sessions::revocations::{REVOCATION_LIMIT, Revocation};
 use serde_json::json;
 
 use super::type_config::parse;

@@ -40,11 +40,11 @@ impl Config for GuestConfig {
     }
 
     fn issue_token(&self, grant: Grant) -> Result<String, CallFailure> {
-        self.configs.issue_user_token(&self.kind, &self.config, grant)
+        self.configs.issue_user_token(&self.kind, grant)
     }
 
     fn revoke_tokens(&self, revocation: Revocation) -> Pending<'_, Result<(), CallFailure>> {
-        Box::pin(self.configs.revoke_for_guest(&self.kind, &self.config, revocation))
+        Box::pin(self.configs.revoke_for_guest(&self.kind, revocation))
     }
 
     fn grant_request(

@@ -3,7 +3,7 @@
 //! Revocations are part of the configuration table. So every host checks them in its own memory, and gets them as it gets
 //! any change: pushed before the reply, by polling, and from a quorum before it serves.
 //!
-//! **Not here:** which tokens a revocation covers (`revocations`).
+//! **Not here:** which tokens a revocation covers (`granary_grain::sessions`).
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -15,15 +15,13 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::guest::wit::tokens;
 use granary_core::id::GrainType;
 use granary_core::identity::User;
+use granary_grain::sessions;
+use granary_grain::sessions::revocations::{Revocation, Revocations, user_key};
 use tokio::sync::Notify;
 
-use super::revocations::{Revocation, Revocations, user_key};
+use super::TypeConfigs;
 use super::table::Edit;
-use super::tokens::{LIFETIME_LIMIT_MS, SUBJECT_LIMIT, may_issue};
-use super::{TypeConfig, TypeConfigs};
 
-/// The configuration value with which an operator lets a type end anybody's sessions.
-const PERMISSION: &str = "revokes-user-tokens";
 /// A revocation wakes one in this many of a host's connections. It is a prime, to spread the pairs of letters.
 const GROUPS: usize = 1021;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
@@ -93,16 +91,8 @@ impl TypeConfigs {
         session: Option<&str>,
         lifetime_ms: Option<u64>,
     ) -> Result<(), CallFailure> {
-        if !(1..=SUBJECT_LIMIT).contains(&subject.len()) || session == Some("") || lifetime_ms == Some(0) {
-            let detail =
-                "cannot revoke: the subject must have 1 to 1024 bytes, and a session or a lifetime must not be empty";
-            return Err(CallFailure::before(Code::BadArguments, detail));
-        }
-        let lifetime_ms = lifetime_ms.unwrap_or(LIFETIME_LIMIT_MS);
-        // A token that was issued since an earlier revocation may be dated ahead of this host's clock.
-        let now_ms = self.time_of_issue(subject);
-        self.revoke(Revocation::new(subject, session, lifetime_ms, now_ms))
-            .await
+        let revocation = sessions::revocation(&**self, subject, session, lifetime_ms, wall_millis())?;
+        self.revoke(revocation).await
     }
 
     /// Stores a revocation durably. The hosts that this one can reach obey it when this returns.
@@ -142,24 +132,13 @@ impl TypeConfigs {
         }
     }
 
-    /// The time for a new token, which no revocation that this host knows of covers.
-    pub(super) fn time_of_issue(&self, subject: &str) -> u64 {
-        let latest_ms = self.table().revocations().and_then(|all| all.latest_ms(subject));
-        wall_millis().max(latest_ms.map_or(0, |at_ms| at_ms.saturating_add(1)))
-    }
-
     /// The host function `tokens.revoke`.
     pub(crate) async fn revoke_for_guest(
         self: &Arc<Self>,
         kind: &GrainType,
-        config: &TypeConfig,
         order: tokens::Revocation,
     ) -> Result<(), CallFailure> {
-        if !may_issue(config) && config.values.get(PERMISSION).is_none_or(|value| value != "true") {
-            let detail =
-                format!("`{kind}` may not revoke users' tokens: run `granary config set {kind} {PERMISSION} true`");
-            return Err(CallFailure::before(Code::Forbidden, detail));
-        }
+        sessions::check_may_revoke(&**self, kind)?;
         self.revoke_user(&order.subject, order.session.as_deref(), order.lifetime_ms)
             .await
     }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use granary_cluster::encode;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
+use granary_grain::sessions::revocations::{self, Revocation, Revocations};
 use serde::{Deserialize, Serialize};
 
-use super::revocations::{self, Revocation, Revocations};
 use super::secrets::Sealed;
 
 const NAME_LIMIT: usize = 128;

@@ -1,158 +1,63 @@
-//! The tokens that hosts sign themselves: for visitors, and for the users whom an application has signed in.
+//! Signs users' tokens with a key that derives from `--secret-key-file`, which all hosts share.
 //!
-//! They are JSON Web Tokens with one fixed header, so a token cannot choose how it is verified. Their key derives from
-//! `--secret-key-file`, which all hosts share.
-//!
-//! **Not here:** identity providers' tokens (`granary_http`).
+//! **Not here:** what a token says and when it is valid (`granary_grain::sessions`).
 
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use granary_base::clock::wall_millis;
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::wit::tokens::Grant;
 use granary_core::id::GrainType;
 use granary_core::identity::User;
+use granary_grain::sessions::{Issuer, Permissions, tokens};
 use ring::hmac;
-use serde_json::{Map, Value, json};
 
-use super::revocations::{ISSUED_MS, session_id};
-use super::{TypeConfig, TypeConfigs};
-
-/// `{"alg":"HS256","kid":"granary"}`.
-const HEADER: &str = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImdyYW5hcnkifQ.";
-const ISSUER: &str = "granary";
-/// The configuration value with which an operator lets a type sign anybody in.
-const PERMISSION: &str = "issues-user-tokens";
-const VISITOR_PREFIX: &str = "visitor:";
-/// The longest that browsers keep a cookie.
-pub(super) const LIFETIME_LIMIT_MS: u64 = 400 * 24 * 3_600_000;
-pub(super) const SUBJECT_LIMIT: usize = 1024;
-/// Browsers drop a cookie of more than 4,096 bytes without an error, and its name counts too.
-const TOKEN_LIMIT: usize = 4064;
-const OWN_CLAIMS: [&str; 7] = ["iss", "sub", "exp", "iat", "azp", "nbf", "aud"];
-
-/// Whether a token claims to be one of these.
-pub fn is_own_token(token: &str) -> bool {
-    token.starts_with(HEADER)
-}
+use super::TypeConfigs;
 
 impl TypeConfigs {
     /// A token for a new visitor, or a later one for a known visitor.
     pub fn issue_visitor_token(&self, known: Option<&User>) -> Result<(String, User), CallFailure> {
-        let new = || format!("{VISITOR_PREFIX}{:032x}", u128::from_be_bytes(random()));
-        let subject = known.map_or_else(new, |visitor| visitor.subject.to_string());
-        let expires = (wall_millis() + LIFETIME_LIMIT_MS) / 1000;
-        let token = self.sign(&json!({ "iss": ISSUER, "sub": subject, "exp": expires }))?;
-        Ok((token, User::visitor(&subject, expires * 1000)))
+        tokens::issue_to_visitor(self, known, wall_millis())
     }
 
     /// The host function `tokens.issue`.
-    pub(crate) fn issue_user_token(
-        &self,
-        kind: &GrainType,
-        config: &TypeConfig,
-        grant: Grant,
-    ) -> Result<String, CallFailure> {
-        if !may_issue(config) {
-            let detail =
-                format!("`{kind}` may not issue users' tokens: run `granary config set {kind} {PERMISSION} true`");
-            return Err(CallFailure::before(Code::Forbidden, detail));
-        }
-        let invalid =
-            |why: &str| CallFailure::before(Code::BadArguments, format!("cannot issue the token: {why:.200}"));
-        let (subject, lifetime_ms) = (grant.subject, grant.lifetime_ms);
-        let mut claims: Map<String, Value> =
-            serde_json::from_str(&grant.claims).map_err(|error| invalid(&format!("its claims: {error}")))?;
-        if !(1..=SUBJECT_LIMIT).contains(&subject.len()) || subject.starts_with(VISITOR_PREFIX) {
-            return Err(invalid(
-                "its subject must have 1 to 1024 bytes, and not begin with `visitor:`",
-            ));
-        }
-        if !(1..=LIFETIME_LIMIT_MS).contains(&lifetime_ms) {
-            return Err(invalid("its lifetime must be above zero, and at most 400 days"));
-        }
-        if let Some(name) = OWN_CLAIMS.iter().find(|name| claims.contains_key(**name)) {
-            return Err(invalid(&format!("the host sets the claim `{name}`")));
-        }
-        let now_ms = wall_millis();
-        let own = [
-            ("iss", json!(ISSUER)),
-            ("sub", json!(subject)),
-            ("azp", json!(kind.as_str())),
-            ("exp", json!((now_ms + lifetime_ms).div_ceil(1000))),
-        ];
-        claims.extend(own.map(|(name, value)| (name.to_owned(), value)));
-        self.add_session_claims(&subject, now_ms, &mut claims);
-        let token = self.sign(&Value::Object(claims))?;
-        if token.len() > TOKEN_LIMIT {
-            return Err(invalid(&format!(
-                "it would be longer than {TOKEN_LIMIT} bytes: use fewer claims"
-            )));
-        }
-        Ok(token)
-    }
-
-    /// Adds what a revocation goes by: the time of issue, and a new session unless the claims name one.
-    pub fn add_session_claims(&self, subject: &str, now_ms: u64, claims: &mut Map<String, Value>) {
-        claims.insert("iat".to_owned(), json!(now_ms / 1000));
-        let issued_ms = self.time_of_issue(subject);
-        claims.insert(ISSUED_MS.to_owned(), json!(issued_ms));
-        claims
-            .entry("sid")
-            .or_insert_with(|| session_id(issued_ms, random()).into());
+    pub(crate) fn issue_user_token(&self, kind: &GrainType, grant: Grant) -> Result<String, CallFailure> {
+        tokens::issue(self, self, kind, grant, wall_millis())
     }
 
     /// The error says what is wrong with the token. It may have been [revoked](Self::is_revoked).
     pub fn verify_token(&self, token: &str) -> Result<User, &'static str> {
-        let malformed = "it is malformed";
-        let (signed, signature) = token.rsplit_once('.').ok_or(malformed)?;
-        let payload = signed
-            .strip_prefix(HEADER)
-            .filter(|_| token.len() <= TOKEN_LIMIT)
-            .ok_or(malformed)?;
-        let signature = BASE64.decode(signature).map_err(|_| malformed)?;
-        let mut keys = self.key.iter().chain(&self.previous_key);
-        if !keys.any(|key| hmac::verify(&key.tokens, signed.as_bytes(), &signature).is_ok()) {
-            return Err("it was not signed with this host's key");
-        }
-        let text = BASE64
-            .decode(payload)
-            .ok()
-            .and_then(|bytes| String::from_utf8(bytes).ok());
-        let text = text.ok_or(malformed)?;
-        let claims: Value = serde_json::from_str(&text).map_err(|_| malformed)?;
-        let (subject, expires) = claims["sub"].as_str().zip(claims["exp"].as_u64()).ok_or(malformed)?;
-        let expires_ms = Some(expires.saturating_mul(1000)).filter(|at_ms| *at_ms > wall_millis());
-        let expires_ms = expires_ms.ok_or("it has expired")?;
-        match claims["azp"].as_str().map(GrainType::new) {
-            None => Ok(User::visitor(subject, expires_ms)),
-            Some(Ok(kind)) if may_issue(&self.of(&kind)) => Ok(User {
-                subject: subject.into(),
-                claims: text.into(),
-                expires_ms,
-                address: None,
-            }),
-            Some(_) => Err("the type that has issued it may no longer issue tokens"),
-        }
+        tokens::verify(self, self, token, wall_millis())
+    }
+}
+
+impl Issuer for TypeConfigs {
+    fn fill_random(&self, bytes: &mut [u8]) {
+        getrandom::fill(bytes).expect("the kernel's random numbers are there once the system has started");
     }
 
-    fn sign(&self, claims: &Value) -> Result<String, CallFailure> {
+    fn latest_revocation_ms(&self, subject: &str) -> Option<u64> {
+        self.table().revocations()?.latest_ms(subject)
+    }
+
+    fn sign(&self, text: &[u8]) -> Result<Vec<u8>, CallFailure> {
         let detail = "this host has no key to sign tokens with: start every host with the same --secret-key-file";
         let key = self
             .sealing_key(false)
             .ok_or_else(|| CallFailure::before(Code::Internal, detail))?;
-        let signed = format!("{HEADER}{}", BASE64.encode(claims.to_string()));
-        let signature = BASE64.encode(hmac::sign(&key.tokens, signed.as_bytes()));
-        Ok(format!("{signed}.{signature}"))
+        Ok(hmac::sign(&key.tokens, text).as_ref().to_vec())
+    }
+
+    fn has_signed(&self, text: &[u8], signature: &[u8]) -> bool {
+        let mut keys = self.key.iter().chain(&self.previous_key);
+        keys.any(|key| hmac::verify(&key.tokens, text, signature).is_ok())
     }
 }
 
-fn random<const N: usize>() -> [u8; N] {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).expect("the kernel's random numbers are there once the system has started");
-    bytes
-}
+impl Permissions for TypeConfigs {
+    fn value(&self, kind: &GrainType, name: &str) -> Option<String> {
+        self.of(kind).values.get(name).cloned()
+    }
 
-pub(super) fn may_issue(config: &TypeConfig) -> bool {
-    config.values.get(PERMISSION).is_some_and(|value| value == "true")
+    fn advice(&self, kind: &GrainType, name: &str) -> String {
+        format!("run `granary config set {kind} {name} true`")
+    }
 }

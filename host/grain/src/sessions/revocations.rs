@@ -7,7 +7,7 @@
 //! value   the time of the revocation and its expiry, in Unix milliseconds
 //! ```
 //!
-//! **Not here:** making a revocation durable, and telling open connections (`sessions`).
+//! **Not here:** making a revocation durable, and telling open connections (`granary_runtime`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,6 +16,8 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use granary_core::identity::User;
 use serde_json::Value;
+
+use super::tokens::LIFETIME_LIMIT_MS;
 
 /// Revocations in all. Each change rewrites them on every host, which takes 5 MiB at this number.
 pub const REVOCATION_LIMIT: usize = 100_000;
@@ -47,8 +49,8 @@ struct Times {
 }
 
 /// The stored revocations.
-#[derive(Clone, Copy)]
-pub(super) struct Revocations<'a>(pub(super) &'a BTreeMap<String, String>);
+#[derive(Clone, Copy, Debug)]
+pub struct Revocations<'a>(pub &'a BTreeMap<String, String>);
 
 /// What decides whether a revocation covers a token.
 struct Token {
@@ -87,13 +89,21 @@ impl Revocation {
         }
     }
 
+    /// Whether this one alone ends the session of a user's token.
+    pub fn covers(&self, user: &User) -> bool {
+        let mut stored = BTreeMap::new();
+        update(&mut stored, std::slice::from_ref(self), 0);
+        Revocations(&stored).cover(user)
+    }
+
     fn key(&self) -> String {
         format!("{}{}", self.user, self.session)
     }
 }
 
 impl<'a> Revocations<'a> {
-    pub(super) fn cover(self, user: &User) -> bool {
+    /// Whether the session of this user's token has ended.
+    pub fn cover(self, user: &User) -> bool {
         let key = user_key(&user.subject);
         // Most users have none, and then their claims need not be parsed.
         if self.of_user(&key).next().is_none() {
@@ -107,7 +117,7 @@ impl<'a> Revocations<'a> {
     }
 
     /// Whether a revocation would change nothing.
-    pub(super) fn include(self, revocation: &Revocation) -> bool {
+    pub fn include(self, revocation: &Revocation) -> bool {
         let wanted = revocation.times;
         let mut found = [self.get(&revocation.user), self.get(&revocation.key())]
             .into_iter()
@@ -116,11 +126,12 @@ impl<'a> Revocations<'a> {
     }
 
     /// The time of a user's latest revocation.
-    pub(super) fn latest_ms(self, subject: &str) -> Option<u64> {
+    pub fn latest_ms(self, subject: &str) -> Option<u64> {
         self.of_user(&user_key(subject)).map(|(_, times)| times.at_ms).max()
     }
 
-    pub(super) fn have_expired(self, now_ms: u64) -> bool {
+    /// Whether any of them can be dropped.
+    pub fn have_expired(self, now_ms: u64) -> bool {
         self.0.values().any(|value| Times::parse(value).has_expired(now_ms))
     }
 
@@ -136,7 +147,7 @@ impl<'a> Revocations<'a> {
 }
 
 /// Drops what has expired, and adds the revocations for which there is room.
-pub(super) fn update(stored: &mut BTreeMap<String, String>, new: &[Revocation], now_ms: u64) {
+pub fn update(stored: &mut BTreeMap<String, String>, new: &[Revocation], now_ms: u64) {
     stored.retain(|_, value| !Times::parse(value).has_expired(now_ms));
     for revocation in new {
         if Revocations(stored).include(revocation) {
@@ -165,7 +176,7 @@ pub(super) fn update(stored: &mut BTreeMap<String, String>, new: &[Revocation], 
         } = revocation.times;
         if is_for_all && !revocation.session.is_empty() {
             // Nothing says how long the user's other tokens last.
-            expires_ms = expires_ms.max(at_ms.saturating_add(super::tokens::LIFETIME_LIMIT_MS));
+            expires_ms = expires_ms.max(at_ms.saturating_add(LIFETIME_LIMIT_MS));
         }
         for (other, times) in replaced {
             stored.remove(&other);
@@ -176,7 +187,7 @@ pub(super) fn update(stored: &mut BTreeMap<String, String>, new: &[Revocation], 
 }
 
 /// The start of the keys of a user's revocations. Hashes bound their size, and keep names out of backups.
-pub(super) fn user_key(subject: &str) -> String {
+pub fn user_key(subject: &str) -> String {
     BASE64.encode(&blake3::hash(subject.as_bytes()).as_bytes()[..12])
 }
 
