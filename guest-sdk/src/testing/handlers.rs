@@ -30,9 +30,8 @@ pub use response::PendingResponse;
 pub(super) use secrets::perform;
 pub use sockets::{ConnectError, SocketClient};
 
-// The limits of a real host.
+/// That of a real host.
 const FORWARD_LIMIT: usize = 4;
-const RESUME_BYTES: usize = 512 << 10;
 
 /// A grain and one of its handlers.
 type Target = Forward;
@@ -117,7 +116,7 @@ impl Host {
         if request.method() != Method::POST {
             return Err(failed("read_only_verb", "a single-use URL takes a POST"));
         }
-        if request.body().len() > RESUME_BYTES {
+        if request.body().len() > single_use::BODY_LIMIT {
             return Err(failed("too_large", "the body exceeds 512 KiB"));
         }
         let spent = || {

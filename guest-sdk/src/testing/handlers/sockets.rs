@@ -4,8 +4,8 @@ use std::fmt;
 
 use granary_core::api::Code;
 use granary_core::id::{GrainName, HostId};
-use granary_core::system::{Claim, Frame, Offer, SOCKET_MESSAGE_LIMIT, SocketEvent, SocketId};
-use granary_grain::sockets::frames::check_close;
+use granary_core::system::{Claim, Frame, Offer, SocketEvent, SocketId};
+use granary_grain::sockets::frames::{check_close, check_size};
 use granary_schema::description::SocketHook;
 use http::HeaderMap;
 use http::header::SEC_WEBSOCKET_PROTOCOL;
@@ -168,8 +168,7 @@ impl SocketClient<'_> {
             Message::Text(text) => SocketEvent::Text(text.into()),
             Message::Binary(bytes) => SocketEvent::Binary(bytes.into()),
         };
-        if event.size() > SOCKET_MESSAGE_LIMIT {
-            let reason = format!("a message may have at most {SOCKET_MESSAGE_LIMIT} bytes");
+        if let Err(reason) = check_size(&event) {
             return self.host.end_socket(self.id, 1009, &reason);
         }
         if let Some((grain, number)) = self.number_message() {

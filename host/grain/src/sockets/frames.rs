@@ -3,7 +3,7 @@
 use granary_core::api::{CallFailure, Committed};
 use granary_core::id::Revision;
 use granary_core::message::Work;
-use granary_core::system::{Encoding, Frame, SOCKET_METHOD, SOCKET_REASON_LIMIT, SocketEvent};
+use granary_core::system::{Encoding, Frame, SOCKET_MESSAGE_LIMIT, SOCKET_METHOD, SOCKET_REASON_LIMIT, SocketEvent};
 
 /// The request for a batch of frames.
 pub fn work(frames: &[Frame], revision: Revision) -> Work {
@@ -30,6 +30,32 @@ pub fn after_failure(event: &SocketEvent, failure: &CallFailure) -> Option<Socke
         SocketEvent::Text(_) | SocketEvent::Binary(_) => Some(SocketEvent::Failed(failure.code.as_str().into())),
         SocketEvent::Remove | SocketEvent::Failed(_) => None,
     }
+}
+
+/// Checks that a client's message may go to its grain. The error is the reason with which the socket is closed, as 1009.
+pub fn check_size(event: &SocketEvent) -> Result<(), String> {
+    match event {
+        _ if event.size() > SOCKET_MESSAGE_LIMIT => Err(too_large()),
+        SocketEvent::Text(text) if is_too_long_as_json(text) => {
+            Err("the text has too many control characters: send it as binary".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The reason for a message above the limit, which a holder may refuse before it has all of it.
+pub fn too_large() -> String {
+    format!("a message may have at most {SOCKET_MESSAGE_LIMIT} bytes")
+}
+
+/// A text reaches its guest as JSON, where most control characters take six bytes. Guests have room for two for each.
+fn is_too_long_as_json(text: &str) -> bool {
+    let size = |byte: u8| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2,
+        ..0x20 => 6,
+        _ => 1,
+    };
+    text.len() > SOCKET_MESSAGE_LIMIT / 3 && text.bytes().map(size).sum::<usize>() > 2 * SOCKET_MESSAGE_LIMIT
 }
 
 /// Checks that a close frame can have this code and reason. Other codes are reserved, or never sent (RFC 6455, section 7.4).

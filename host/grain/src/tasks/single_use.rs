@@ -16,6 +16,8 @@ use crate::turn::scope::Scope;
 
 /// The start of every such path.
 pub const PREFIX: &str = "/v1/resume/";
+/// Bytes of a request's body. It is stored with its task, in Base64 and with its headers, and must fit into a step.
+pub const BODY_LIMIT: usize = 512 << 10;
 const SECRET_BYTES: usize = 16;
 
 /// A new path for the running task.

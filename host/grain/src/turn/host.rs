@@ -282,7 +282,7 @@ impl TurnHost for Imports {
     }
 
     fn function(&self, name: &str, args: &[u8]) -> Result<Vec<u8>, GuestCallError> {
-        released::calls::answer(self, name, args).unwrap_or_else(|failure| Ok(self.observed(Err(failure))?))
+        released::calls::answer(self, name, args).unwrap_or_else(|failure| self.looked(Err(failure)))
     }
 
     fn schedules(&self) -> Vec<u8> {

@@ -19,6 +19,7 @@ use granary_core::api::Code;
 use granary_core::id::GrainName;
 use granary_core::identity::User;
 use granary_core::system::{Offer, SOCKET_MESSAGE_LIMIT, SOCKET_UNANSWERED, SocketEvent, SocketOutput};
+use granary_grain::sockets::frames;
 use granary_services::streams::{Connection, Shared, Update};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -201,12 +202,6 @@ impl Session {
             self.throttle =
                 (self.paid_off > now + BURST).then(|| Box::pin(tokio::time::sleep_until(self.paid_off - BURST)));
             let event = match message.ok_or_else(End::gone)?.map_err(explain)? {
-                Message::Text(text) if is_too_long_as_json(&text) => {
-                    return Err(End::ours(
-                        1009,
-                        "the text has too many control characters: send it as binary",
-                    ));
-                }
                 Message::Text(text) => SocketEvent::Text(text.as_str().into()),
                 Message::Binary(bytes) => SocketEvent::Binary(bytes[..].into()),
                 Message::Close(frame) => {
@@ -220,6 +215,7 @@ impl Session {
                 }
                 Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => continue,
             };
+            frames::check_size(&event).map_err(|reason| End::ours(1009, &reason))?;
             connection.push(event).map_err(|failure| End::of(failure.code))?;
         }
     }
@@ -358,22 +354,9 @@ fn message(shared: &Shared) -> Result<(Data, Bytes), End> {
     Ok((kind, payload.clone()))
 }
 
-/// A text reaches its guest as JSON, where most control characters take six bytes. Guests have room for two for each.
-fn is_too_long_as_json(text: &str) -> bool {
-    let size = |byte: u8| match byte {
-        b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2,
-        ..0x20 => 6,
-        _ => 1,
-    };
-    text.len() > SOCKET_MESSAGE_LIMIT / 3 && text.bytes().map(size).sum::<usize>() > 2 * SOCKET_MESSAGE_LIMIT
-}
-
 fn explain(error: Error) -> End {
     match error {
-        Error::Capacity(_) => End::ours(
-            1009,
-            &format!("a message may have at most {SOCKET_MESSAGE_LIMIT} bytes"),
-        ),
+        Error::Capacity(_) => End::ours(1009, &frames::too_large()),
         Error::Io(error) if error.kind() == std::io::ErrorKind::OutOfMemory => End::of(Code::Overloaded),
         Error::Utf8(_) => End::ours(1007, "a text must be valid UTF-8"),
         Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => End::gone(),

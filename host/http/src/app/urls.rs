@@ -16,8 +16,6 @@ use crate::arguments::body::{self, Limits};
 use crate::error::HttpError;
 use crate::{Response, full};
 
-/// The request is stored with its task, in Base64 and with its headers, and must fit into a step.
-const BODY_LIMIT: usize = 512 << 10;
 /// Mail filters and chat previews follow links. So a link leads to this page, and only its button uses the URL up.
 const PAGE: &str = "<!doctype html><meta charset=utf-8><meta name=viewport content='width=device-width'><title>Confirm</title>\
                     <form method=post><p>This link works once.</p><button>Confirm</button></form>\n";
@@ -43,7 +41,7 @@ pub(super) async fn answer<B: Body<Data = Bytes> + Unpin>(
         _ => return Err(HttpError::verb("GET, HEAD, POST", "a single-use URL takes a POST")),
     }
     let limits = Limits {
-        bytes: BODY_LIMIT.min(api.config.body_limit),
+        bytes: single_use::BODY_LIMIT.min(api.config.body_limit),
         ..api.body_limits()
     };
     let read = match body {

@@ -43,7 +43,7 @@ impl Imports {
     }
 
     /// The result of a function that is no effect, so that its success does not hide the failure of an earlier call.
-    fn looked<T>(&self, result: Result<T, CallFailure>) -> Answered<T> {
+    pub(super) fn looked<T>(&self, result: Result<T, CallFailure>) -> Answered<T> {
         Ok(result.or_else(|failure| self.observed(Err(failure)))?)
     }
 
