@@ -9,12 +9,12 @@ use granary_core::guest::Refusal;
 use granary_core::guest::wit::tokens::{Grant, Revocation};
 use granary_core::id::GrainType;
 use granary_grain::environment::{Config, Pending, RequestOptions};
-use granary_local::Configs;
+use granary_grain::sessions::Permissions;
+use granary_local::{Configs, Sessions};
 
 use crate::Grain;
 
 use super::notebook::Notebook;
-use super::tokens::Issued;
 use super::{Host, requests};
 
 /// By type and name.
@@ -24,7 +24,7 @@ type ByName<T> = BTreeMap<(String, String), T>;
 pub(super) struct Settings {
     pub(super) values: ByName<String>,
     pub(super) secrets: ByName<Vec<u8>>,
-    pub(super) tokens: BTreeMap<String, Issued>,
+    pub(super) sessions: Sessions,
 }
 
 impl Host {
@@ -45,28 +45,23 @@ impl Configs for AllTypes {
 
 struct OneType(Arc<Notebook>, GrainType);
 
-impl OneType {
-    fn key(&self, name: &str) -> (String, String) {
-        (self.1.as_str().to_owned(), name.to_owned())
-    }
-}
-
 impl Config for OneType {
     fn value(&self, name: &str) -> Option<String> {
-        self.0.lock().settings.values.get(&self.key(name)).cloned()
+        self.0.lock().settings.value(&self.1, name)
     }
 
     fn secret_key(&self, name: &str) -> Result<Vec<u8>, String> {
-        let key = self.0.lock().settings.secrets.get(&self.key(name)).cloned();
+        let place = (self.1.as_str().to_owned(), name.to_owned());
+        let key = self.0.lock().settings.secrets.get(&place).cloned();
         key.ok_or_else(|| format!("the secret `{name}` of `{}` is not set: call `host.set_secret`", self.1))
     }
 
     fn issue_token(&self, grant: Grant) -> Result<String, CallFailure> {
-        self.0.lock().issue_token(self.1.as_str(), grant)
+        self.0.lock().issue_token(&self.1, grant)
     }
 
     fn revoke_tokens(&self, revocation: Revocation) -> Pending<'_, Result<(), CallFailure>> {
-        Box::pin(ready(self.0.lock().revoke_tokens(self.1.as_str(), &revocation)))
+        Box::pin(ready(self.0.lock().revoke_tokens(&self.1, &revocation)))
     }
 
     fn grant_request(

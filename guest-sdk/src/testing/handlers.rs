@@ -11,7 +11,7 @@ mod secrets;
 mod sockets;
 
 use granary_core::id::GrainType;
-use granary_core::system::{Resume, SystemWork};
+use granary_core::system::{Resume, SocketId, SystemWork};
 use granary_grain::tasks::single_use;
 use http::{HeaderValue, Method};
 
@@ -140,18 +140,18 @@ impl Host {
         Ok(())
     }
 
-    /// `offer` is set if the request is a WebSocket handshake.
+    /// `socket` is set if the request is a WebSocket handshake.
     fn exchange<'h>(
         &'h self,
         user: Option<User>,
         mut target: Target,
         mut request: Request,
-        offer: Option<&str>,
+        socket: Option<SocketId>,
     ) -> Result<PendingResponse<'h>, CallError> {
         request.headers_mut().remove("upgrade");
         request.headers_mut().remove(SOCKET_HEADER);
         let (mut callers, mut added) = (Callers::of(self, user, &request), Vec::new());
-        let signed_in = callers::cookies(&request, crate::access::COOKIE).find_map(|token| self.user_of(token));
+        let signed_in = callers::cookies(&request, crate::access::COOKIE).find_map(|token| self.notes().user_of(token));
         let pending = |mut response: PendingResponse<'h>| {
             response.signed_in = signed_in.clone();
             Ok(response)
@@ -165,7 +165,10 @@ impl Host {
                 );
                 return Err(failed("unauthenticated", &why));
             };
-            let argument = WireRequest::encode(with_offer(request.clone(), offer, &handler));
+            if let Some(id) = socket {
+                self.notes().clients.socket(id).user = caller.user().cloned();
+            }
+            let argument = WireRequest::encode(with_offer(request.clone(), socket, &handler));
             let call = Call::<WireResponse>::new(&target.r#type, &target.key, &target.handler, &(argument,));
             let ctx = self.context_of("outside", caller, None);
             if handler.is_task {
@@ -214,12 +217,12 @@ fn target<G: Grain>(key: &str, handler: &str) -> Target {
 }
 
 /// A front door sees that a request is a handshake, but cannot accept it.
-fn with_offer(mut request: Request, offer: Option<&str>, handler: &Handler) -> Request {
-    let Some(offer) = offer else { return request };
+fn with_offer(mut request: Request, socket: Option<SocketId>, handler: &Handler) -> Request {
+    let Some(id) = socket else { return request };
     let headers = request.headers_mut();
     headers.insert("upgrade", HeaderValue::from_static("websocket"));
     if !handler.is_stateless {
-        headers.insert(SOCKET_HEADER, offer.parse().expect("an offer is ASCII"));
+        headers.insert(SOCKET_HEADER, sockets::offer(id).parse().expect("an offer is ASCII"));
     }
     request
 }

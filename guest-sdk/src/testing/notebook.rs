@@ -114,7 +114,10 @@ impl Observer for Notebook {
             _ => {}
         }
         #[cfg(feature = "http")]
-        notes.clients.observe(grain, event);
+        {
+            let now_ms = notes.now_ms();
+            notes.clients.observe(grain, event, now_ms);
+        }
     }
 }
 

@@ -46,13 +46,17 @@ pub(super) fn engine_user(user: &User) -> Arc<identity::User> {
     })
 }
 
+pub(super) fn sdk_user(user: &identity::User) -> User {
+    User {
+        subject: user.subject.to_string(),
+        claims: serde_json::from_str(&user.claims).expect("claims are a JSON object"),
+    }
+}
+
 pub(super) fn caller_of(identity: &Identity) -> Caller {
     match identity {
         Identity::User(user) if user.is_anonymous() => Caller::Anonymous,
-        Identity::User(user) => Caller::User(User {
-            subject: user.subject.to_string(),
-            claims: serde_json::from_str(&user.claims).expect("claims are a JSON object"),
-        }),
+        Identity::User(user) => Caller::User(sdk_user(user)),
         Identity::Service(name) => Caller::Service {
             name: name.as_deref().map(str::to_owned),
         },

@@ -23,6 +23,7 @@ mod requests;
 mod routing;
 mod rows;
 mod schedules;
+mod sessions;
 mod upgrades;
 mod world;
 
@@ -34,3 +35,4 @@ pub use self::local::Local;
 pub use self::options::Options;
 pub use self::outgoing::Outgoing;
 pub use self::program::{Configs, Instance, Memory, Program, Running};
+pub use self::sessions::{SESSION_ENDED, Sessions};

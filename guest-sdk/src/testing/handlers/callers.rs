@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use granary_core::identity::{self, Identity};
+use granary_core::identity::{Identity, User};
+use granary_grain::sessions::tokens::{self, LIFETIME_LIMIT_MS};
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
 
-use crate::access::{self, User};
+use crate::access;
 use crate::handlers::Request;
-use crate::testing::tokens::LIFETIME_LIMIT_MS;
+use crate::testing::Host;
 use crate::testing::users::engine_user;
-use crate::testing::{Host, ids};
 
 /// A cookie of its own, so that a visitor is the same one before a login and after a logout.
 const VISITOR_COOKIE: &str = "granary-visitor";
@@ -18,21 +18,22 @@ const VISITOR_COOKIE: &str = "granary-visitor";
 /// The identities that a request shows.
 pub(super) struct Callers<'h> {
     host: &'h Host,
-    user: Option<User>,
-    visitor: Option<User>,
+    user: Option<Arc<User>>,
+    visitor: Option<Arc<User>>,
     has_invalid_token: bool,
 }
 
 impl<'h> Callers<'h> {
     /// `given` stands for a token in the request.
-    pub(super) fn of(host: &'h Host, given: Option<User>, request: &Request) -> Self {
+    pub(super) fn of(host: &'h Host, given: Option<access::User>, request: &Request) -> Self {
         let header = request.headers().get(AUTHORIZATION);
         let bearer = header.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+        let user_of = |token| host.notes().user_of(token).map(Arc::new);
         let from_cookie = |name, is_visitor| {
-            let mut users = cookies(request, name).filter_map(|token| host.user_of(token));
+            let mut users = cookies(request, name).filter_map(user_of);
             users.find(|user| user.is_visitor() == is_visitor)
         };
-        let shown = given.or_else(|| host.user_of(bearer?));
+        let shown = given.as_ref().map(engine_user).or_else(|| user_of(bearer?));
         let has_invalid_token = shown.is_none() && bearer.is_some();
         let (user, visitor) = match shown {
             Some(visitor) if visitor.is_visitor() => (None, Some(visitor)),
@@ -55,15 +56,15 @@ impl<'h> Callers<'h> {
         added: &mut Vec<HeaderMap>,
     ) -> Option<Identity> {
         match (admits_visitors, &self.user) {
-            (_, Some(user)) => Some(Identity::User(engine_user(user))),
-            (None, None) => Some(Identity::User(Arc::new(identity::User::anonymous("test")))),
+            (_, Some(user)) => Some(Identity::User(Arc::clone(user))),
+            (None, None) => Some(Identity::User(Arc::new(User::anonymous("test")))),
             (Some(true), None) if !self.has_invalid_token => {
                 let visitor = self.visitor.get_or_insert_with(|| {
                     let (visitor, headers) = new_visitor(self.host, request);
                     added.push(headers);
-                    visitor
+                    Arc::new(visitor)
                 });
-                Some(Identity::User(engine_user(visitor)))
+                Some(Identity::User(Arc::clone(visitor)))
             }
             (Some(_), None) => None,
         }
@@ -71,12 +72,9 @@ impl<'h> Callers<'h> {
 }
 
 fn new_visitor(host: &Host, request: &Request) -> (User, HeaderMap) {
-    let mut notes = host.notes();
-    let visitor = User::visitor(&format!(
-        "{:032x}",
-        ids::derive(("visitor", notes.settings.tokens.len()))
-    ));
-    let token = notes.add_token(visitor.clone(), LIFETIME_LIMIT_MS);
+    let notes = host.notes();
+    let issued = tokens::issue_to_visitor(&notes.settings.sessions, None, notes.now_ms());
+    let (token, visitor) = issued.expect("the test host has a key");
     let is_secure = request.uri().scheme_str() == Some("https");
     let (seconds, secure) = (LIFETIME_LIMIT_MS / 1000, if is_secure { "; Secure" } else { "" });
     let cookie = format!("{VISITOR_COOKIE}={token}; Path=/; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}");

@@ -5,11 +5,12 @@ use std::mem;
 use std::sync::Arc;
 
 use granary_core::id::GrainName;
+use granary_core::identity::User;
 use granary_core::system::{
     Audience, Edit, Pull, Pulled, SOCKET_TOPIC, SocketId, SocketOutput, SystemWork, TaskEdit, WaitId, WaitKind,
 };
 use granary_grain::report::Report;
-use granary_local::Event;
+use granary_local::{Event, SESSION_ENDED};
 use serde::Deserialize;
 
 use crate::handlers::Response;
@@ -35,6 +36,8 @@ pub(in crate::testing) struct Clients {
 pub(super) struct Connection {
     /// The grain that has accepted it, until that has learned of its end.
     pub(super) grain: Option<GrainName>,
+    /// The caller of its handshake.
+    pub(super) user: Option<Arc<User>>,
     pub(super) inbox: VecDeque<Message>,
     pub(super) close: Option<Close>,
     /// The number of its last message.
@@ -56,7 +59,8 @@ impl Host {
             let pulled = self.local().system::<Option<Pulled>>(grain, SystemWork::Pull(pull));
             pulled.expect("an idle grain takes a pull");
         }
-        let closed = self.notes().clients.take_closed();
+        let now_ms = self.notes().now_ms();
+        let closed = self.notes().clients.take_closed(now_ms);
         for (grain, id, close) in &closed {
             self.run_close_hook(grain, *id, close);
         }
@@ -65,7 +69,7 @@ impl Host {
 }
 
 impl Clients {
-    pub(in crate::testing) fn observe(&mut self, grain: &GrainName, event: Event<'_>) {
+    pub(in crate::testing) fn observe(&mut self, grain: &GrainName, event: Event<'_>, now_ms: u64) {
         match event {
             Event::Committed(change, effects) => {
                 // A deletion may drop all effects at once. What its commit has sent is published later.
@@ -81,6 +85,7 @@ impl Clients {
                 edits.for_each(|edit| self.note_edit(grain, edit));
             }
             Event::Published(publication) => {
+                self.end_expired_sessions(now_ms);
                 let runs = publication.runs.iter().filter(|(topic, _)| **topic == *SOCKET_TOPIC);
                 let lines = runs.flat_map(|(_, run)| &run.events);
                 (lines.filter_map(|line| SocketOutput::parse(line))).for_each(|output| self.receive(grain, output));
@@ -98,6 +103,24 @@ impl Clients {
     pub(super) fn close(&mut self, id: SocketId, code: u16, reason: &str) {
         let reason = reason.to_owned();
         self.socket(id).close.get_or_insert(Close { code, reason });
+    }
+
+    /// Closes the sockets of some users.
+    pub(in crate::testing) fn end_sessions(&mut self, has_ended: impl Fn(&User) -> bool) {
+        for socket in self.sockets.values_mut().filter(|it| it.close.is_none()) {
+            if socket
+                .user
+                .as_deref()
+                .is_some_and(|it| !it.is_anonymous() && has_ended(it))
+            {
+                let (code, reason) = (SESSION_ENDED.0, SESSION_ENDED.1.to_owned());
+                socket.close = Some(Close { code, reason });
+            }
+        }
+    }
+
+    fn end_expired_sessions(&mut self, now_ms: u64) {
+        self.end_sessions(|user| user.expires_ms <= now_ms);
     }
 
     fn note_edit(&mut self, grain: &GrainName, edit: &Edit) {
@@ -131,7 +154,8 @@ impl Clients {
     }
 
     /// The connections that have ended, and that their grains still have.
-    fn take_closed(&mut self) -> Vec<(GrainName, SocketId, Close)> {
+    fn take_closed(&mut self, now_ms: u64) -> Vec<(GrainName, SocketId, Close)> {
+        self.end_expired_sessions(now_ms);
         let closed = self.sockets.iter_mut().filter_map(|(id, socket)| {
             if socket.is_removed {
                 let reason = "not_found".to_owned();

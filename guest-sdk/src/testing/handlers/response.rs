@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use granary_core::identity::User;
+use granary_grain::sessions::revocations::Revocation;
 use http::HeaderMap;
 
 use crate::CallError;
-use crate::access::{COOKIE, User};
+use crate::access::COOKIE;
 use crate::handlers::Response;
 use crate::handlers::wire::WireResponse;
 use crate::testing::{Host, TaskHandle};
@@ -166,7 +168,9 @@ impl<'h> PendingResponse<'h> {
         let mut cookies = response.headers().get_all(http::header::SET_COOKIE).iter();
         let signs_out = cookies.any(|cookie| cookie.as_bytes().starts_with(format!("{COOKIE}=;").as_bytes()));
         if let Some(user) = self.signed_in.as_ref().filter(|_| signs_out) {
-            self.host.notes().revoke(&user.subject, user.claim("sid"));
+            let mut notes = self.host.notes();
+            let revocation = Revocation::sign_out(user, notes.now_ms());
+            notes.revoke(&revocation);
         }
         response
     }

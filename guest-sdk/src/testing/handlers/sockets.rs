@@ -88,7 +88,7 @@ impl Host {
         let offered = Vec::from_iter(sockets::protocols(&request).into_iter().map(str::to_owned));
         let id = SocketId(self.notes().clients.sockets.len() as u64 + 1);
         self.notes().clients.socket(id);
-        let response = self.exchange(user, target, request, Some(&Offer { claim: CLAIM, id }.to_string()));
+        let response = self.exchange(user, target, request, Some(id));
         let response = response.and_then(PendingResponse::wait).map_err(ConnectError::Failed);
         match response.and_then(|response| accepted_headers(response, &offered)) {
             Ok(headers) => Ok(SocketClient {
@@ -239,6 +239,11 @@ impl fmt::Display for ConnectError {
 }
 
 impl std::error::Error for ConnectError {}
+
+/// What tells a handler that it may accept this connection.
+pub(super) fn offer(id: SocketId) -> String {
+    Offer { claim: CLAIM, id }.to_string()
+}
 
 fn accepted_headers(mut response: Response, offered: &[String]) -> Result<HeaderMap, ConnectError> {
     let answer = response.headers_mut().remove(SOCKET_HEADER);
