@@ -15,16 +15,22 @@ use granary_schema::description::Contract;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::calls::{Call, EndUser, Fault};
+use self::calls::{Call, Fault};
 use self::clients::{Frame, RequestName};
 use self::tasks::Control;
 use crate::config::AllTypes;
 use crate::guest::{RemoteInstance, RemoteProgram};
 use crate::notes::Notes;
 use crate::pipe;
-use crate::values::{Name, failure_json, name_json, read_type, text};
+use crate::sessions::Tokens;
+use crate::values::{EndUser, Name, failure_json, name_json, read_type, text};
 
 type Outcome = Result<Value, CallFailure>;
+
+pub(crate) struct Run {
+    local: Local,
+    tokens: Tokens,
+}
 
 #[derive(Deserialize)]
 pub(crate) struct Opening {
@@ -62,25 +68,32 @@ pub(crate) enum Command {
     Waits(Name, String),
     Control(Name, String, Control),
     Pull(Name, String, u64, bool),
-    UseUrl(String, String),
+    /// The path, the request, and the length of its body.
+    UseUrl(String, String, usize),
     Requests,
     Respond(RequestName, String),
     RespondInPart(RequestName, u32, String),
     Offer(u64),
+    /// Returns the reason if the socket is to be closed because the frame is too large.
     Frame(Name, Frame),
+    AdmitVisitor,
+    UserOf(String),
+    SignOut(String),
 }
 
 impl Opening {
-    pub(crate) fn open(self) -> Local {
-        Local::new(Options {
+    pub(crate) fn open(self, number: u64) -> Run {
+        let tokens = Tokens::new(self.seed.as_ref().map_or(number, |seed| seed.0));
+        let local = Local::new(Options {
             has_faults: self.seed.is_some(),
             seed: self.seed.map(|seed| seed.0),
             has_timeouts: false,
             has_cron: false,
             wall_ms: self.now,
-            configs: Arc::new(AllTypes),
+            configs: Arc::new(AllTypes(tokens.clone())),
             observer: Arc::new(Notes),
-        })
+        });
+        Run { local, tokens }
     }
 }
 
@@ -93,7 +106,7 @@ impl TryFrom<String> for Seed {
 }
 
 impl Command {
-    pub(crate) fn run(self, local: &Local) -> Outcome {
+    pub(crate) fn run(self, Run { local, tokens }: &Run) -> Outcome {
         let done = |()| Value::Null;
         match self {
             Command::Deploy { module, description } => deploy(local, module, &description),
@@ -132,12 +145,18 @@ impl Command {
             Command::Waits(grain, task) => tasks::waits(local, &grain.check()?, &task),
             Command::Control(grain, task, control) => tasks::control(local, &grain.check()?, &task, control),
             Command::Pull(grain, task, taken, has_left) => tasks::pull(local, &grain.check()?, &task, taken, has_left),
-            Command::UseUrl(path, request) => tasks::use_url(local, &path, &request),
+            Command::UseUrl(path, request, length) => tasks::use_url(local, &path, &request, length),
             Command::Requests => Ok(clients::requests(local)),
             Command::Respond(request, result) => Ok(clients::respond(local, &request, &result)),
             Command::RespondInPart(request, index, part) => clients::respond_in_part(local, &request, index, &part),
             Command::Offer(number) => Ok(clients::offer(number)),
-            Command::Frame(grain, frame) => local.send_frame(&grain.check()?, frame.into()).map(done),
+            Command::Frame(grain, frame) => clients::send_frame(local, &grain.check()?, frame.into()),
+            Command::AdmitVisitor => tokens.issue_to_visitor(local.wall_ms()),
+            Command::UserOf(token) => Ok(tokens.user_of(&token, local.wall_ms())),
+            Command::SignOut(token) => {
+                tokens.sign_out(&token, local.wall_ms());
+                Ok(Value::Null)
+            }
         }
     }
 }

@@ -3,65 +3,47 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::guest::Refusal;
 use granary_core::guest::wit::tokens::{Grant, Revocation};
 use granary_core::id::GrainType;
 use granary_grain::environment::{Config, Pending, RequestOptions};
+use granary_grain::sessions::Permissions;
 use granary_local::Configs;
 use granary_outgoing::Request;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use crate::pipe;
+use crate::sessions::{Configured, Tokens};
 
-pub(crate) struct AllTypes;
+pub(crate) struct AllTypes(pub(crate) Tokens);
 
-struct OneType(GrainType);
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Granted<T> {
-    Value(T),
-    Refused { code: Code, message: String },
+struct OneType {
+    kind: GrainType,
+    wall_ms: u64,
+    tokens: Tokens,
 }
 
 impl Configs for AllTypes {
-    fn of(&self, kind: &GrainType, _wall_ms: u64) -> Arc<dyn Config> {
-        Arc::new(OneType(kind.clone()))
-    }
-}
-
-impl OneType {
-    fn ask<T: DeserializeOwned>(&self, about: &str, args: impl Serialize) -> T {
-        pipe::send(&json!({ "is": "ask", "type": self.0.as_str(), "about": about, "args": args }));
-        pipe::receive()
-    }
-
-    fn ask_for_tokens<T: DeserializeOwned>(&self, about: &str, args: impl Serialize) -> Result<T, CallFailure> {
-        match self.ask(about, args) {
-            Granted::Value(value) => Ok(value),
-            Granted::Refused { code, message } => Err(CallFailure::before(code, message)),
-        }
+    fn of(&self, kind: &GrainType, wall_ms: u64) -> Arc<dyn Config> {
+        let (kind, tokens) = (kind.clone(), self.0.clone());
+        Arc::new(OneType { kind, wall_ms, tokens })
     }
 }
 
 impl Config for OneType {
     fn value(&self, name: &str) -> Option<String> {
-        self.ask("value", name)
+        Configured.value(&self.kind, name)
     }
 
     fn secret_key(&self, _: &str) -> Result<Vec<u8>, String> {
-        Err("the test's process has the secrets, and does all cryptography".to_owned())
+        Err("the test's process has the secrets".to_owned())
     }
 
     fn issue_token(&self, grant: Grant) -> Result<String, CallFailure> {
-        self.ask_for_tokens("issue", grant)
+        self.tokens.issue(&self.kind, grant, self.wall_ms)
     }
 
     fn revoke_tokens(&self, revocation: Revocation) -> Pending<'_, Result<(), CallFailure>> {
-        Box::pin(ready(self.ask_for_tokens("revoke", revocation)))
+        Box::pin(ready(self.tokens.revoke(&self.kind, &revocation, self.wall_ms)))
     }
 
     fn grant_request(

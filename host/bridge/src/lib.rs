@@ -24,6 +24,7 @@ mod guest;
 mod imports;
 mod notes;
 mod pipe;
+mod sessions;
 mod values;
 
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ pub fn serve() -> ! {
     loop {
         let result = match pipe::receive() {
             Request::Open(number, opening) => {
-                runs.insert(number, opening.open());
+                runs.insert(number, opening.open(number));
                 continue;
             }
             Request::Close(number) => {

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::process;
 
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 thread_local! {
     /// Most messages need no response, so they wait here until this process does.
@@ -42,6 +42,12 @@ pub(crate) fn receive<T: DeserializeOwned>() -> T {
     };
     _ = writeln!(io::stderr(), "error: cannot read the test's message: {error}");
     process::exit(1)
+}
+
+/// Waits for the test's answer, for which it runs no guest.
+pub(crate) fn ask<T: DeserializeOwned>(question: &Value) -> T {
+    send(&json!({ "is": "ask", "question": question }));
+    receive()
 }
 
 /// Names an instance or a memory in messages.

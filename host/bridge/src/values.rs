@@ -1,11 +1,13 @@
 //! The JSON of the values that several messages have.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType};
+use granary_core::identity::User;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -22,6 +24,30 @@ impl Name {
 
 pub(crate) fn read_type(name: &str) -> Result<GrainType, CallFailure> {
     GrainType::new(name).map_err(|error| CallFailure::before(Code::UnknownType, error.to_string()))
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum EndUser {
+    Anonymous,
+    Visitor(String),
+    /// The subject, and the claims as JSON.
+    SignedIn(Arc<str>, Arc<str>),
+}
+
+impl From<EndUser> for User {
+    fn from(user: EndUser) -> User {
+        match user {
+            EndUser::Anonymous => User::anonymous("anonymous"),
+            EndUser::Visitor(subject) => User::visitor(&subject, u64::MAX),
+            EndUser::SignedIn(subject, claims) => User {
+                subject,
+                claims,
+                expires_ms: u64::MAX,
+                address: None,
+            },
+        }
+    }
 }
 
 /// Bytes, as Base64.

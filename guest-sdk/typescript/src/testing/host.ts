@@ -21,6 +21,7 @@ import { type Failure, type GrainName, nameOf } from './messages.ts';
 import type { BodyWriter, PendingRequest } from './requests.ts';
 import { seedFailure, seedsBelow } from './seeds.ts';
 import { connect, HandshakeError, type TestSocket } from './socket-client.ts';
+import type { Connection } from './sockets.ts';
 import type { Task, TaskStatus } from './task.ts';
 import { signWebhook, type TestWebhook, type WebhookScheme } from './webhooks.ts';
 import { World } from './world.ts';
@@ -149,7 +150,9 @@ export class TestHost {
       const request = await encodeRequest(
         typeof given === 'string' ? new Request(given.replace(/^ws/, 'http')) : given,
       );
-      return connect(this.#world, request, protocols, (it) => this.#serve(type, key, method, it, options));
+      return connect(this.#world, request, protocols, (handshake, connection) =>
+        this.#serve(type, key, method, handshake, options, connection),
+      );
     });
   }
 
@@ -200,7 +203,8 @@ export class TestHost {
   /** Posts to a URL from `ctx.url`, and runs its task. Returns whether the URL was still valid. */
   async post(url: string, init: Pick<RequestInit, 'body' | 'headers'> = {}): Promise<boolean> {
     const request = await encodeRequest(new Request(url, { ...init, method: 'POST' }));
-    const wasValid = this.#world.command<boolean>({ useUrl: [new URL(url).pathname, JSON.stringify(request)] });
+    const length = Buffer.byteLength(request.body ?? '', 'base64');
+    const wasValid = this.#world.command<boolean>({ useUrl: [new URL(url).pathname, JSON.stringify(request), length] });
     this.advance(0);
     return wasValid;
   }
@@ -370,12 +374,14 @@ export class TestHost {
     method: string,
     request: WireRequest,
     options: ClientOptions,
+    connection?: Connection,
   ): Promise<Answer> {
     let user = this.#userOf(options, request);
     const call = async (to: GrainType<unknown>, key: string, name: string): Promise<Answer> => {
       const rule = this.#method(to, name)?.users;
       const admitted = !user && rule?.visitors ? this.#world.access.admitVisitor(request) : undefined;
       user ??= admitted?.user;
+      if (connection) connection.user = user;
       const finish = (outcome: Outcome) =>
         'task' in outcome ? this.#answerOf(outcome.task) : (outcome.value as Answer);
       const answer = await this.#request(to, key, name, [request], { ...options, user }, finish);

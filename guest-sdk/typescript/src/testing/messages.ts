@@ -1,6 +1,6 @@
 // What the grain engine sends. `host/bridge` in Granary's repository writes these messages.
 
-import type { Grant, Revocation, Step } from '../wit/generated.ts';
+import type { Step } from '../wit/generated.ts';
 
 export type GrainName = [type: string, key: string];
 
@@ -62,13 +62,13 @@ export type Note = { grain: GrainName } & (
   | { is: 'socketMessage'; sockets: string[]; isOnly: boolean; data: string; isBinary: boolean }
 );
 
-type Question =
-  { about: 'value'; args: string } | { about: 'issue'; args: Grant } | { about: 'revoke'; args: Revocation };
+export type Question = { about: 'value'; type: string; name: string } | { about: 'socketUsers' };
 
 export type Message =
   | { is: 'reply'; value?: unknown; failure?: Failure }
   | { is: 'note'; note: Note }
-  | ({ is: 'ask'; type: string } & Question)
+  | { is: 'ask'; question: Question }
+  | { is: 'sessionEnded'; socket: string }
   | { is: 'start'; instance: number; module: number; key: string; memory: number | null }
   | ({ instance: number } & Order)
   | { is: 'resume'; instance: number; answer: unknown }

@@ -4,7 +4,7 @@ import { Engine } from './engine.ts';
 import { Guest, type Returned, type Revision, type Surroundings } from './guest.ts';
 import { type Fault, Trap } from './instance.ts';
 import { withAbsoluteLines } from './lines.ts';
-import type { Failure, Message, Note, Order } from './messages.ts';
+import type { Failure, Message, Note, Order, Question } from './messages.ts';
 
 /** The most guests on the stack. It is above the longest chain of calls, so only concurrent ones are unwound for it. */
 const DEPTH_LIMIT = 24;
@@ -16,7 +16,8 @@ export interface Listener extends Omit<Surroundings, 'askEngine'> {
   /** In the order of their deploys. */
   readonly modules: Revision[];
   note(note: Note): void;
-  answer(question: Message & { is: 'ask' }): unknown;
+  answer(question: Question): unknown;
+  readonly sockets: { endSession(socket: string): void };
   readonly turns: {
     /** Sees each function before it runs, and may end it without running it. */
     beforeRun(guest: Guest, order: Order): Ending | undefined;
@@ -164,7 +165,10 @@ export class Session {
         this.host.note(message.note);
         break;
       case 'ask':
-        this.#engine.send(this.host.answer(message) ?? null);
+        this.#engine.send(this.host.answer(message.question) ?? null);
+        break;
+      case 'sessionEnded':
+        this.host.sockets.endSession(message.socket);
         break;
       case 'start': {
         const [revision, memory] = [this.host.modules[message.module], this.#memories.get(message.memory ?? 0)];

@@ -42,14 +42,14 @@ export async function connect(
   world: World,
   request: WireRequest,
   protocols: string[],
-  serve: (handshake: WireRequest) => Promise<Answer>,
+  serve: (handshake: WireRequest, connection: Connection) => Promise<Answer>,
 ): Promise<TestSocket> {
   if (request.method !== 'GET') throw new TypeError("a WebSocket's handshake is a GET request");
   const connection = world.sockets.offer();
   const headers = new Headers([...request.headers, ['upgrade', 'websocket'], [SOCKET_HEADER, connection.offer]]);
   for (const protocol of protocols) headers.append('sec-websocket-protocol', protocol);
   try {
-    const answer = await serve({ ...request, headers: [...headers] });
+    const answer = await serve({ ...request, headers: [...headers] }, connection);
     const isAccepted = answer.headers.some(([name, value]) => name === SOCKET_HEADER && value === 'accepted');
     const response = responseOf(answer);
     if (!isAccepted && response.ok) world.sockets.close(connection, { ...LOST, reason: connection.unanswered });

@@ -2,11 +2,11 @@
 //
 // **Not here:** the handshake and the client that a test gets (socket-client.ts).
 
+import type { EndUser, Sender } from './access.ts';
 import { ownError } from './failures.ts';
 import type { GrainName, Note } from './messages.ts';
 import type { World } from './world.ts';
 
-const MESSAGE_LIMIT = 2 << 20;
 export const REASON_LIMIT = 123;
 
 export interface CloseStatus {
@@ -28,6 +28,8 @@ export interface Connection {
   sent: number;
   /** Set once a turn that accepts it has committed. */
   grain?: GrainName;
+  /** The caller of its handshake. */
+  user?: Sender | undefined;
   closed?: CloseStatus;
   /** Whether its grain has dropped it. */
   isRemoved?: boolean;
@@ -53,10 +55,6 @@ export class Sockets {
 
   /** Runs the hook for a client's message. */
   deliver(connection: Connection, data: string | Uint8Array): void {
-    if (Buffer.byteLength(data) > MESSAGE_LIMIT) {
-      this.close(connection, { code: 1009, reason: 'the message is too large' });
-      return;
-    }
     const event = typeof data === 'string' ? { text: data } : { binary: Buffer.from(data).toString('base64') };
     this.#send(connection, 'message', ++connection.sent, event);
   }
@@ -66,6 +64,23 @@ export class Sockets {
     if (connection.closed) return;
     connection.closed = { code, reason };
     if (connection.grain) this.#end(connection);
+  }
+
+  /** The open sockets that have a user, by their IDs. */
+  users(): [string, EndUser | undefined][] {
+    const open = [...this.#connections.values()].filter(({ user, closed }) => user && !closed);
+    return open.map(({ id, user }) => [id, this.world.access.callerOf({}, user)]);
+  }
+
+  /** Closes a socket whose token is no longer valid. */
+  endSession(id: string): void {
+    this.close(this.#connections.get(id) as Connection, { code: 1008, reason: 'unauthenticated' });
+  }
+
+  endExpiredSessions(): void {
+    for (const { id, user } of this.#connections.values()) {
+      if (user?.expiresAt !== undefined && user.expiresAt <= this.world.now) this.endSession(id);
+    }
   }
 
   note(note: Note): void {
@@ -116,9 +131,11 @@ export class Sockets {
   }
 
   /** A hook that traps is reported like a message between grains. */
-  #send({ grain, number: socket }: Connection, hook: string, number: number, event: object): void {
+  #send(connection: Connection, hook: string, number: number, event: object): void {
     const { world } = this;
-    const { failure } = world.attempt({ frame: [grain, { socket, number, event }] });
+    const { grain, number: socket } = connection;
+    const { value: reason, failure } = world.attempt({ frame: [grain, { socket, number, event }] });
+    if (typeof reason === 'string') this.close(connection, { code: 1009, reason });
     // An earlier hook may have deleted the grain.
     if (!failure || failure.code === 'not_found') return;
     const [type, key] = grain as GrainName;

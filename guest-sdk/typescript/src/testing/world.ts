@@ -10,7 +10,7 @@ import type { Guest, Revision } from './guest.ts';
 import { answerImport } from './imports.ts';
 import { type Description, type Environment, Instance } from './instance.ts';
 import { withAbsoluteLines } from './lines.ts';
-import type { Failure, GrainName, Message, Note } from './messages.ts';
+import type { Failure, GrainName, Note, Question } from './messages.ts';
 import { Module } from './modules.ts';
 import { Requests } from './requests.ts';
 import { type Listener, Session } from './session.ts';
@@ -149,6 +149,7 @@ export class World implements Listener {
   #run(until: () => number | null): void {
     try {
       for (let isIdle = false; !isIdle || this.later.length > 0; ) {
+        this.sockets.endExpiredSessions();
         for (let work = this.later.shift(); work; work = this.later.shift()) work();
         this.requests.offerParts();
         this.failures.throwFirst();
@@ -184,10 +185,9 @@ export class World implements Listener {
     for (const listener of [this.turns, this.tasks, this.sockets]) listener.note(note);
   }
 
-  answer(question: Message & { is: 'ask' }): unknown {
-    if (question.about === 'issue') return this.access.issue(question.type, question.args);
-    if (question.about === 'revoke') return this.access.revoke(question.type, question.args);
-    const value = this.configuration.get(question.type)?.[question.args];
+  answer(question: Question): unknown {
+    if (question.about === 'socketUsers') return this.sockets.users();
+    const value = this.configuration.get(question.type)?.[question.name];
     return typeof value === 'string' ? value.toWellFormed() : null;
   }
 }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::RequestId;
-use granary_core::identity::{Identity, User};
+use granary_core::identity::Identity;
 use granary_local::{Fail, Local};
 use granary_schema::description::MethodKind;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::values::{Name, failure_json, text};
+use crate::values::{EndUser, Name, failure_json, text};
 
 #[derive(Deserialize)]
 pub(crate) struct Call {
@@ -20,15 +20,6 @@ pub(crate) struct Call {
     /// Without one, the caller is a service.
     user: Option<EndUser>,
     key: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) enum EndUser {
-    Anonymous,
-    Visitor(String),
-    /// The subject, and the claims as JSON.
-    SignedIn(Arc<str>, Arc<str>),
 }
 
 #[derive(Deserialize)]
@@ -85,21 +76,6 @@ impl Call {
             key: self.key,
             is_mounted: false,
         })
-    }
-}
-
-impl From<EndUser> for User {
-    fn from(user: EndUser) -> User {
-        match user {
-            EndUser::Anonymous => User::anonymous("anonymous"),
-            EndUser::Visitor(subject) => User::visitor(&subject, u64::MAX),
-            EndUser::SignedIn(subject, claims) => User {
-                subject,
-                claims,
-                expires_ms: u64::MAX,
-                address: None,
-            },
-        }
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use granary_core::id::HostId;
+use granary_core::id::{GrainName, HostId};
 use granary_core::system::{self, Claim, Offer, PartReceipt, SOCKET_UNANSWERED, SocketEvent, SocketId};
+use granary_grain::sockets::frames;
 use granary_local::{Local, Outgoing};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -76,6 +77,13 @@ fn name_of(Outgoing { id, .. }: &Outgoing) -> String {
 pub(super) fn offer(number: u64) -> Value {
     let id = SocketId(number);
     json!({ "id": id.to_string(), "offer": Offer { claim: CLAIM, id }.to_string(), "unanswered": SOCKET_UNANSWERED })
+}
+
+pub(super) fn send_frame(local: &Local, grain: &GrainName, frame: system::Frame) -> Outcome {
+    match frames::check_size(&frame.event) {
+        Ok(()) => local.send_frame(grain, frame).map(|()| Value::Null),
+        Err(reason) => Ok(reason.into()),
+    }
 }
 
 impl From<Frame> for system::Frame {

@@ -87,7 +87,14 @@ pub(super) fn pull(local: &Local, grain: &GrainName, task: &str, taken: u64, is_
 }
 
 /// Returns whether a task was waiting for the URL.
-pub(super) fn use_url(local: &Local, path: &str, request: &str) -> Outcome {
+pub(super) fn use_url(local: &Local, path: &str, request: &str, length: usize) -> Outcome {
+    if length > single_use::BODY_LIMIT {
+        let detail = format!(
+            "a single-use URL takes a body of up to {} bytes",
+            single_use::BODY_LIMIT
+        );
+        return Err(CallFailure::before(Code::TooLarge, detail));
+    }
     let Some((task, grain)) = single_use::parse(path) else {
         return Ok(false.into());
     };
