@@ -20,6 +20,7 @@
 
 mod commands;
 mod config;
+mod crypto;
 mod guest;
 mod imports;
 mod notes;
@@ -34,7 +35,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::commands::{Command, Opening};
-use self::values::failure_json;
+use self::crypto::GivenRequest;
+use self::values::{Binary, failure_json};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -43,6 +45,8 @@ enum Request {
     /// A [`Command`]. It has the test's own values, whose types nobody may have checked.
     Command(u64, Value),
     Close(u64),
+    /// It belongs to no run. A guest asks in the middle of a turn, so the test sends this to a second process.
+    Crypto(Box<GivenRequest>, Option<Binary>),
 }
 
 /// Answers the test's requests. The process ends when the test's does.
@@ -60,6 +64,7 @@ pub fn serve() -> ! {
                 pipe::discard_unsent();
                 continue;
             }
+            Request::Crypto(request, secret) => Ok(crypto::perform(*request, secret)),
             Request::Command(number, command) => Command::deserialize(command)
                 .map_err(|error| {
                     CallFailure::before(Code::BadArguments, format!("the test host cannot use this: {error}"))

@@ -10,7 +10,10 @@ import type { Message } from './messages.ts';
 const NOTED = new URL('../../../binary', import.meta.url);
 const NEWLINE = 10;
 
-let shared: Engine | undefined;
+/** Cryptography has a process of its own, because the other is in the middle of a turn when a guest needs that. */
+type Purpose = 'grains' | 'crypto';
+
+const shared: { [Key in Purpose]?: Engine } = {};
 
 export class Engine {
   readonly #binary = findBinary();
@@ -25,9 +28,10 @@ export class Engine {
   #isStopped = false;
 
   /** All hosts of a process share one. */
-  static get(): Engine {
-    if (!shared || shared.#isStopped) shared = new Engine();
-    return shared;
+  static get(purpose: Purpose): Engine {
+    const known = shared[purpose];
+    shared[purpose] = known && !known.#isStopped ? known : new Engine();
+    return shared[purpose];
   }
 
   private constructor() {

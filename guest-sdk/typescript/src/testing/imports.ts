@@ -1,4 +1,4 @@
-// The canonical ABI of the imports in `wit/`. The engine answers them, except for cryptography.
+// The canonical ABI of the imports in `wit/`. The engine answers them.
 
 import { answerGenerated, isGenerated } from './canonical.ts';
 import { perform, type Request } from './crypto.ts';

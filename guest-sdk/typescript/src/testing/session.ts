@@ -37,7 +37,7 @@ const collected = new FinalizationRegistry<[Engine, number]>(([engine, number]) 
 export class Session {
   /** Set by the command `show`. */
   shown: Guest | undefined;
-  readonly #engine = Engine.get();
+  readonly #engine = Engine.get('grains');
   readonly #number = ++sessions;
   readonly #guests = new Map<number, Guest>();
   /** Those that may have an instance, in the order of their last use. */
