@@ -71,9 +71,14 @@ impl Host {
     /// assert_eq!(host.outside().now(), start + Duration::from_secs(60));
     /// ```
     pub fn advance(&self, time: Duration) {
-        let end = self.notes().elapsed + time;
+        let (start, delay) = {
+            let notes = self.notes();
+            (notes.elapsed, notes.delay)
+        };
         loop {
             self.settle();
+            // Fail-overs come on top, or a timer that a repeated turn has set would be missed.
+            let end = start + time + (self.notes().delay - delay);
             let (next_ms, now_ms) = (self.local().next_due_ms(), self.local().wall_ms());
             let whole = Duration::from_millis(self.notes().elapsed.as_millis() as u64);
             match next_ms.map(|next_ms| whole + Duration::from_millis(next_ms - now_ms)) {

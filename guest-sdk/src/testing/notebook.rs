@@ -38,6 +38,8 @@ pub(super) struct Notebook {
 pub(super) struct Notes {
     /// The engine's clock has only whole milliseconds.
     pub(super) elapsed: Duration,
+    /// The part of it that fail-overs have taken.
+    pub(super) delay: Duration,
     pub(super) settings: Settings,
     /// Set by [`Host::crash_at_every_await`](super::Host::crash_at_every_await).
     pub(super) crashes_at_awaits: bool,
@@ -98,6 +100,10 @@ impl Observer for Notebook {
                     is_of_edition_1: !running.contract.undoes_failures(),
                     ..Turn::default()
                 };
+            }
+            Event::Delayed(ms) => {
+                notes.elapsed += Duration::from_millis(ms);
+                notes.delay += Duration::from_millis(ms);
             }
             Event::Fault(INJECTED_TRAP) => notes.turn(grain).is_injected = true,
             Event::Reported(_, Report::Delivered { has_listener, .. }) => notes.turn(grain).is_unheard = !has_listener,

@@ -42,6 +42,7 @@ impl Observer for Notes {
             Event::Fault(INJECTED_TRAP) => note(json!({ "is": "injected" })),
             Event::Fault(CRASHING_STEP) => note(json!({ "is": "crashing" })),
             Event::Crashed => note(json!({ "is": "crashed" })),
+            Event::Delayed(ms) => note(json!({ "is": "delayed", "ms": ms })),
             Event::Ended(_) | Event::Logged(..) | Event::Fault(_) => {}
         }
     }

@@ -196,6 +196,7 @@ impl World {
     /// Ends the grain's activation and its running turn. Its callers cannot tell what has become of their requests.
     pub(crate) fn crash(&mut self, grain: &GrainName) {
         self.note(grain, Event::Crashed);
+        self.fail_over(grain);
         self.jobs.retain(|(other, _)| other != grain);
         self.jobs.push_back((grain.clone(), Job::Abort));
         let waiting = self.waiters.iter().filter(|(_, waiter)| waiter.grain == *grain);

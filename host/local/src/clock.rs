@@ -1,15 +1,19 @@
-//! Virtual time, which moves only when the test says so.
+//! Virtual time, which moves when the test says so, and with the crashes of a simulation.
 
 use std::sync::Arc;
 
+use granary_core::id::GrainName;
 use granary_core::system::Effects;
 
+use crate::events::Event;
 use crate::local::Local;
 use crate::schedules::{SUSPENDED_MS, runs_without_cron};
 use crate::world::{Background, World};
 
 /// How far the monotonic clock moves at a time. Nothing is measured for that long, and after 292 years all deadlines would be past.
 const LONGEST_STEP_MS: u64 = 400 * 86_400_000;
+/// Enough for a retry to read another time, and too little to reach a timer that the test does not expect.
+const FAIL_OVER_MS: u64 = 1;
 
 impl Local {
     /// The time in Unix milliseconds.
@@ -46,13 +50,22 @@ impl Local {
 
     /// Moves the clock to `wall_ms` without running anything, as in an outage.
     pub fn jump_to(&self, wall_ms: u64) {
-        self.shared.lock().set_clock(wall_ms);
+        let mut world = self.shared.lock();
+        world.faults.renew();
+        world.set_clock(wall_ms);
     }
 }
 
 impl World {
+    /// Lets time pass after a crash in a run with faults.
+    pub(crate) fn fail_over(&mut self, grain: &GrainName) {
+        if self.faults.are_random {
+            self.set_clock(self.wall_ms + FAIL_OVER_MS);
+            self.note(grain, Event::Delayed(FAIL_OVER_MS));
+        }
+    }
+
     fn set_clock(&mut self, wall_ms: u64) {
-        self.faults.renew();
         if !self.has_cron {
             self.suspend_cron(wall_ms);
         }

@@ -34,6 +34,8 @@ pub enum Event<'a> {
     Published(&'a Publication),
     /// The grain's host has crashed.
     Crashed,
+    /// Its fail-over has moved the clock by so many milliseconds.
+    Delayed(u64),
     /// The test or the seed has made something else go wrong.
     Fault(&'a str),
 }
@@ -90,7 +92,11 @@ impl History {
             },
             Event::Crashed => format!("! the host of {grain} crashes"),
             Event::Fault(what) => format!("! {grain}: {what}"),
-            Event::Logged(..) | Event::Reported(..) | Event::Committed(..) | Event::Published(_) => return,
+            Event::Logged(..)
+            | Event::Reported(..)
+            | Event::Committed(..)
+            | Event::Published(_)
+            | Event::Delayed(_) => return,
         };
         if self.lines.len() == LINES {
             self.lines.pop_front();

@@ -6,10 +6,12 @@ use std::task::Poll;
 
 use granary_core::api::{CallFailure, Committed};
 use granary_core::id::{GrainId, GrainName, HostId, RequestId, Revision};
+use granary_core::idempotency;
 use granary_core::message::{Caller, Envelope, Reply, Token, Work};
 use granary_core::system::{Encoding, SystemWork};
 use granary_core::time::Time;
 use granary_grain::activation::Input;
+use granary_grain::deployed::Deployed;
 use granary_grain::environment::Pending;
 use granary_grain::routing;
 use granary_grain::waiting::Unordered;
@@ -27,13 +29,17 @@ const AT_ONCE: usize = 64;
 
 impl Shared {
     /// Makes a request. After a fault of the seed, it is made again if that is safe, as a host or a client would.
+    ///
+    /// A real host gives a handler's request no key. Here it has one only so that the handler's own calls can be retried, and gets
+    /// another with each attempt. Its response is never lost, since that would make every client send it twice.
     pub(crate) async fn serve(&self, mut envelope: Envelope) -> Reply {
+        let is_for_handler = self.lock().is_simulated_request(&envelope);
         loop {
             let again = (self.lock().faults.need_retries() && envelope.is_repeatable()).then(|| envelope.clone());
             let fail = self.lock().faults.take_for(&envelope);
             let is_random = fail.is_none();
             let reply = match again {
-                Some(_) if is_random && self.lock().strikes() => {
+                Some(_) if is_random && !is_for_handler && self.lock().strikes() => {
                     let grain = envelope.grain.clone();
                     self.attempt(envelope, None).await;
                     self.lock().note(&grain, Event::Fault("its reply is lost"));
@@ -52,6 +58,12 @@ impl Shared {
             match reply {
                 Some(reply) if again.is_none() || !is_lost(&reply) => return reply,
                 _ => envelope = again.expect("only a request that can be repeated loses its reply"),
+            }
+            if let Some(once) = envelope.once.as_mut().filter(|_| is_for_handler) {
+                let key = format!("resent-{}", self.lock().next_number());
+                once.call = idempotency::once("", &key, envelope.grain.id(), once.fingerprint).call;
+                self.lock()
+                    .note(&envelope.grain, Event::Fault("its request is sent again"));
             }
         }
     }
@@ -152,6 +164,15 @@ impl Shared {
 }
 
 impl World {
+    /// Whether this is a client's request for an HTTP handler, in a run with faults.
+    fn is_simulated_request(&self, envelope: &Envelope) -> bool {
+        let Work::Call { method, .. } = &envelope.work else {
+            return false;
+        };
+        let is_handler = |current: Arc<Deployed>| current.contract.method(method).is_some_and(|(_, it)| it.http);
+        self.faults.are_random && envelope.caller.is_none() && self.current(&envelope.grain.kind).is_ok_and(is_handler)
+    }
+
     /// Puts a request into its grain's mailbox. Returns its token, and its edge in the wait-for graph.
     fn enter(&mut self, mut envelope: Envelope, fail: Option<Fail>) -> Result<(Token, Option<Edge>), CallFailure> {
         let current = self.current(&envelope.grain.kind)?;

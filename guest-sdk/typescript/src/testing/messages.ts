@@ -44,6 +44,8 @@ export type Note = { grain: GrainName } & (
   | { is: 'began'; method: string; isDelivery: boolean; undoesFailures: boolean }
   | { is: 'undone' | 'unheard'; failure: Failure }
   | { is: 'injected' | 'crashed' }
+  // Its fail-over has moved the clock.
+  | { is: 'delayed'; ms: number }
   // Its next step is going to crash, because every step does.
   | { is: 'crashing' }
   // It has committed, and has no effects any more.

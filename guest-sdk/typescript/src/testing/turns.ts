@@ -87,7 +87,7 @@ export class Turns {
     turn.isDelivery = false;
     const task = order.is === 'step' ? (order.step.task ?? undefined) : undefined;
     const call = { type: description.name, key, method: turn.method };
-    const error = this.loops.count(call, task, this.world.now, description.edition ?? 1);
+    const error = this.loops.count(call, task, this.world.now - this.world.delay, description.edition ?? 1);
     if (!error) return undefined;
     this.world.failures.fail(error);
     return order.is === 'step' ? { trap: error } : { value: 'null' };

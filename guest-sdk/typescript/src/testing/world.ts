@@ -22,6 +22,8 @@ type FailedUpgrades = { grain: GrainName; failure: Failure }[];
 
 export class World implements Listener {
   now = Date.UTC(2030, 0, 1);
+  /** How many milliseconds of that time fail-overs have taken. */
+  delay = 0;
   loadId = 'test';
   readonly modules: Revision[] = [];
   readonly configuration = new Map<string, Record<string, string>>();
@@ -138,7 +140,9 @@ export class World implements Listener {
 
   /** Runs all that is due until a time, in order. */
   runUntil(end: number): void {
-    this.#run(() => Math.min(Math.max(end, this.now), Number.MAX_SAFE_INTEGER));
+    // Fail-overs come on top, or a timer that a repeated turn has set would be missed.
+    const withoutDelay = end - this.delay;
+    this.#run(() => Math.min(Math.max(withoutDelay + this.delay, this.now), Number.MAX_SAFE_INTEGER));
   }
 
   /** Moves the clock from one event to the next while `isWaiting`, or until there are no more. */
@@ -178,6 +182,10 @@ export class World implements Listener {
 
   note(note: Note): void {
     if (note.is === 'log') this.logs.push(note.message);
+    if (note.is === 'delayed') {
+      this.now += note.ms;
+      this.delay += note.ms;
+    }
     if (note.is === 'event') {
       const name = note.grain.join('/');
       if (!this.events.get(name)?.push(note)) this.events.set(name, [note]);
