@@ -2,6 +2,7 @@
 
 #![cfg(feature = "http")]
 
+mod sessions;
 mod sockets;
 mod tasks;
 mod users;

@@ -10,6 +10,8 @@ use granary_sdk::prelude::*;
 use granary_sdk::tasks::Task;
 use granary_sdk::testing::{Host, seeds, simulate};
 
+const DAY: Duration = Duration::from_secs(86_400);
+
 #[derive(Default, Serialize, Deserialize)]
 pub struct Journal {
     lines: Vec<String>,
@@ -48,6 +50,14 @@ impl Till {
         Ok(self.sales)
     }
 
+    pub fn sell_with_time(&mut self, ctx: &Context) -> Result<(), CallError> {
+        ctx.grain::<Journal>("j").append(format!("sale at {:?}", ctx.now()))
+    }
+
+    pub fn sell_tomorrow(&mut self, ctx: &Context) -> Result<(), EffectError> {
+        ctx.schedule::<Self>("sale").after(DAY).sell()
+    }
+
     pub fn charge(&mut self, ctx: &Context) -> Result<(), EffectError> {
         let request = Request::post("https://bank.example/");
         ctx.fetch::<Self>(request).charged().map(drop)
@@ -76,15 +86,39 @@ fn sell_carelessly(host: Host) {
     assert_eq!(host.grain::<Journal>("j").count(), Ok(1), "a sale was written twice");
 }
 
-#[test]
-fn faults_find_a_retry_with_other_arguments_which_no_order_of_calls_shows() {
-    seeds(0..100, sell_carelessly);
-    let failed = catch_unwind(|| simulate(0..100, sell_carelessly));
+/// Asserts that no order of calls writes a sale twice, and that faults do.
+fn assert_only_faults_find(test: fn(Host)) {
+    seeds(0..100, test);
+    let failed = catch_unwind(|| simulate(0..100, test));
     // `GRANARY_SEED` runs only one seed.
     if std::env::var_os("GRANARY_SEED").is_none() {
         let message = failed.unwrap_err().downcast::<String>().unwrap();
         assert!(message.contains("a sale was written twice"), "{message}");
     }
+}
+
+#[test]
+fn faults_find_a_retry_with_other_arguments_which_no_order_of_calls_shows() {
+    assert_only_faults_find(sell_carelessly);
+}
+
+#[test]
+fn faults_find_an_argument_from_the_clock() {
+    assert_only_faults_find(|host| {
+        let host = shop(host);
+        host.grain::<Till>("a").sell_with_time().unwrap();
+        assert_eq!(host.grain::<Journal>("j").count(), Ok(1), "a sale was written twice");
+    });
+}
+
+#[test]
+fn a_crash_does_not_push_a_timer_out_of_an_advance() {
+    simulate(0..100, |host| {
+        let host = shop(host);
+        host.outside().send::<Till>("a").sell_tomorrow().unwrap();
+        host.advance(DAY);
+        assert_eq!(host.grain::<Journal>("j").count(), Ok(1));
+    });
 }
 
 #[test]
@@ -149,6 +183,18 @@ mod handlers {
             Ok(sockets::accept(ctx, &request, &())?.1)
         }
 
+        #[http]
+        pub fn count(&mut self, _request: Request) -> Response {
+            self.count += 1;
+            Response::new(self.count.to_string().into())
+        }
+
+        #[http]
+        pub fn sell(&mut self, ctx: &Context, _request: Request) -> Result<Response, CallError> {
+            ctx.grain::<Journal>("j").append("sale".into())?;
+            Ok(Response::default())
+        }
+
         #[on_message]
         fn heard(&mut self, ctx: &Context, socket: Socket, _message: Message) -> Result<(), CallError> {
             ctx.grain::<Journal>("j").append("heard".into())?;
@@ -164,6 +210,28 @@ mod handlers {
             body.send("b").await?;
             Ok(body.end())
         }
+    }
+
+    #[test]
+    fn faults_find_a_handler_whose_call_is_repeated() {
+        assert_only_faults_find(|host| {
+            let host = shop(host).with::<Desk>();
+            host.request::<Desk>("d", "sell", Request::new("")).unwrap();
+            assert_eq!(host.grain::<Journal>("j").count(), Ok(1), "a sale was written twice");
+        });
+    }
+
+    #[test]
+    fn a_handler_that_calls_nobody_takes_effect_once() {
+        simulate(0..50, |host| {
+            let host = host.with::<Desk>();
+            let count = || {
+                host.request::<Desk>("d", "count", Request::new(""))
+                    .unwrap()
+                    .into_body()
+            };
+            assert_eq!([count(), count(), count()], [b"1", b"2", b"3"]);
+        });
     }
 
     #[test]

@@ -45,6 +45,13 @@ test('a JWK may be in standard Base64, as in Node.js', async () => {
   }
 });
 
+test('a key that Node.js takes and a host does not is refused', async () => {
+  const spki = generateKeyPairSync('rsa', { modulusLength: 512 }).publicKey.export({ type: 'spki', format: 'der' });
+  const code = `const algorithm = { name: 'RSA-PSS', hash: 'SHA-256' };
+    return subtle.importKey('spki', new Uint8Array([${spki.join()}]), algorithm, true, ['verify']).then(() => true, () => false)`;
+  assert.deepEqual([(await inNode(code))[0], (await inGrain(code))[0]], [true, false]);
+});
+
 test('data is read after the algorithm', async () => {
   const [isValid] =
     await inGrain(`const key = await subtle.generateKey({ name: 'HMAC', hash: 'SHA-256' }, false, ['sign', 'verify']);

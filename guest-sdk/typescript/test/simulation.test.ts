@@ -30,11 +30,18 @@ test('a race passes on a plain host, and fails a seed that GRANARY_SEED repeats'
 });
 
 test('a retry that makes another call is found, and the history has its crash', async () => {
-  const appendOnce = async (host: TestHost) => {
-    await cell(host, 'a').appendBadly('journal');
-    assert.equal((await cell(host, 'journal').all()).length, 1);
-  };
-  await assert.rejects(simulate(200, appendOnce), /! the host of cell\/a crashes/);
+  const mistakes = [
+    (host: TestHost) => cell(host, 'a').appendBadly('journal'),
+    (host: TestHost) => cell(host, 'a').appendTime('journal'),
+    (host: TestHost) => cell(host, 'a').appendOnRequest(new Request('https://a.test/')),
+  ];
+  for (const append of mistakes) {
+    const appendOnce = async (host: TestHost) => {
+      await append(host);
+      assert.equal((await cell(host, 'journal').all()).length, 1);
+    };
+    await assert.rejects(simulate(200, appendOnce), /! the host of cell\/a crashes/);
+  }
 });
 
 test('guests that wait at the same time each continue where they were', async () => {
@@ -58,6 +65,14 @@ test("a task's steps and calls take effect once", async () => {
 test('a crash does not delay a step while a request is pending', async () => {
   await simulate(50, async (host) => {
     const task = await host.start<Cell>('cell', 'a').stepBesideRequest();
+    assert.equal(task.status().state, 'completed');
+  });
+});
+
+test('a crash does not push a timer out of an advance', async () => {
+  await simulate(30, async (host) => {
+    const task = await host.start<Cell>('cell', 'a').sleepTwice();
+    host.advance(2000);
     assert.equal(task.status().state, 'completed');
   });
 });

@@ -37,6 +37,34 @@ test('a socket carries text and bytes, and has a protocol, a state and a caller'
   assert.equal(await portal.messages(), 13);
 });
 
+test('a socket ends with its token, which a renewal does not bring back', async () => {
+  const { host, portal, lobby } = start(modules);
+  host.configure('lobby', { 'issues-user-tokens': 'true' });
+  host.configure('portal', { 'revokes-user-tokens': 'true' });
+  const issue = (grant: object) => lobby.turn(`return ctx.issueToken(${JSON.stringify(grant)})`) as Promise<string>;
+  const token = await issue({ subject: 'ann' });
+  const ann = await enter(host, 'ann', { token });
+  const bob = await enter(host, 'bob', { token: await issue({ subject: 'bob', lifetime: '1h' }) });
+  await portal.revoke('ann');
+  await portal.announce('one');
+  host.advance(3_600_000);
+  await portal.announce('two');
+  assert.deepEqual([ann.receiveAll(), bob.receiveAll()], [[], ['one']]);
+  assert.deepEqual(await portal.log(), ['ann 1008 unauthenticated', 'bob 1008 unauthenticated']);
+
+  const { sid } = JSON.parse(Buffer.from(token.split('.')[1] as string, 'base64url').toString());
+  const renewed = await issue({ subject: 'ann', claims: { sid } });
+  await assert.rejects(host.grain<Portal>('portal', 'a', { token: renewed }).log(), { code: 'unauthenticated' });
+  await assert.rejects(issue({ subject: 'ann', claims: { name: '😀'.slice(0, 1) } }), /valid Unicode/);
+  await assert.rejects(portal.revoke(''), /the subject must have/);
+});
+
+test('a text of control characters is too large', async () => {
+  const ann = await enter(start(modules).host, 'ann');
+  ann.send('\x01'.repeat(800_000));
+  assert.equal(ann.closed?.code, 1009);
+});
+
 test('the close hook runs once, whoever closes, and a trap undoes its message', async () => {
   const { host, portal } = start(modules);
   host.expectFailures();

@@ -180,6 +180,7 @@ test('a single-use URL takes one request, also before it is awaited', async () =
   const task = await host.start<Portal>('portal', 'a').approve('https://a.test:8443/path?query');
   const url = await portal.url();
   assert.match(url, /^https:\/\/a\.test:8443\/v1\/resume\/[\w-]+$/);
+  await assert.rejects(host.post(url, { body: 'x'.repeat(600 << 10) }), /too_large/);
   assert.deepEqual([await host.post(url, { body: 'yes' }), await host.post(url, { body: 'no' })], [true, false]);
   await portal.release();
   assert.equal(await task.result(), 'yes');

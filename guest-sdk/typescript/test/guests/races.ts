@@ -1,6 +1,6 @@
 // Grains whose results depend on the order of their calls, or on what a retry does.
 
-import { ctx, GrainError, grain, read, task } from 'granary-sdk';
+import { ctx, GrainError, grain, http, read, task } from 'granary-sdk';
 
 @grain
 export class Cell {
@@ -40,6 +40,23 @@ export class Cell {
   async appendBadly(key: string): Promise<void> {
     const journal = ctx.grain(Cell, key);
     await journal.append(`entry ${(await journal.all()).length}`);
+  }
+
+  async appendTime(key: string): Promise<void> {
+    await ctx.grain(Cell, key).append(`entry at ${Date.now()}`);
+  }
+
+  /** A request has no idempotency key, so neither has its call. */
+  @http
+  async appendOnRequest(_request: Request): Promise<Response> {
+    await ctx.grain(Cell, 'journal').append('entry');
+    return new Response();
+  }
+
+  @task
+  async sleepTwice(): Promise<void> {
+    await ctx.sleep(1000);
+    await ctx.sleep(1000);
   }
 
   /** Waits for several calls, with random values and log records in between that must not change or repeat. */
