@@ -96,7 +96,7 @@ impl Context {
 
     /// Returns the host's wall-clock time. It is not monotonic: the clock can be adjusted in either direction.
     ///
-    /// On the test host, time is virtual and moves only when the test advances it.
+    /// On the test host, time is virtual. It moves when the test advances it, and with a simulation's crashes.
     pub fn now(&self) -> SystemTime {
         #[cfg(target_arch = "wasm32")]
         {

@@ -16,8 +16,8 @@ use super::imports::read_schedules;
 const ROUNDS: usize = 100_000;
 
 impl Host {
-    /// Runs all messages, schedules, callbacks, tasks and close hooks that are due, and all that they cause. The clock
-    /// does not move, so a retry after a transient failure needs [`Host::advance`].
+    /// Runs all messages, schedules, callbacks, tasks and close hooks that are due, and all that they cause. This
+    /// does not advance the clock, so a retry after a transient failure needs [`Host::advance`].
     ///
     /// Effects stay pending until then, so a test can inspect the state in between. On a seeded host, messages from
     /// different senders or to different recipients can overtake each other.
@@ -80,6 +80,8 @@ impl Host {
             // Fail-overs come on top, or a timer that a repeated turn has set would be missed.
             let end = start + time + (self.notes().delay - delay);
             let (next_ms, now_ms) = (self.local().next_due_ms(), self.local().wall_ms());
+            #[cfg(feature = "http")]
+            let next_ms = next_ms.into_iter().chain(self.notes().clients.next_expiry_ms()).min();
             let whole = Duration::from_millis(self.notes().elapsed.as_millis() as u64);
             match next_ms.map(|next_ms| whole + Duration::from_millis(next_ms - now_ms)) {
                 Some(next) if next <= end => self.set_clock(next),

@@ -41,6 +41,9 @@ pub fn seeds(seeds: impl IntoIterator<Item = u64>, test: impl Fn(Host)) {
 /// gives the same results as without faults. One that is not, such as one whose retry passes other arguments to its
 /// callees, fails the test for some seed. That seed is printed, with the run's last turns and faults.
 ///
+/// A request to a handler has no key, and is sent again if a crash has undone its turn. Each crash moves the clock by
+/// a millisecond.
+///
 /// ```
 /// # use granary_sdk::prelude::*;
 /// # #[derive(Default, Serialize, Deserialize)]

@@ -1,5 +1,5 @@
 // Keeps builds between runs of the tests, in the directory that `GRANARY_TEST_BUILDS` names. The tests make hundreds, each of
-// which takes over a second, and which depend only on the SDK and the project.
+// which takes over a second, and which depend only on the SDK and the project. The binary only hashes for them, and imports keys.
 
 import { createHash } from 'node:crypto';
 import fs from 'node:fs';

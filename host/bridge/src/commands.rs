@@ -29,7 +29,7 @@ type Outcome = Result<Value, CallFailure>;
 
 pub(crate) struct Run {
     local: Local,
-    tokens: Tokens,
+    tokens: Arc<Tokens>,
 }
 
 #[derive(Deserialize)]
@@ -82,8 +82,8 @@ pub(crate) enum Command {
 }
 
 impl Opening {
-    pub(crate) fn open(self, number: u64) -> Run {
-        let tokens = Tokens::new(self.seed.as_ref().map_or(number, |seed| seed.0));
+    pub(crate) fn open(self) -> Run {
+        let tokens = Arc::<Tokens>::default();
         let local = Local::new(Options {
             has_faults: self.seed.is_some(),
             seed: self.seed.map(|seed| seed.0),
@@ -107,6 +107,7 @@ impl TryFrom<String> for Seed {
 
 impl Command {
     pub(crate) fn run(self, Run { local, tokens }: &Run) -> Outcome {
+        tokens.set_time(local.wall_ms());
         let done = |()| Value::Null;
         match self {
             Command::Deploy { module, description } => deploy(local, module, &description),
@@ -151,10 +152,10 @@ impl Command {
             Command::RespondInPart(request, index, part) => clients::respond_in_part(local, &request, index, &part),
             Command::Offer(number) => Ok(clients::offer(number)),
             Command::Frame(grain, frame) => clients::send_frame(local, &grain.check()?, frame.into()),
-            Command::AdmitVisitor => tokens.issue_to_visitor(local.wall_ms()),
-            Command::UserOf(token) => Ok(tokens.user_of(&token, local.wall_ms())),
+            Command::AdmitVisitor => tokens.issue_to_visitor(),
+            Command::UserOf(token) => Ok(tokens.user_of(&token)),
             Command::SignOut(token) => {
-                tokens.sign_out(&token, local.wall_ms());
+                tokens.sign_out(&token);
                 Ok(Value::Null)
             }
         }

@@ -14,18 +14,18 @@ use granary_outgoing::Request;
 
 use crate::sessions::{Configured, Tokens};
 
-pub(crate) struct AllTypes(pub(crate) Tokens);
+pub(crate) struct AllTypes(pub(crate) Arc<Tokens>);
 
 struct OneType {
     kind: GrainType,
-    wall_ms: u64,
-    tokens: Tokens,
+    tokens: Arc<Tokens>,
 }
 
 impl Configs for AllTypes {
     fn of(&self, kind: &GrainType, wall_ms: u64) -> Arc<dyn Config> {
+        self.0.set_time(wall_ms);
         let (kind, tokens) = (kind.clone(), self.0.clone());
-        Arc::new(OneType { kind, wall_ms, tokens })
+        Arc::new(OneType { kind, tokens })
     }
 }
 
@@ -39,11 +39,11 @@ impl Config for OneType {
     }
 
     fn issue_token(&self, grant: Grant) -> Result<String, CallFailure> {
-        self.tokens.issue(&self.kind, grant, self.wall_ms)
+        self.tokens.issue(&self.kind, grant)
     }
 
     fn revoke_tokens(&self, revocation: Revocation) -> Pending<'_, Result<(), CallFailure>> {
-        Box::pin(ready(self.tokens.revoke(&self.kind, &revocation, self.wall_ms)))
+        Box::pin(ready(self.tokens.revoke(&self.kind, &revocation)))
     }
 
     fn grant_request(

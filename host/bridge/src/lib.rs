@@ -55,7 +55,7 @@ pub fn serve() -> ! {
     loop {
         let result = match pipe::receive() {
             Request::Open(number, opening) => {
-                runs.insert(number, opening.open(number));
+                runs.insert(number, opening.open());
                 continue;
             }
             Request::Close(number) => {

@@ -52,6 +52,10 @@ impl Local {
     pub fn jump_to(&self, wall_ms: u64) {
         let mut world = self.shared.lock();
         world.faults.renew();
+        // Not in a fail-over, because this deactivates grains, whose turns may be running then.
+        if !world.has_cron {
+            world.suspend_cron(wall_ms);
+        }
         world.set_clock(wall_ms);
     }
 }
@@ -66,9 +70,6 @@ impl World {
     }
 
     fn set_clock(&mut self, wall_ms: u64) {
-        if !self.has_cron {
-            self.suspend_cron(wall_ms);
-        }
         let step_ms = wall_ms.saturating_sub(self.wall_ms);
         self.history.note_time(step_ms);
         let nanos = step_ms.min(LONGEST_STEP_MS) * 1_000_000;

@@ -35,4 +35,4 @@ pub use self::local::Local;
 pub use self::options::Options;
 pub use self::outgoing::Outgoing;
 pub use self::program::{Configs, Instance, Memory, Program, Running};
-pub use self::sessions::{SESSION_ENDED, Sessions};
+pub use self::sessions::Sessions;

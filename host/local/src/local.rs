@@ -173,7 +173,7 @@ impl Local {
         self.shared.lock().history.to_string()
     }
 
-    /// Runs all messages, schedules, callbacks and steps that are due, and all that they cause. The clock does not move.
+    /// Runs all messages, schedules, callbacks and steps that are due, and all that they cause. Only crashes move the clock.
     ///
     /// # Panics
     ///

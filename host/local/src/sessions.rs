@@ -1,4 +1,4 @@
-//! Keeps the key and the revocations of a run's tokens. `granary_grain::sessions` has their rules.
+//! Keeps the revocations of a run's tokens. `granary_grain::sessions` has their rules.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -10,26 +10,17 @@ use granary_core::identity::User;
 use granary_grain::sessions::revocations::{self, Revocation, Revocations};
 use granary_grain::sessions::{self, Issuer, Permissions, tokens};
 
-/// The close code and reason of a WebSocket whose user's token has expired or was revoked.
-pub const SESSION_ENDED: (u16, &str) = (1008, "unauthenticated");
+/// It is no secret, so that a seed gives the same tokens in every run.
+const KEY: [u8; 32] = *b"the key of granary's test hosts.";
 
-/// The issuer of a run's tokens. Its key is no secret.
+/// The issuer of a run's tokens.
 #[derive(Debug, Default)]
 pub struct Sessions {
-    key: [u8; 32],
     draws: Cell<u64>,
     revocations: BTreeMap<String, String>,
 }
 
 impl Sessions {
-    /// The same seed gives the same tokens, and refuses those of another.
-    pub fn new(seed: u64) -> Sessions {
-        Sessions {
-            key: blake3::hash(&seed.to_le_bytes()).into(),
-            ..Sessions::default()
-        }
-    }
-
     /// The user of a token that is valid and not revoked.
     pub fn user_of(&self, permissions: &dyn Permissions, token: &str, now_ms: u64) -> Option<User> {
         let user = tokens::verify(self, permissions, token, now_ms).ok()?;
@@ -63,7 +54,7 @@ impl Sessions {
 impl Issuer for Sessions {
     fn fill_random(&self, bytes: &mut [u8]) {
         let draw = self.draws.replace(self.draws.get() + 1);
-        let mut hasher = blake3::Hasher::new_keyed(&self.key);
+        let mut hasher = blake3::Hasher::new_keyed(&KEY);
         hasher.update(&draw.to_le_bytes()).finalize_xof().fill(bytes);
     }
 
@@ -72,10 +63,10 @@ impl Issuer for Sessions {
     }
 
     fn sign(&self, text: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        Ok(blake3::keyed_hash(&self.key, text).as_bytes().to_vec())
+        Ok(blake3::keyed_hash(&KEY, text).as_bytes().to_vec())
     }
 
     fn has_signed(&self, text: &[u8], signature: &[u8]) -> bool {
-        blake3::keyed_hash(&self.key, text) == *signature
+        blake3::keyed_hash(&KEY, text) == *signature
     }
 }

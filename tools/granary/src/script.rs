@@ -52,8 +52,8 @@ pub(crate) fn build(folder: &Path, settings: &Script) -> Result<Vec<PathBuf>, Fa
     // An empty value makes the build warn, and overrides one that this process has inherited.
     let edition = edition.map(|edition| edition.to_string());
     node.env("GRANARY_EDITION", edition.unwrap_or_default());
-    // For the keys and hashes of top-level code.
-    node.env("GRANARY", &binary);
+    // For the keys and hashes of top-level code. The binary's own path may be another's by now, under `granary dev`.
+    node.env("GRANARY", format!("/proc/{}/exe", std::process::id()));
     node.env("GRANARY_LOCALES", serde_json::json!(locales).to_string());
     node.env("GRANARY_SALT", salt.as_deref().unwrap_or_default());
     let output = node.current_dir(folder).stderr(Stdio::inherit()).output();

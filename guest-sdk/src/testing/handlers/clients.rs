@@ -10,7 +10,7 @@ use granary_core::system::{
     Audience, Edit, Pull, Pulled, SOCKET_TOPIC, SocketId, SocketOutput, SystemWork, TaskEdit, WaitId, WaitKind,
 };
 use granary_grain::report::Report;
-use granary_local::{Event, SESSION_ENDED};
+use granary_local::Event;
 use serde::Deserialize;
 
 use crate::handlers::Response;
@@ -113,10 +113,18 @@ impl Clients {
                 .as_deref()
                 .is_some_and(|it| !it.is_anonymous() && has_ended(it))
             {
-                let (code, reason) = (SESSION_ENDED.0, SESSION_ENDED.1.to_owned());
-                socket.close = Some(Close { code, reason });
+                let reason = "unauthenticated".to_owned();
+                socket.close = Some(Close { code: 1008, reason });
             }
         }
+    }
+
+    /// When the first token of an open socket expires, in Unix milliseconds.
+    pub(in crate::testing) fn next_expiry_ms(&self) -> Option<u64> {
+        let open = self.sockets.values().filter(|it| it.close.is_none());
+        open.filter_map(|it| Some(it.user.as_ref()?.expires_ms))
+            .filter(|at_ms| *at_ms < u64::MAX)
+            .min()
     }
 
     fn end_expired_sessions(&mut self, now_ms: u64) {

@@ -1,18 +1,21 @@
 //! What ends with a session: renewed tokens, and open sockets.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use granary_sdk::access::{Revocation, Token};
 use granary_sdk::effects::EffectError;
 use granary_sdk::handlers::{Request, Response};
 use granary_sdk::prelude::*;
-use granary_sdk::sockets::{self, Message};
+use granary_sdk::sockets::{self, Close, Message, Socket};
 use granary_sdk::testing::{Host, SocketClient};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[derive(Default, Serialize, Deserialize)]
-pub struct Club;
+pub struct Club {
+    /// The times of the close hook.
+    left: Vec<SystemTime>,
+}
 
 #[grain(edition = 2)]
 impl Club {
@@ -31,6 +34,11 @@ impl Club {
     #[http]
     pub fn enter(&mut self, ctx: &Context, request: Request) -> Result<Response, EffectError> {
         Ok(sockets::accept(ctx, &request, &())?.1)
+    }
+
+    #[on_close]
+    fn leave(&mut self, ctx: &Context, _socket: Socket, _close: Close) {
+        self.left.push(ctx.now());
     }
 }
 
@@ -78,7 +86,10 @@ fn a_socket_ends_with_its_token() {
     host.grain::<Club>("a").expel("ann".into()).unwrap();
     assert_eq!((close_code(&ann), ann.receive()), (Some(1008), None));
     assert_eq!((close_code(&bob), bob.receive()), (None, Some(Message::from("ann"))));
-    host.advance(HOUR);
+    let start = host.outside().now();
+    host.advance(2 * HOUR);
+    let left = host.state("a", |club: &Club| club.left.clone());
+    assert_eq!(left.unwrap(), [start, start + HOUR]);
     host.grain::<Club>("a").expel("cy".into()).unwrap();
     assert_eq!((close_code(&bob), bob.receive()), (Some(1008), None));
 }

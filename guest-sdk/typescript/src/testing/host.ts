@@ -96,6 +96,7 @@ export class TestHost {
    * Runs a test once for each seed from 0 to `seeds - 1`, on a new host. Each seed chooses an order for concurrent calls
    * and messages, and faults that a cluster has: hosts crash, replies get lost and messages arrive twice. The test's calls
    * are retried under an idempotency key, as a client library does, so correct grains give the same results in every run.
+   * A request to a handler has no key, and is sent again if a crash has undone its turn.
    *
    * A failure names its seed and the last turns and faults. `GRANARY_SEED` selects one seed.
    */

@@ -84,10 +84,7 @@ export class Session {
 
   command(command: unknown): { value?: unknown; failure?: Failure } {
     if (this.#isClosed) throw new Error("this host's run of the simulation has ended: await each call");
-    // A test may pass a lone surrogate, which the engine's strings cannot hold.
-    this.#engine.send({ command: [this.#number, command] }, (_, it) =>
-      typeof it === 'string' ? it.toWellFormed() : it,
-    );
+    this.#engine.send({ command: [this.#number, command] }, wellFormed);
     try {
       return this.#serve(undefined) as Message & { is: 'reply' };
     } catch (error) {
@@ -165,7 +162,7 @@ export class Session {
         this.host.note(message.note);
         break;
       case 'ask':
-        this.#engine.send(this.host.answer(message.question) ?? null);
+        this.#engine.send(this.host.answer(message.question) ?? null, wellFormed);
         break;
       case 'sessionEnded':
         this.host.sockets.endSession(message.socket);
@@ -198,4 +195,9 @@ export class Session {
       }
     }
   }
+}
+
+/** A test may pass a lone surrogate, which the engine's strings cannot hold. */
+function wellFormed(_key: string, value: unknown): unknown {
+  return typeof value === 'string' ? value.toWellFormed() : value;
 }

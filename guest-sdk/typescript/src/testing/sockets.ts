@@ -83,6 +83,12 @@ export class Sockets {
     }
   }
 
+  /** When the first token of an open socket expires. */
+  nextExpiry(): number {
+    const open = [...this.#connections.values()].filter(({ closed }) => !closed);
+    return open.reduce((first, { user }) => Math.min(first, user?.expiresAt ?? first), Number.MAX_SAFE_INTEGER);
+  }
+
   note(note: Note): void {
     const [type, key] = note.grain;
     const ofGrain = () =>

@@ -142,7 +142,7 @@ export class World implements Listener {
   runUntil(end: number): void {
     // Fail-overs come on top, or a timer that a repeated turn has set would be missed.
     const withoutDelay = end - this.delay;
-    this.#run(() => Math.min(Math.max(withoutDelay + this.delay, this.now), Number.MAX_SAFE_INTEGER));
+    this.#run(() => Math.min(Math.max(withoutDelay + this.delay, this.now), this.sockets.nextExpiry()));
   }
 
   /** Moves the clock from one event to the next while `isWaiting`, or until there are no more. */
@@ -196,7 +196,7 @@ export class World implements Listener {
   answer(question: Question): unknown {
     if (question.about === 'socketUsers') return this.sockets.users();
     const value = this.configuration.get(question.type)?.[question.name];
-    return typeof value === 'string' ? value.toWellFormed() : null;
+    return typeof value === 'string' ? value : null;
   }
 }
 
