@@ -11,8 +11,10 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
 
 use self::revocations::Revocation;
-use self::tokens::{LIFETIME_LIMIT_MS, SUBJECT_LIMIT};
 
+/// The longest that browsers keep a cookie.
+pub const LIFETIME_LIMIT_MS: u64 = 400 * 24 * 3_600_000;
+const SUBJECT_LIMIT: usize = 1024;
 /// The configuration value with which an operator lets a type sign anybody in.
 const ISSUE_PERMISSION: &str = "issues-user-tokens";
 /// Likewise for ending anybody's sessions.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use granary_core::identity::{Identity, User};
-use granary_grain::sessions::tokens::{self, LIFETIME_LIMIT_MS};
+use granary_grain::sessions::{LIFETIME_LIMIT_MS, tokens};
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
 

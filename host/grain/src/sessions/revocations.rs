@@ -17,7 +17,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use granary_core::identity::User;
 use serde_json::Value;
 
-use super::tokens::LIFETIME_LIMIT_MS;
+use super::LIFETIME_LIMIT_MS;
 
 /// Revocations in all. Each change rewrites them on every host, which takes 5 MiB at this number.
 pub const REVOCATION_LIMIT: usize = 100_000;

@@ -11,15 +11,12 @@ use granary_core::identity::User;
 use serde_json::{Map, Value, json};
 
 use super::revocations::{ISSUED_MS, session_id};
-use super::{ISSUE_PERMISSION, Issuer, Permissions, is_granted, time_of_issue};
+use super::{ISSUE_PERMISSION, Issuer, LIFETIME_LIMIT_MS, Permissions, SUBJECT_LIMIT, is_granted, time_of_issue};
 
 /// `{"alg":"HS256","kid":"granary"}`.
 const HEADER: &str = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImdyYW5hcnkifQ.";
 const ISSUER: &str = "granary";
 const VISITOR_PREFIX: &str = "visitor:";
-/// The longest that browsers keep a cookie.
-pub const LIFETIME_LIMIT_MS: u64 = 400 * 24 * 3_600_000;
-pub(super) const SUBJECT_LIMIT: usize = 1024;
 /// Browsers drop a cookie of more than 4,096 bytes without an error, and its name counts too.
 const TOKEN_LIMIT: usize = 4064;
 const OWN_CLAIMS: [&str; 7] = ["iss", "sub", "exp", "iat", "azp", "nbf", "aud"];
