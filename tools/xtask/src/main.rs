@@ -39,6 +39,7 @@ usage: cargo xtask COMMAND
 
   demo [--once]   start a host, call a counter, kill -9 the host and verify the state (alias: `cargo demo`)
   test            run the tests that need only Rust and a C compiler; --left-out runs the others, and --all both
+                  (--virtual: only the scenarios, without a host)
   test NAME...    run the tests whose name contains NAME: -p PACKAGE, --test BINARY, --jobs N
   quick           run the check before a commit: format, tidy, import cycles, goldens, generated references
   test-shipped    run the `faults` and `cluster` tests against the `dist` binary

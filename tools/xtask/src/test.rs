@@ -22,7 +22,7 @@ use crate::work::{Failed, run_for_output, run_quietly};
 use crate::workspace::{Workspace, printed};
 use crate::{guests, host};
 
-const USAGE: &str = "usage: cargo xtask test [--all | --left-out] [-p PACKAGE]... [--test BINARY]... [--jobs N] \
+const USAGE: &str = "usage: cargo xtask test [--all | --left-out | --virtual] [-p PACKAGE]... [--test BINARY]... [--jobs N] \
                      [--shipped] [NAME]...";
 
 /// The variable that makes the tests' hosts use PostgreSQL.
@@ -39,14 +39,16 @@ pub(crate) struct Options {
     pub(crate) is_shipped: bool,
 }
 
-/// Whether a run has the tests that need outside programs.
+/// Which kinds of test a run has, by what they need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Suites {
-    /// None of them: the default without a filter.
+    /// All that need no outside program: the default without a filter.
     #[default]
     RustOnly,
     /// Only those that the last `RustOnly` run has left out.
     LeftOut,
+    /// Only the scenarios in virtual time, for which no host or module is built.
+    Virtual,
     All,
 }
 
@@ -57,7 +59,13 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
         LeftOut::forget(workspace)?;
     }
     let report = execute(workspace, options)?;
-    let file = workspace.target.join("test-costs.tsv");
+    // CI runs both, and the second must not replace the first one's times.
+    let is_left_out = options.suites == Suites::LeftOut;
+    let file = (workspace.target).join(if is_left_out {
+        "test-costs-left-out.tsv"
+    } else {
+        "test-costs.tsv"
+    });
     std::fs::write(&file, report.costs.table()).map_err(|error| format!("{}: {error}", file.display()))?;
     print!(
         "{}",
@@ -143,7 +151,9 @@ pub(crate) fn build_binaries(workspace: &Workspace) -> Result<(), String> {
 /// Builds what the tests of one build start, and returns their run.
 fn prepare(workspace: &Workspace, build: &Build, options: &Options, mode: Mode) -> Result<Run, String> {
     let mut run = Run::new(workspace, build, mode)?;
-    if build.starts_hosts {
+    if options.suites == Suites::Virtual {
+        run.nextest.arg("--filterset=test(::local::)");
+    } else if build.starts_hosts {
         provide_binaries(workspace, &mut run.nextest)?;
         if options.suites == Suites::RustOnly {
             run.nextest.env(suites::RUST_ONLY, suites::stubs(workspace)?);
@@ -196,6 +206,10 @@ fn parse(args: &[&str]) -> Result<Options, String> {
             }
             "--all" => options.suites = Suites::All,
             "--left-out" => options.suites = Suites::LeftOut,
+            "--virtual" => {
+                options.suites = Suites::Virtual;
+                options.selection.binaries.push("scenarios".to_owned());
+            }
             "--shipped" => options.is_shipped = true,
             flag if flag.starts_with('-') => return Err(format!("unknown flag `{flag}`\n{USAGE}")),
             name => options.selection.names.push(name.to_owned()),
@@ -240,6 +254,13 @@ mod tests {
                 .unwrap_err()
                 .contains("no filter")
         );
+    }
+
+    #[test]
+    fn virtual_time_selects_the_scenarios() {
+        let options = parse(&["--virtual", "rows::"]).unwrap();
+        assert_eq!(options.suites, Suites::Virtual);
+        assert_eq!(options.selection.binaries, ["scenarios"]);
     }
 
     #[test]
