@@ -6,12 +6,20 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-/// The SDK that this test was built with: the newest beside it.
+/// The SDK that this test was built with: the newest beside it that has handlers if this test does.
+///
+/// Other builds, such as the bench's, leave one without them, which changes the types that the compiler suggests.
 fn sdk() -> PathBuf {
     let files = std::fs::read_dir(deps()).unwrap().map(|file| file.unwrap().path());
     let is_sdk = |path: &PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        name.starts_with("libgranary_sdk-") && name.ends_with(".rlib")
+        let hash = name
+            .strip_prefix("libgranary_sdk-")
+            .and_then(|it| it.strip_suffix(".rlib"));
+        hash.is_some_and(|hash| {
+            let sources = std::fs::read_to_string(path.with_file_name(format!("granary_sdk-{hash}.d"))).unwrap();
+            sources.contains("src/handlers.rs") == cfg!(feature = "http")
+        })
     };
     let newest = files
         .filter(is_sdk)
