@@ -3,6 +3,8 @@
 //! `#[grain]` removes these attributes from its block, so they never resolve to a macro. Only rustdoc compiles this
 //! module: it gives each attribute a page and doctests, and adds no name that could collide with one in a guest.
 
+pub(crate) mod transactions;
+
 /// Opens a method to end users. Without it, a user's call fails with `forbidden`.
 ///
 /// | Rule | Admits |
@@ -293,7 +295,7 @@ pub use granary_sdk_macros::check;
 ///
 /// The method takes `task: Task<Self>` instead of `self` and the context. Its other arguments, its result and its
 /// error are those of any method, and it can be [`#[users]`](macro@crate::users) or
-/// [`#[internal]`](macro@crate::internal). The type must be of edition 2, and neither volatile nor stateless.
+/// [`#[internal]`](macro@crate::internal). The type must be of edition 2 or later, and neither volatile nor stateless.
 ///
 /// ```
 /// use std::time::Duration;
@@ -431,6 +433,8 @@ pub use granary_sdk_macros::http;
 /// | Returns an application error | Committed | Closes with 1008 and the error's message |
 /// | Passes on a failed call or effect | Committed | Closes with 1011 |
 /// | Panics | Rolled back | Closes with 1011 |
+///
+/// In [edition 3](crate#edition-3), every error rolls the turn back.
 ///
 /// Its [caller](crate::Context::caller) is that of the request which opened the socket. A type can have one such
 /// method; without it, a message closes its socket with 1003. The method need not be `pub`, and typed clients do not

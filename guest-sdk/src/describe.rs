@@ -80,22 +80,35 @@ pub fn json<G: Grain>() -> Vec<u8> {
         };
         serde_json::to_vec(&described).expect("a description is made of texts and schemas only")
     };
-    if const { G::FORMER_NAMES.is_empty() && G::TASKS.is_none() && G::HANDLERS.is_empty() && G::SOCKET_HOOKS.is_empty() }
-    {
+    if const {
+        G::FORMER_NAMES.is_empty()
+            && G::TASKS.is_none()
+            && G::HANDLERS.is_empty()
+            && G::SOCKET_HOOKS.is_empty()
+            && G::TRANSACTION_MARKS.is_empty()
+    } {
         return json;
     }
-    extended(&json, G::FORMER_NAMES, G::TASKS, G::HANDLERS, G::SOCKET_HOOKS)
-        .expect("a description is a JSON object with methods")
+    extended(
+        &json,
+        G::FORMER_NAMES,
+        G::TASKS,
+        G::HANDLERS,
+        G::SOCKET_HOOKS,
+        G::TRANSACTION_MARKS,
+    )
+    .expect("a description is a JSON object with methods")
 }
 
-/// Adds former names, tasks, handlers and socket hooks to a description, because [`Method`] cannot get more
-/// fields either.
+/// Adds former names, tasks, handlers, socket hooks and transaction marks to a description, because [`Method`] cannot
+/// get more fields either.
 fn extended(
     json: &[u8],
     names: &[(&str, &str)],
     tasks: Option<TaskOptions>,
     handlers: &[&str],
     socket_hooks: &[(&str, &str)],
+    transaction_marks: &[(&str, &str)],
 ) -> serde_json::Result<Vec<u8>> {
     // Raw values keep the schemas exactly as they are.
     type Object = BTreeMap<String, Box<RawValue>>;
@@ -110,6 +123,9 @@ fn extended(
         }
         if let Some((hook, _)) = socket_hooks.iter().find(|(_, own)| *own == name) {
             method.insert("socket".to_owned(), to_raw_value(hook)?);
+        }
+        if let Some((mark, _)) = transaction_marks.iter().find(|(_, own)| *own == name) {
+            method.insert((*mark).to_owned(), to_raw_value(&true)?);
         }
         for (field, names) in tasks
             .iter()

@@ -79,6 +79,8 @@
 //! replies. It must make those calls again, with the same arguments and before any other writing call, or it becomes a
 //! dead letter with the code `partly_applied`.
 //!
+//! In [edition 3](crate#edition-3), the method's own error is rolled back too, and makes a dead letter.
+//!
 //! In edition 1, every `Err` commits and is only logged. Panic instead when a delivery cannot finish its work.
 
 mod error;

@@ -35,8 +35,8 @@ use crate::{Fault, current_turn, describe, finite};
 /// An HTTP client gets the code `guest_error` with the error as JSON, and status 422 or the variant's `#[status]`. A
 /// calling grain gets [`CallError::Guest`]. The variant's doc comment is the error message.
 ///
-/// **Returning an error of the method's own does not roll back the turn.** Validate before you change the state, or
-/// panic to discard the changes.
+/// **Before [edition 3](crate#edition-3), returning an error of the method's own does not roll back the turn.**
+/// Validate before you change the state, or panic to discard the changes.
 ///
 /// # Propagating failed calls
 ///
@@ -356,7 +356,8 @@ impl<E> CallError<E> {
     ///
     /// A callee that returns an error commits the changes that it made before, whether the error is its own or the
     /// failure of a call that it made. A callee of edition 2 is rolled back by the error of its `activate`, and by an
-    /// error [with a cause](GrainError#the-cause-of-an-error) below a message, schedule or callback.
+    /// error [with a cause](GrainError#the-cause-of-an-error) below a message, schedule or callback. A callee of
+    /// [edition 3](crate#edition-3) is rolled back by every error, unless it is a task or `#[non_atomic]`.
     ///
     /// For [`CallError::Guest`], the answer covers all application errors that the current turn has received so far: it
     /// is [`Committed::Unknown`] if only some of their callees were rolled back. To keep the answer for a later turn,

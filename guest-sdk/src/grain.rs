@@ -95,7 +95,7 @@ pub trait Grain: Sized + 'static {
     const PLACEMENT: Placement = Placement::Primary;
     /// How long replies are cached for retries, such as `24h`; `None` for the host's default.
     const IDEMPOTENCY_WINDOW: Option<&'static str> = None;
-    /// The type's [edition](crate#editions): 1 or 2.
+    /// The type's [edition](crate#editions): 1, 2 or 3.
     ///
     /// ```
     /// # use granary_sdk::prelude::*;
@@ -136,6 +136,9 @@ pub trait Grain: Sized + 'static {
     const FORMER_NAMES: &'static [(&'static str, &'static str)] = &[];
     /// The names of the [`#[http]`](macro@crate::http) methods.
     const HANDLERS: &'static [&'static str] = &[];
+    /// `non_atomic` or `serializable`, with the name of a method that has this attribute.
+    #[doc(hidden)]
+    const TRANSACTION_MARKS: &'static [(&'static str, &'static str)] = &[];
     /// `message` or `close`, with the name of the method that is this hook.
     #[doc(hidden)]
     const SOCKET_HOOKS: &'static [(&'static str, &'static str)] = &[];

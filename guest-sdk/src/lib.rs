@@ -68,7 +68,8 @@
 //! | Returns `Err` | **Committed** | `guest_error`, with the error as JSON |
 //! | Panics | Rolled back | `trap`, with the panic message |
 //!
-//! Returning an error does not roll back the turn, so validate before you change the state. The exception is a
+//! In [edition 3](#edition-3), every error rolls back the turn. In editions 1 and 2, as the table shows,
+//! returning an error does not roll back the turn, so validate before you change the state. The exception is a
 //! [message, schedule or callback](effects#failures-of-the-receiving-method) whose call or effect failed.
 //!
 //! # Calling other grains
@@ -190,9 +191,20 @@
 //! | NaN or infinity in an argument, event or request body | Becomes `null` | The call or effect fails |
 //! | A message, schedule or callback fails in a unit test | Ignored | [Fails the test](testing::Host::take_failures) |
 //!
+//! ## Edition 3
+//!
+//! Edition 3 is experimental. The feature `edition-3` or `#[grain(edition = 3)]` selects it. It has everything that
+//! requires edition 2, and one more rule, which overrides what these pages say about errors that commit: **a method is
+//! all or nothing.** Its changes and effects commit together with those of the methods that it calls. If it returns an
+//! error or panics, none of them happen.
+//!
+//! To keep a change although the request is refused, such as a count of wrong passwords, return a value or use
+//! [`#[non_atomic]`](macro@non_atomic). For a consistent view of several grains, use
+//! [`#[serializable]`](macro@serializable). A [task](tasks) still commits each step, even one that fails.
+//!
 //! # Feature flags
 //!
-//! No feature is enabled by default. `edition-2` selects the [edition](#editions), and `http` adds
+//! No feature is enabled by default. `edition-2` and `edition-3` select the [edition](#editions), and `http` adds
 //! [HTTP handlers](macro@http), WebSockets and webhooks. Each of the others allows another crate's types in arguments,
 //! results, errors and states.
 //!
@@ -273,6 +285,8 @@ pub use saved::{SavedState, StateError};
 #[doc(no_inline)]
 pub use ::http;
 #[cfg(doc)]
+pub use attributes::transactions::{non_atomic, serializable};
+#[cfg(doc)]
 pub use attributes::{
     callback, check, formerly, http, internal, on_close, on_join, on_leave, on_message, row, signal, task, topic, users,
 };
@@ -330,6 +344,8 @@ pub use attributes::{
 /// | [`#[http]`](macro@http) | The method handles HTTP requests |
 /// | [`#[on_message]`](macro@on_message), [`#[on_close]`](macro@on_close) | A WebSocket has a message, or has closed |
 /// | [`#[row]`](macro@row) | The method returns the grain's row, and declares indexes over it |
+/// | [`#[non_atomic]`](macro@non_atomic) | Edition 3: the method's calls commit separately, and its error commits |
+/// | [`#[serializable]`](macro@serializable) | Edition 3: the method also holds the grains that it reads |
 /// | [`#[formerly]`](macro@formerly) | Calls and pending work under an earlier name reach the method |
 /// | [`#[check]`](macro@check) | The function validates the state after an upgrade |
 /// | [`#[topic]`](macro@topic), on the block | Declares a stream of events |

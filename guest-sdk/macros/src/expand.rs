@@ -177,6 +177,7 @@ fn acts(grain: &GrainBlock) -> TokenStream {
     let upgrade = &grain.options.upgrade;
     let former_names = crate::formerly::constant(&grain.methods);
     let handlers = handlers::constant(&grain.methods);
+    let transaction_marks = crate::transactions::constant(&grain.methods);
     let socket_hooks = crate::sockets::constant(&grain.methods);
     let socket_state = crate::sockets::state_constant(&grain.options);
     let row = crate::rows::constant(&grain.methods);
@@ -185,6 +186,7 @@ fn acts(grain: &GrainBlock) -> TokenStream {
         #upgrade
         #former_names
         #handlers
+        #transaction_marks
         #socket_hooks
         #socket_state
         #row

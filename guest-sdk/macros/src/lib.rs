@@ -28,6 +28,7 @@ mod stored_results;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod types;
 mod upgrade;
 mod users;
@@ -42,8 +43,8 @@ use proc_macro::TokenStream;
 /// | `durability = "relaxed"` | `"committed"` | `"committed"`, `"relaxed"` or `"volatile"` |
 /// | `placement = "random"` | `"primary"` | `"primary"`, `"prefer-local"`, `"random"` or `"balanced"` |
 /// | `idempotency_window = "24h"` | `"10m"` | How long a retry gets the cached reply, from `"1s"` to `"30d"` |
-/// | `edition = 2` | 2 with the feature `edition-2`, otherwise 1 | The type's edition, 1 or 2 |
-/// | `retry_for = "24h"` | `"1h"` | Edition 2: how long a failed delivery is retried, from `"1s"` to `"30d"` |
+/// | `edition = 2` | That of the feature `edition-2` or `edition-3`, otherwise 1 | The type's edition, from 1 to 3 |
+/// | `retry_for = "24h"` | `"1h"` | From edition 2: how long a failed delivery is retried, from `"1s"` to `"30d"` |
 /// | `workflow` | Off | Each grain runs one task, and is deleted when that task's result expires |
 /// | `task_retention = "7d"` | `"24h"` | How long a task's result is kept, from `"1s"` to `"30d"` |
 /// | `task_drain = "2m"` | `"90s"` | How long new tasks wait for a pending upgrade, from `"1s"` to `"30d"` |
@@ -72,7 +73,7 @@ pub fn grain(options: TokenStream, block: TokenStream) -> TokenStream {
 ///
 /// Changes made through interior mutability, such as a `Cell` or a library's random number generator, persist only if a
 /// later turn commits. A generator can therefore repeat its output after a restart. Use `getrandom` for numbers that
-/// must not repeat.
+/// must not repeat. In edition 3, a read that changes the saved state fails in tests and under `granary dev`.
 #[proc_macro_attribute]
 pub fn read(_: TokenStream, item: TokenStream) -> TokenStream {
     expand::stray_read(item.into()).into()
@@ -133,3 +134,4 @@ macro_rules! inert_attributes {
 inert_attributes!(
     callback, check, formerly, http, internal, on_close, on_join, on_leave, on_message, row, signal, task, topic, users
 );
+inert_attributes!(non_atomic, serializable);

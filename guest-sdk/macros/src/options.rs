@@ -91,7 +91,7 @@ impl Default for Options {
             durability: "Committed",
             placement: "Primary",
             idempotency_window: None,
-            edition: if cfg!(feature = "edition-2") { 2 } else { 1 },
+            edition: DEFAULT_EDITION,
             retry_for: None,
             stateless: false,
             init: None,
@@ -294,11 +294,18 @@ fn duration(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<String> {
     }
 }
 
-const EDITION: &str = "the edition must be 1 or 2: `edition = 2`";
+const DEFAULT_EDITION: u32 = if cfg!(feature = "edition-3") {
+    3
+} else if cfg!(feature = "edition-2") {
+    2
+} else {
+    1
+};
+const EDITION: &str = "the edition must be 1, 2 or 3: `edition = 2`";
 
 fn edition(literal: &LitInt) -> Result<u32> {
     match literal.base10_parse() {
-        Ok(edition @ (1 | 2)) => Ok(edition),
+        Ok(edition @ 1..=3) => Ok(edition),
         _ => Err(syn::Error::new(literal.span(), EDITION)),
     }
 }

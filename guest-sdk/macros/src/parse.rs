@@ -15,6 +15,7 @@ use crate::rows;
 use crate::signature::{Activate, Method, parse_activate, parse_check, parse_method, plain};
 use crate::sockets;
 use crate::tasks;
+use crate::transactions;
 use crate::types::bare;
 use crate::users::{self, Topic};
 
@@ -76,6 +77,7 @@ impl GrainBlock {
         // Options with a mistake have been replaced by the defaults, which must not cause a second error.
         let written = (!mistakes.any()).then_some(&options);
         let ident = self_type(&block)?;
+        refuse_transaction_marks(&mut block, mistakes);
         let name = options.name.clone().unwrap_or_else(|| kebab(&plain(&ident)));
         if !is_type_name(&name) {
             mistakes.add(Error::new_spanned(
@@ -140,6 +142,16 @@ impl GrainBlock {
     }
 }
 
+/// Otherwise the compiler would say that the attribute does not exist.
+fn refuse_transaction_marks(block: &mut ItemImpl, mistakes: &mut Mistakes) {
+    for name in transactions::MARKS {
+        for mark in block.attrs.extract_if(.., |attr| is_mark(attr.path(), name)) {
+            let why = format!("`#[{name}]` cannot be on the block: put it on each method that needs it");
+            mistakes.add(Error::new_spanned(mark, why));
+        }
+    }
+}
+
 /// Takes the `#[topic]` attributes off the block, and checks all rules for users.
 fn topics(block: &mut ItemImpl, methods: &[Method], edition: u32, mistakes: &mut Mistakes) -> Vec<Topic> {
     let mut topics = Vec::new();
@@ -177,6 +189,9 @@ pub(crate) struct Marks {
     socket: [Option<Attribute>; 2],
     /// `#[task]` and `#[signal]`.
     task_role: [Option<Attribute>; 2],
+    /// `#[non_atomic]` and `#[serializable]`.
+    transaction: [Option<Attribute>; 2],
+    conditional_transaction: Option<Attribute>,
     formerly: Vec<Attribute>,
     row: Vec<Attribute>,
     conditional_row: Option<Attribute>,
@@ -212,6 +227,11 @@ impl Marks {
                 take(|attr| is_mark(attr.path(), "task")),
                 take(|attr| is_mark(attr.path(), "signal")),
             ],
+            transaction: [
+                take(|attr| is_mark(attr.path(), "non_atomic")),
+                take(|attr| is_mark(attr.path(), "serializable")),
+            ],
+            conditional_transaction: take(|attr| is_conditional_mark(attr, &transactions::MARKS)),
             formerly,
             row,
             conditional_row: take(|attr| is_conditional_mark(attr, &["row"])),
@@ -240,7 +260,8 @@ impl Marks {
         let method = tasks::mark(method, self.task_role, options)?;
         let method = sockets::hook(method, self.socket, options, earlier)?;
         let method = handlers::mark(method, self.http, options)?;
-        rows::mark(method, &self.row, options, earlier)
+        let method = rows::mark(method, &self.row, options, earlier)?;
+        transactions::mark(method, self.transaction, options)
     }
 
     fn check_placement(&self, function: &ImplItemFn) -> Result<()> {
@@ -253,6 +274,11 @@ impl Marks {
         }
         if let Some(conditional) = &self.conditional_row {
             let why = "`#[row]` cannot be conditional: write the method twice, each with its own `#[cfg]`";
+            return Err(Error::new_spanned(conditional, why));
+        }
+        if let Some(conditional) = &self.conditional_transaction {
+            let why = "`#[non_atomic]` and `#[serializable]` cannot be conditional: write the method twice, each with \
+                       its own `#[cfg]`";
             return Err(Error::new_spanned(conditional, why));
         }
         if matches!(role(function, self), Role::Method) {
@@ -287,6 +313,10 @@ impl Marks {
             (
                 self.internal.as_ref().or(self.callback.as_ref()),
                 "`#[internal]` and `#[callback]` must be on a `pub fn` that takes `&self` or `&mut self`",
+            ),
+            (
+                self.transaction.iter().flatten().next(),
+                "`#[non_atomic]` and `#[serializable]` must be on a `pub fn` that takes `&self` or `&mut self`",
             ),
         ];
         let misplaced = for_methods

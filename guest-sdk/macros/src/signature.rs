@@ -35,6 +35,8 @@ pub(crate) struct Method {
     pub(crate) task_role: Option<TaskRole>,
     /// Set for an `#[http]` method, whose `params` and `value` then have the types that travel.
     pub(crate) is_handler: bool,
+    /// `non_atomic` or `serializable`.
+    pub(crate) transaction_mark: Option<&'static str>,
     /// `message` or `close` for a socket hook.
     pub(crate) socket: Option<&'static str>,
     /// Set for the `#[row]` method.
@@ -129,6 +131,7 @@ pub(crate) fn parse_method(
         formerly: Vec::new(),
         task_role: None,
         is_handler: false,
+        transaction_mark: None,
         socket: None,
         indexes: None,
         takes_context,

@@ -4,6 +4,7 @@
 
 mod handlers;
 mod rows;
+mod transactions;
 
 use proc_macro2::TokenStream;
 
@@ -445,7 +446,7 @@ fn a_grain_is_one_known_type() {
 #[test]
 fn retry_for_needs_edition_2_and_a_duration() {
     let block = "impl Counter { pub fn add(&mut self) {} }";
-    refuses("edition = 3", block, "the edition must be 1 or 2: `edition = 2`");
+    refuses("edition = 4", block, "the edition must be 1, 2 or 3: `edition = 2`");
     refuses(
         r#"edition = 1, retry_for = "1h""#,
         block,

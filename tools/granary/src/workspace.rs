@@ -21,7 +21,7 @@ pub(crate) struct Guest {
     /// The directories of the workspace's crates that it depends on, directly or not.
     pub(crate) dependencies: BTreeSet<PathBuf>,
     pub(crate) builder: Builder,
-    /// Whether it uses the Rust SDK without the feature `edition-2`.
+    /// Whether it uses the Rust SDK without the feature of a later edition.
     pub(crate) is_rust_edition_1: bool,
 }
 
@@ -126,7 +126,7 @@ fn as_guest(package: &Value, packages: &[Value], target: &Path) -> Option<Guest>
     let dependencies = dependencies(package, packages);
     // Cargo unifies features, so a crate that the guest depends on can select the edition too.
     let is_dependency = |member: &&Value| folder_of(member).is_some_and(|folder| dependencies.contains(folder));
-    let is_edition_2 = selects_edition_2(package) || packages.iter().filter(is_dependency).any(selects_edition_2);
+    let is_later = selects_later_edition(package) || packages.iter().filter(is_dependency).any(selects_later_edition);
     Some(Guest {
         name: package["name"].as_str()?.to_owned(),
         folder: folder_of(package)?.to_owned(),
@@ -135,7 +135,7 @@ fn as_guest(package: &Value, packages: &[Value], target: &Path) -> Option<Guest>
             id: package["id"].as_str()?.to_owned(),
             target: target.to_owned(),
         }),
-        is_rust_edition_1: sdk_dependencies(package).next().is_some() && !is_edition_2,
+        is_rust_edition_1: sdk_dependencies(package).next().is_some() && !is_later,
     })
 }
 
@@ -144,9 +144,11 @@ fn sdk_dependencies(package: &Value) -> impl Iterator<Item = &Value> {
     listed.filter(|dependency| dependency["name"] == "granary-sdk" && dependency["kind"].is_null())
 }
 
-fn selects_edition_2(package: &Value) -> bool {
-    sdk_dependencies(package).any(|sdk| has(&sdk["features"], "edition-2"))
-        || has(&package["features"]["default"], "granary-sdk/edition-2")
+fn selects_later_edition(package: &Value) -> bool {
+    ["edition-2", "edition-3"].into_iter().any(|feature| {
+        sdk_dependencies(package).any(|sdk| has(&sdk["features"], feature))
+            || has(&package["features"]["default"], &format!("granary-sdk/{feature}"))
+    })
 }
 
 fn folder_of(package: &Value) -> Option<&Path> {
@@ -243,6 +245,7 @@ mod tests {
         let all = [
             guest("old", json!([plain, sdk(json!(["edition-2"]), json!("dev"))])),
             guest("new", json!([sdk(json!(["edition-2"]), Value::Null)])),
+            guest("newer", json!([sdk(json!(["edition-3"]), Value::Null)])),
             guest("unified", json!([plain, { "path": "/w/new" }])),
             guest("without-sdk", json!([])),
         ];
@@ -250,7 +253,7 @@ mod tests {
             .iter()
             .filter_map(|package| as_guest(package, &all, Path::new("target")));
         let is_edition_1: Vec<bool> = guests.map(|guest| guest.is_rust_edition_1).collect();
-        assert_eq!(is_edition_1, [true, false, false, false]);
+        assert_eq!(is_edition_1, [true, false, false, false, false]);
     }
 
     #[test]
