@@ -1,6 +1,6 @@
 //! The types' configuration and secrets, as the engine asks for them. Every origin is allowed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
 
@@ -24,6 +24,8 @@ type ByName<T> = BTreeMap<(String, String), T>;
 pub(super) struct Settings {
     pub(super) values: ByName<String>,
     pub(super) secrets: ByName<Vec<u8>>,
+    /// The errors for secrets that were not set. A webhook's response hides them, so a failing test prints them.
+    pub(super) missing_secrets: BTreeSet<String>,
     pub(super) sessions: Sessions,
 }
 
@@ -53,7 +55,11 @@ impl Config for OneType {
     fn secret_key(&self, name: &str) -> Result<Vec<u8>, String> {
         let place = (self.1.as_str().to_owned(), name.to_owned());
         let key = self.0.lock().settings.secrets.get(&place).cloned();
-        key.ok_or_else(|| format!("the secret `{name}` of `{}` is not set: call `host.set_secret`", self.1))
+        key.ok_or_else(|| {
+            let why = format!("the secret `{name}` of `{}` is not set: call `host.set_secret`", self.1);
+            self.0.lock().settings.missing_secrets.insert(why.clone());
+            why
+        })
     }
 
     fn issue_token(&self, grant: Grant) -> Result<String, CallFailure> {

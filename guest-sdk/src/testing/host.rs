@@ -273,6 +273,9 @@ impl Drop for Host {
         let unexpected = self.notes().failures.unexpected();
         if thread::panicking() || unexpected.is_some() {
             eprint!("\nRecent turns and faults:\n{}", self.local().history());
+            for why in &self.notes().settings.missing_secrets {
+                eprintln!("  ! {why}");
+            }
         }
         if let Some(report) = unexpected.filter(|_| !thread::panicking()) {
             panic!("{report}");

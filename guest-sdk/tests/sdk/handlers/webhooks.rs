@@ -303,3 +303,24 @@ fn a_front_door_verifies_before_it_picks_a_grain() {
     assert_eq!(host.state("evt", |inbox: &Inbox| inbox.sum), None);
     assert_eq!(route(KEY).unwrap().status(), 202);
 }
+
+#[test]
+#[should_panic(expected = "left: 500")]
+fn a_forgotten_secret_is_a_server_error() {
+    let host = Host::new().with::<Inbox>();
+    assert_eq!(receive(&host, "/", host.stripe_webhook(KEY, EVENT)), 202);
+}
+
+#[test]
+fn the_output_of_a_failed_test_names_the_forgotten_secret() {
+    let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = test
+        .args(["a_forgotten_secret_is_a_server_error", "--nocapture"])
+        .output()
+        .unwrap();
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        printed.contains("the secret `key` of `inbox` is not set: call `host.set_secret`"),
+        "{printed}"
+    );
+}
