@@ -84,7 +84,8 @@ impl Host {
     /// task awaits it, or it was cancelled. So does a task that panics. [`Host::take_failures`] takes both kinds.
     ///
     /// # Errors
-    /// If the host refuses the call, or the method is not a task.
+    /// If the host refuses the call, or the method is not a task. `duplicate` or `bad_row` if the row of the first step
+    /// is refused. From edition 3 on, also `trap` if that step panics.
     pub fn start<T, E: CalleeError>(&self, call: Call<T, E>) -> Result<TaskHandle<'_, T, E>, CallError<E>> {
         self.start_as(self.outside(), call)
     }
@@ -201,6 +202,14 @@ impl Host {
             }
             Err(refusal) => refusal,
         };
+        // A real host refuses every start whose first step is undone. Released tests expect a handle after a panic.
+        let is_edition_2 = self
+            .local()
+            .current(&grain.kind)
+            .is_ok_and(|it| it.contract.description.edition == 2);
+        if !is_edition_2 || matches!(refusal.code, Code::Duplicate | Code::BadRow) {
+            return Err(failure(refusal.for_guest(true)));
+        }
         let mut notes = self.notes();
         let turn = notes.turn(&grain);
         match turn

@@ -113,7 +113,7 @@ impl Notes {
         let task = (grain.clone(), TaskId(self.new_id() as u64));
         self.tasks.record(&task).method = Arc::clone(&self.turn(grain).method);
         self.tasks.unstarted.insert(task.clone());
-        if matches!(cause.code, Code::Trap | Code::Duplicate | Code::BadRow) {
+        if cause.code == Code::Trap {
             self.report_task(&task, DeliveryOutcome::TaskPaused, failure(cause));
         } else {
             self.tasks.end_unstarted(&task, failure(cause.clone()));

@@ -89,6 +89,11 @@ impl Member {
         Ok(ctx.find::<Self>().by_team().equals(team).all()?.len())
     }
 
+    #[task]
+    pub async fn set_at_once(task: Task<Self>, card: Card) {
+        task.with(|member| member.set(Some(card)));
+    }
+
     /// Returns how many names there are after its own.
     #[task]
     pub async fn rename_slowly(task: Task<Self>, name: String) -> Result<usize, WaitError> {

@@ -179,6 +179,22 @@ fn each_step_of_a_task_commits_a_row() {
     assert_eq!((stored(&host, "g"), &*holder(&host, "zoe")), (None, "f"));
 }
 
+#[test]
+fn a_task_does_not_start_if_the_row_of_its_first_step_is_refused() {
+    let host = club();
+    host.grain::<Member>("f").rename("zoe".into()).unwrap();
+    let invalid = Card {
+        note: "panic".into(),
+        ..Card::default()
+    };
+    for (card, expect) in [(card(Some("zoe"), "red", 0, &[]), "duplicate"), (invalid, "bad_row")] {
+        let error = host.start(host.prepare::<Member>("g").set_at_once(card)).unwrap_err();
+        assert_eq!((error.code(), error.committed()), (expect, Committed::No));
+        assert!(host.tasks::<Member>("g").is_empty());
+    }
+    assert_eq!((stored(&host, "g"), host.take_failures()), (None, vec![]));
+}
+
 #[cfg(feature = "http")]
 mod handlers {
     use granary_sdk::handlers::{Request, Response};
