@@ -134,3 +134,41 @@ fn work_under_the_undone_name_is_counted(host: &Host, project: &Path) {
         assert!(again.stderr.contains(warning), "{again:?}");
     }
 }
+
+const STARTS: &str = "
+import { ctx, GrainError, grain } from 'granary-sdk';
+@grain export class Trapping { timer = (globalThis as any).setInterval(() => {}, 1); ping(): void {} }
+@grain export class Refusing { activate(): void { throw new GrainError('no seats'); } ping(): void {} }
+@grain export class Calling { async activate() { await ctx.grain(Club, 'a').join(); } ping(): void {} }
+@grain export class Club {
+  members: { nick?: string }[] = [];
+  activate(): void { ctx.schedule(Club, 'join', { after: 1e9 }).join(); }
+  join(): void { this.members.push({ nick: 'A' }); }
+}";
+
+#[test]
+fn a_deploy_tells_of_a_failed_start_and_a_renamed_property_and_succeeds() {
+    if !has_tools("changed_scripts::") {
+        return;
+    }
+    let (host, directory) = (Host::start(), TempDir::new().unwrap());
+    let project = new(directory.path(), &["starts", "--lang", "typescript"]);
+    link_packages(&project, "project", &["package.json"]);
+    let deployed = deploy(&host, &project, STARTS, &[]);
+    for (kind, reason, verdict) in [
+        ("trapping", "setInterval", "new grains fail in the same way"),
+        ("refusing", "could not start: no seats", "Unless that is the cause"),
+        ("calling", "lacks calls", "says nothing about real grains"),
+        ("club", "a new grain's state takes", "base image"),
+    ] {
+        let lines = deployed.ok().lines().skip_while(|line| !line.starts_with(kind));
+        let said: String = lines.skip(1).take_while(|line| line.starts_with(' ')).collect();
+        assert!(said.contains(reason) && said.contains(verdict), "{deployed:?}");
+    }
+
+    for key in ["a", "b"] {
+        host.client().call(&format!("club/{key}/join"), "[]").expect(200);
+    }
+    let tried = deploy(&host, &project, &STARTS.replace("nick", "alias"), &["--dry-run"]);
+    assert!(tried.ok().contains("`members.nick` has data in 2 of 2"), "{tried:?}");
+}

@@ -46,6 +46,9 @@ reports! {
         /// The new unique indexes in which tried grains would be duplicates.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub duplicates: Vec<SharedValue>,
+        /// The stored properties that are kept although the module's types do not declare them.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub unknown_fields: Vec<UnknownField>,
     }
 }
 
@@ -135,6 +138,13 @@ responses! {
         pub example: String,
     }
 
+    pub struct UnknownField {
+        pub field: String,
+        pub grains: u64,
+        /// The key of one such grain.
+        pub example: String,
+    }
+
     pub struct BreakingChange {
         /// The method, topic or setting.
         pub name: String,
@@ -161,5 +171,8 @@ responses! {
         pub base_bytes: u64,
         pub clears_arguments: bool,
         pub clears_stack: bool,
+        /// The error that `activate` has returned. The sizes are then those of a grain without a state.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub activation_error: Option<String>,
     }
 }

@@ -230,7 +230,7 @@ impl Change<'_> {
             Plan::Deploy(_) => ("is already current", true),
             Plan::Rollback(_) => ("is current again", false),
         };
-        let footprint = is_deploy.then(|| footprint::measure(client, kind)).flatten();
+        let trial = is_deploy.then(|| footprint::measure(client, kind));
         if !self.format.is_json() {
             let hash = &current.blake3;
             out!(
@@ -238,11 +238,8 @@ impl Change<'_> {
                 current.revision,
                 hash.get(..12).unwrap_or(hash)
             );
-            if let Some(footprint) = &footprint {
-                out!("{}", footprint::line(footprint));
-                footprint::garbage_note(footprint)
-                    .into_iter()
-                    .for_each(|note| out!("{note}"));
+            for line in trial.iter().flat_map(footprint::Trial::lines) {
+                out!("{line}");
             }
         }
         if findings::is_notable(&changed.check, &self.plan) {
@@ -262,8 +259,11 @@ impl Change<'_> {
             note!("granary: {line}");
         }
         if self.format.is_json() {
-            if is_deploy {
-                current.json["footprint"] = footprint.map(|it| it.json).into();
+            if let Some(trial) = trial {
+                current.json["footprint"] = trial.footprint.map(|it| it.json).into();
+                if let Some(error) = trial.error {
+                    current.json["trial_error"] = error.into();
+                }
             }
             current.json["upgrade"] = upgrade.map(|upgrade| upgrade.json).into();
             current.json["check"] = changed.check.json.clone();

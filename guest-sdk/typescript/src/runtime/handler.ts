@@ -31,6 +31,7 @@ import { prepareSocketHook } from './socket-hooks.ts';
 import { translateStacks } from './stack.ts';
 import { type Grain, prepareTasks, stepOrPoll } from './steps.ts';
 import { defineTypes } from './types.ts';
+import { findUnknownFields } from './unknown-fields.ts';
 
 export interface Setup {
   edition: number;
@@ -217,6 +218,10 @@ function load(version: number): string | undefined | Fault {
 function check(): string | undefined | Fault {
   if (host.requestId() === 'dropped-fields') {
     return [GUEST_ERROR, 'the dropped fields', JSON.stringify([dropped, []]), 0, 'dropped_fields'];
+  }
+  if (host.requestId() === 'unknown-fields') {
+    const paths = instance ? findUnknownFields(instance) : [];
+    return [GUEST_ERROR, 'the unknown fields', JSON.stringify(paths), 0, 'unknown_fields'];
   }
   return transfer(() => void (instance && settle(options.check?.(instance))));
 }

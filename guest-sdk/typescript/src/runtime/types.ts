@@ -40,6 +40,11 @@ export function shapeAt(index: number): Shape {
   return declared.shapes[index] as Shape;
 }
 
+/** The shape of one of the project's classes, without type arguments. */
+export function shapeOfClass(prototype: object): Shape | undefined {
+  return declared.classes.map(shapeAt).find((shape) => shape.prototype === prototype);
+}
+
 /** Values are not quoted, apart from numbers and keys, since messages reach logs. */
 export function describeMismatch(path: string, value: unknown, index: number, explained?: string): string {
   const type = typeAt(index);

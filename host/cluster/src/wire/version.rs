@@ -19,7 +19,7 @@ pub enum WireVersion {
     V6,
     /// That of 0.4.0. It adds RPCs, batches of calls, epochs, and calls that carry the record of a retried turn.
     V7,
-    /// This release's own. It has the messages of version 7, and shows that a host supports format level 4.
+    /// This release's own. It adds to the report of a dry run, and shows that a host supports format level 4.
     #[default]
     V8,
 }

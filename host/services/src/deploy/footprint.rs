@@ -22,6 +22,7 @@ impl DeployService {
             base_bytes: measured.base_bytes,
             clears_arguments: measured.clears_arguments,
             clears_stack: measured.clears_stack,
+            activation_error: measured.activation_error,
         })
     }
 }

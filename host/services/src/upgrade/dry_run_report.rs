@@ -48,7 +48,9 @@ pub(crate) struct DryRun {
     pub held: Since<7, (u64, String)>,
     /// For the comparison with those of other hosts.
     pub values: Since<7, TriedValues>,
-    /// Found by that comparison.
+    /// For each kept field that the module's types do not declare: how many grains have it, and the key of one.
+    pub unknown: Since<8, BTreeMap<String, (u64, String)>>,
+    /// Found by the comparison of `values`.
     #[serde(skip)]
     pub duplicates: Vec<body::SharedValue>,
 }
@@ -73,6 +75,8 @@ impl DryRun {
             grains: dropped.grains,
             example: dropped.example,
         });
+        let unknown = self.unknown.0.into_iter().flatten();
+        let unknown = unknown.map(|(field, (grains, example))| body::UnknownField { field, grains, example });
         DryRunReport {
             r#type: kind.as_str().into(),
             checked: self.checked,
@@ -81,6 +85,7 @@ impl DryRun {
             failed: self.failed,
             failures: self.failures,
             duplicates: self.duplicates,
+            unknown_fields: unknown.collect(),
             held_back: self.held.0.map(|(grains, example)| body::HeldBack { grains, example }),
             drops: (!self.drops_unknown).then(|| drops.collect()),
             ..DryRunReport::default()
@@ -98,8 +103,11 @@ impl DryRun {
                 self.held.0.get_or_insert_with(|| (0, key.to_owned())).0 += 1;
                 return self.record(key, *trial);
             }
-            Trial::Upgraded(None) => one.drops_unknown = true,
-            Trial::Upgraded(Some((declared, undeclared))) => {
+            Trial::Upgraded(drops, unknown) => {
+                let unknown = unknown.iter().take(LISTED);
+                one.unknown.0 = Some(unknown.map(|field| (bounded(field), (1, key.to_owned()))).collect());
+                one.drops_unknown = drops.is_none();
+                let (declared, undeclared) = drops.unwrap_or_default();
                 for (fields, declared) in [(declared, true), (undeclared, false)] {
                     let dropped = DroppedField {
                         declared,
@@ -158,6 +166,13 @@ impl DryRun {
                 known.grains = known.grains.saturating_add(dropped.grains);
             } else if self.drops.len() < LISTED {
                 self.drops.insert(field, dropped);
+            }
+        }
+        for (field, (count, example)) in other.unknown.0.into_iter().flatten() {
+            let unknown = self.unknown.0.get_or_insert_default();
+            if unknown.len() < LISTED || unknown.contains_key(&field) {
+                let (grains, _) = unknown.entry(field).or_insert((0, example));
+                *grains = grains.saturating_add(count);
             }
         }
         self.sampled |= other.sampled;

@@ -1,13 +1,16 @@
 //! Measures what a new grain of a module costs.
 
+mod trial_host;
+
 use std::sync::Arc;
 
 use granary_base::boxed;
+use granary_core::guest::FaultKind;
 use granary_core::page::PAGE_SIZE;
 use serde::Serialize;
 
+use self::trial_host::{KEY, TrialHost};
 use super::Pool;
-use crate::describe::Listener;
 use crate::module::Module;
 
 /// No SDK has a method of this name, and each makes the grain's first state before it looks for the method.
@@ -17,7 +20,7 @@ const MARKER: &str = "granary:garbage;";
 const MARKERS: usize = 16;
 
 /// The cost of a grain that has its first state and has run no method.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Footprint {
     /// Bytes of the changes in its first commit.
     pub commit_bytes: u64,
@@ -31,6 +34,8 @@ pub struct Footprint {
     pub clears_arguments: bool,
     /// Whether the host knows where the module's stack is, and so keeps its dead part out of commits.
     pub clears_stack: bool,
+    /// The error that `activate` has returned. The sizes are then those of a grain without a state.
+    pub activation_error: Option<String>,
 }
 
 impl Pool {
@@ -40,10 +45,12 @@ impl Pool {
         let (mut instance, mut occupant) = self.start(module, &[]).map_err(|error| error.to_string())?;
         // The instance keeps this limit, so it is dropped instead of being released.
         instance.limit_cpu(self.engine.config.describe_cpu);
-        let host = Arc::new(Listener::default());
+        let host = Arc::new(TrialHost::default());
         let (id, args) = ("0".repeat(32), format!(r#"["{}"]"#, MARKER.repeat(MARKERS)));
-        let answer = instance.call(host, "key", &id, NO_METHOD, args.as_bytes()).await;
-        answer.map(drop).map_err(|failure| failure.to_string())?;
+        let answer = instance.call(host.clone(), KEY, &id, NO_METHOD, args.as_bytes()).await;
+        let fault = answer.map_err(|failure| host.explain_failure(&failure))?.err();
+        // No method has run, so any other fault is that of `activate`, which has no kind of its own in edition 1.
+        let fault = fault.filter(|it| !matches!(it.kind, FaultKind::UnknownMethod | FaultKind::BadArguments));
         let delta = occupant.take_delta(&mut instance).map_err(|error| error.to_string())?;
         let parked = occupant.park(&mut instance).map_err(|error| error.to_string())?;
         let base = module.base();
@@ -51,6 +58,7 @@ impl Pool {
         let in_instance = (base.len() + own_pages) * PAGE_SIZE;
         let mut committed = delta.patches.as_bytes().windows(MARKER.len());
         Ok(Footprint {
+            activation_error: fault.map(|fault| host.explain(&fault.message)),
             clears_arguments: !committed.any(|bytes| bytes == MARKER.as_bytes()),
             clears_stack: module.facts.stack.is_some(),
             commit_bytes: delta.patches.as_bytes().len() as u64,

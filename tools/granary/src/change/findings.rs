@@ -27,6 +27,7 @@ pub(super) fn is_notable(check: &DryRunReport, plan: &Plan) -> bool {
             .any(|dropped| is_rollback || !dropped.declared)
         || !check.breaking.is_empty()
         || !check.duplicates.is_empty()
+        || !check.unknown_fields.is_empty()
 }
 
 /// Why the host has refused a change.
@@ -184,6 +185,7 @@ pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
             escape::key(example)
         ));
     }
+    lines.extend(unknown_lines(check));
     for shared in &check.duplicates {
         let [one, other] = shared.keys.each_ref().map(|key| escape::key(key));
         lines.push(format!(
@@ -201,6 +203,21 @@ pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
             .map(|why| format!("  not all grains were checked: {why}")),
     );
     lines
+}
+
+/// The data that the new code would not read. That is no failure, because nothing is lost.
+fn unknown_lines(check: &DryRunReport) -> impl Iterator<Item = String> {
+    check.unknown_fields.iter().map(move |unknown| {
+        format!(
+            "  `{}` has data in {} of {}, such as {}/{}, but its type does not declare it. If it was renamed, the new \
+             name reads as `undefined`: convert it in `migrate`, or add it to `drops`",
+            escape::line(&unknown.field),
+            unknown.grains,
+            check.checked,
+            check.r#type,
+            escape::key(&unknown.example)
+        )
+    })
 }
 
 /// Which grains tasks hold back. That is no failure: each is upgraded when its tasks have ended.

@@ -25,6 +25,9 @@ use crate::modules::Deployment;
 /// that holds them.
 pub(super) const DROPPED_FIELDS: (&str, &str) = ("dropped-fields", "dropped_fields");
 
+/// Likewise for the fields that `load` kept although the guest's types do not declare them.
+pub(super) const UNKNOWN_FIELDS: (&str, &str) = ("unknown-fields", "unknown_fields");
+
 /// The request ID with which `load` is told to accept the JSON forms of its own API.
 const IMPORT: &str = "import";
 

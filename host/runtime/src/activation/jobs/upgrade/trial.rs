@@ -10,7 +10,7 @@ use granary_core::id::{GrainName, Revision};
 use granary_storage::Stored;
 
 use super::limits::step_cpu;
-use super::loading::Loader;
+use super::loading::{Loader, StepError, UNKNOWN_FIELDS};
 use super::{Converted, before, convert_in_time};
 use crate::activation::jobs::load::Before;
 use crate::activation::jobs::row_trial::{TriedValues, row_of_copy};
@@ -24,8 +24,8 @@ pub enum Trial {
     /// The grain has no state, already runs the module, or would get back the state that it had under it.
     Unneeded,
     /// Holds the declared and the undeclared fields that would be dropped, unless the module does not report them.
-    /// Fields that a rollback strips count as declared.
-    Upgraded(Option<(Vec<String>, Vec<String>)>),
+    /// Fields that a rollback strips count as declared. Then come the kept fields that the module's types do not know.
+    Upgraded(Option<(Vec<String>, Vec<String>)>, Vec<String>),
     /// The grain would stay on this revision.
     Failed(Revision, CallFailure),
     /// A task would hold the upgrade back. Holds what would happen to the state as it is now.
@@ -106,20 +106,28 @@ async fn try_state(
         Ok::<_, CallFailure>(converted)
     };
     let failure = match converted.await {
-        Ok(Converted { loaded, stripped, .. }) => match loader.drops(loaded).await {
-            Ok(None) if stripped.is_empty() => return Ok(Trial::Upgraded(None)),
-            Ok(drops) => {
-                let (mut declared, undeclared) = drops.unwrap_or_default();
-                declared.extend(stripped);
-                return Ok(Trial::Upgraded(Some((declared, undeclared))));
-            }
-            // The upgrade itself would succeed.
-            Err(error) => return Err(error.into_failure()),
-        },
+        // If a report fails, the upgrade itself would still succeed.
+        Ok(converted) => return report(loader, converted).await.map_err(StepError::into_failure),
         Err(failure) => failure,
     };
     match failure.code {
         Code::Internal | Code::Overloaded => Err(failure),
         _ => Ok(Trial::Failed(from.revision, failure)),
     }
+}
+
+/// Asks the upgraded copy what has become of its fields.
+async fn report(loader: Loader<'_>, converted: Converted) -> Result<Trial, StepError> {
+    let Converted {
+        mut loaded, stripped, ..
+    } = converted;
+    let of = loaded.resident.deployment.clone();
+    let unknown = loader
+        .report(&mut loaded.resident.instance, &of, UNKNOWN_FIELDS)
+        .await?;
+    let mut drops = loader.drops(loaded).await?;
+    if !stripped.is_empty() {
+        drops.get_or_insert_default().0.extend(stripped);
+    }
+    Ok(Trial::Upgraded(drops, unknown.unwrap_or_default()))
 }
