@@ -5,6 +5,7 @@ import { createRequire, isBuiltin } from 'node:module';
 import path from 'node:path';
 import esbuild, { type BuildFailure, type Plugin } from 'esbuild';
 import { type API, ModuleKind, ScriptTarget } from 'typescript/sync';
+import { explainAbsence } from '../src/web/alternatives.ts';
 import { topLevelClasses } from './classes.ts';
 import { INTL_MODULE, intlPlugin } from './intl.ts';
 import type { Locales } from './locales.ts';
@@ -35,6 +36,8 @@ const HASH_PACKAGES = [
   ...['@aws-crypto/sha256-js', 'blueimp-md5', 'create-hmac', 'hash.js', 'js-md5', 'js-sha1', 'js-sha256', 'js-sha3'],
   ...['js-sha512', 'jsrsasign', 'jssha', 'node-forge', 'sha.js', 'sjcl'],
 ];
+
+const LOADS_WASM = /\bWebAssembly\.(compile|instantiate|Instance|Module)\w*\(/;
 
 export interface Bundle {
   text: string;
@@ -74,11 +77,24 @@ export async function bundler(
         `warning: \`${name}\` hashes in JavaScript, and would sign with the placeholder of a \`secret\`: use \`crypto.subtle\``,
       );
     }
+    for (const name of LOADS_WASM.test(text) ? packagesWithWasm(map) : []) {
+      const warning = `the package \`${name}\` loads WebAssembly, and fails there unless it has a fallback`;
+      if (!warned.has(warning)) console.error(`warning: ${warning}. ${explainAbsence('WebAssembly')}`);
+      warned.add(warning);
+    }
     const sources = map.sources.map((file) =>
       isRuntime(file) || file === '<stdin>' || file.startsWith('intl:') ? '' : file,
     );
     return { text, positions: positionTable({ ...map, sources }, selection.anchors) };
   };
+}
+
+function packagesWithWasm({ sources, sourcesContent }: SourceMap): string[] {
+  return sources.flatMap((file, at) => (LOADS_WASM.test(sourcesContent[at] ?? '') && packageOf(file)) || []);
+}
+
+function packageOf(file: string): string | undefined {
+  return /.*(?:^|\/)node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1];
 }
 
 function isInstalled(runtime: string, name: string): boolean {
@@ -224,7 +240,7 @@ const builtins: Plugin = {
   name: 'granary-builtins',
   setup(build) {
     const explain = (module: string, importer = '') => {
-      const name = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(importer)?.[1];
+      const name = packageOf(importer);
       const subject = name
         ? `the package \`${name}\` imports the Node.js module \`${module}\`, which`
         : `the Node.js module \`${module}\``;

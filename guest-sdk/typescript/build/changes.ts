@@ -52,7 +52,8 @@ export function changeOfState(origins: Origins, code: Node): Node | undefined {
   return undefined;
 }
 
-function changedBy(origins: Origins, node: Node, mayCache: boolean): Node[] {
+/** The properties and collections that a node changes. */
+export function changedBy(origins: Origins, node: Node, mayCache: boolean): Node[] {
   const operator = assignmentOperator(node);
   if (operator !== undefined) {
     if (mayCache && IDEMPOTENT_OPERATORS.includes(operator)) return [];

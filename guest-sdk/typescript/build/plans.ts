@@ -12,6 +12,7 @@ import { applyEdits } from './sources.ts';
 import { StateReader } from './state.ts';
 import { LOOKUPS } from './statements.ts';
 import { findSerializable, findUncarried } from './uncarried.ts';
+import { findResetVariables } from './variables.ts';
 
 export interface ModulePlan {
   setup: Omit<Setup, 'sources'>;
@@ -26,6 +27,7 @@ export function planModules(declarations: Declarations, edition: number): Module
   const strictness = { initializesFields: strictPropertyInitialization, checksJs: checkJs };
   const isolation = new Isolation(origins, files, [...grains.keys()]);
   const serializable = findSerializable(origins, files);
+  const resets = findResetVariables(origins, files, isolation.grains);
   const classes = files
     .flatMap(topLevelClasses)
     .flatMap(([, node]) => symbolOfClass(checker, node) ?? [])
@@ -54,7 +56,7 @@ export function planModules(declarations: Declarations, edition: number): Module
         // A program of edition 1 may read the lines of its stack traces.
         anchors: edition > 1 ? anchorsOf(isolated) : undefined,
       },
-      warnings: findUncarried(grain, reader, serializable),
+      warnings: [...findUncarried(grain, reader, serializable), ...resets],
     };
   });
 }

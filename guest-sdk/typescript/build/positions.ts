@@ -4,6 +4,7 @@ import type { FirstLines } from '../src/testing/lines.ts';
 
 export interface SourceMap {
   sources: string[];
+  sourcesContent: (string | null)[];
   mappings: string;
 }
 

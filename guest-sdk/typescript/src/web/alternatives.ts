@@ -4,6 +4,7 @@ const ALTERNATIVES: Record<string, string> = {
   setImmediate: 'use `setTimeout` in a task, or `queueMicrotask`',
   process: 'use `ctx.config` for settings',
   Buffer: 'use `Uint8Array`, `TextEncoder` and `TextDecoder`',
+  WebAssembly: 'use a package in pure JavaScript, or write that part as a Rust grain',
   WebSocket: 'clients subscribe to a `topic`',
   localStorage: "a grain's fields are durable",
   Intl: 'name the locales in grain.toml, as in `locales = ["en-US"]`',
