@@ -6,6 +6,7 @@
 //!
 //! **Not here:** which turn is next (the activation), what changed in the memory (`snapshot`).
 
+pub(super) mod checkpoint;
 pub(super) mod scratch;
 
 use std::future::Future;
@@ -52,6 +53,8 @@ pub struct Instance {
     fresh: bool,
     /// Set while a turn runs and once one has failed: then nothing more can be run.
     spent: bool,
+    /// Whether that failure was a trap of the guest's own, after which the turn can be undone.
+    has_trapped: bool,
     /// How often the guest was entered.
     entries: u64,
 }
@@ -175,12 +178,13 @@ impl Instance {
             stack,
             fresh: false,
             spent: false,
+            has_trapped: false,
             entries: 0,
         })
     }
 
     /// Runs one method. After a [`TurnFailure`] (other than one that did not run), or when the returned future is
-    /// dropped before it's done, the instance must be dropped.
+    /// dropped before it's done, the instance must be dropped, unless [`Occupant::undo`](crate::Occupant::undo) restores it.
     pub async fn call(
         &mut self,
         host: Arc<dyn TurnHost>,
@@ -343,6 +347,10 @@ impl Instance {
     pub fn span(&mut self) -> Span<'_> {
         assert!(!self.spent, "after a failed turn the memory is no grain's state");
         let dead = self.dead_stack();
+        self.span_with(dead)
+    }
+
+    fn span_with(&self, dead: std::ops::Range<usize>) -> Span<'_> {
         Span {
             bytes: self.memory.data(&self.store),
             file: self.slab.file(),
@@ -400,13 +408,7 @@ impl Instance {
         let Some(stack) = &self.module.facts.stack else {
             return 0..0;
         };
-        let (low, high) = (stack.low as usize, stack.high as usize);
-        let pointer = bits(&self.globals[stack.pointer].get(&mut self.store)) as u32 as usize;
-        if pointer <= low || pointer > high {
-            0..0
-        } else {
-            low..pointer
-        }
+        stack.dead(bits(&self.globals[stack.pointer].get(&mut self.store)))
     }
 
     fn entry<P: WasmParams>(&mut self, entry: Entry) -> Result<TypedFunc<P, ()>, TurnFailure> {
@@ -465,6 +467,7 @@ impl Instance {
         if let Err(error) = ended {
             let failure = crate::failure::turn_failure(&error, &self.circumstances(&turn));
             self.spent = !failure.did_not_run();
+            self.has_trapped = matches!(failure, TurnFailure::Trap { .. }) && error.is::<wasmtime::Trap>();
             return Err(failure);
         }
         let outcome = match (turn.outcome, kind) {

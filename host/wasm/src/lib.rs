@@ -42,6 +42,6 @@ pub use self::module::{
     CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, has_init_hook, unwrap_component,
     without_save_check,
 };
-pub use self::pool::{Footprint, Occupant, Parked, Pool, Vacant};
+pub use self::pool::{Footprint, Occupant, Parked, Pool, Undo, Vacant};
 pub use self::slab::limits::prepare_address_space;
 pub use self::slab::{KeptMemory, Slab, SlabFull};

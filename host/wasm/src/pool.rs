@@ -9,7 +9,7 @@
 //! WASI's state ends with the turn. Undoing a grain's differences would not be enough, because its dead stack is in none
 //! of them. So every page that was written is restored, whatever the module declares about its stack.
 //!
-//! An instance whose turn failed is dropped, like that of a grain that is evicted before it is parked.
+//! An instance whose turn failed and cannot be undone is dropped, like that of a grain that is evicted before it is parked.
 //!
 //! **Not here:** when a grain is parked, and the memory budget (the runtime).
 
@@ -26,8 +26,8 @@ use granary_core::commit::Delta;
 use granary_core::page::PAGE_SIZE;
 
 pub use self::footprint::Footprint;
-pub use self::occupant::Occupant;
 use self::occupant::{Lease, small_pages};
+pub use self::occupant::{Occupant, Undo};
 pub use self::parked::Parked;
 use crate::engine::Engine;
 use crate::failure::StartError;
@@ -93,7 +93,9 @@ impl Pool {
         }
         let mut instance = Instance::start(&self.engine, module, parts)?;
         let tracker = Tracker::arm(&self.tracking, &instance.span(), module.base(), parts);
-        Ok((instance, Occupant::new(tracker.map_err(StartError::untracked)?)))
+        let mut occupant = Occupant::new(tracker.map_err(StartError::untracked)?);
+        occupant.checkpoint = Some(instance.checkpoint(None));
+        Ok((instance, occupant))
     }
 
     /// Gives a parked grain an instance, which is made if none is vacant.
@@ -147,6 +149,10 @@ impl Pool {
         let base = instance.module().base();
         let tracker = Tracker::unpark(&self.tracking, base, parked.pages, parked.memory_len as usize);
         let mut occupant = Occupant::new(tracker);
+        if parked.is_at_checkpoint {
+            let globals = parked.globals.map_or_else(|| lease.globals.clone(), Vec::from);
+            occupant.checkpoint = Some(instance.checkpoint_with(globals));
+        }
         occupant.lease = Some(lease);
         Ok((instance, occupant))
     }

@@ -19,6 +19,18 @@ pub(crate) struct ShadowStack {
     pub(crate) high: u32,
 }
 
+impl ShadowStack {
+    /// The part that nothing will read while the stack pointer has these bits. Empty if it points elsewhere.
+    pub(crate) fn dead(&self, pointer: u128) -> std::ops::Range<usize> {
+        let pointer = pointer as u32;
+        if pointer <= self.low || pointer > self.high {
+            0..0
+        } else {
+            self.low as usize..pointer as usize
+        }
+    }
+}
+
 /// The likely stack pointer, for the words of an error and nothing else.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StackPointer {

@@ -14,7 +14,7 @@ use wasm_encoder::{
     GlobalSection, GlobalType, MemArg, MemorySection, MemoryType, TypeSection, ValType,
 };
 
-use super::{Occupant, Parked, Pool};
+use super::{Occupant, Parked, Pool, Undo};
 use crate::describe::Listener;
 use crate::snapshot::{Choice, SnapshotConfig, Tracker, Tracking};
 use crate::{Engine, Instance, Module, WasmConfig};
@@ -82,13 +82,25 @@ struct Grain {
     /// The commits so far, and the state that they make.
     deltas: Vec<Delta>,
     committed: State,
+    /// Whether the last undo has failed for a forgotten page.
+    wants_copies: bool,
+    undone: usize,
 }
 
-/// Runs eight bytes per step, with each way of tracking. Returns how often an instance was reused.
-pub(crate) fn run(bytes: &[u8]) -> usize {
+/// What a run has exercised.
+#[derive(Default)]
+pub(crate) struct Coverage {
+    /// Turns in an instance that was used before.
+    pub(crate) reused: usize,
+    /// Turns that were undone in place.
+    pub(crate) undone: usize,
+}
+
+/// Runs eight bytes per step, with each way of tracking.
+pub(crate) fn run(bytes: &[u8]) -> Coverage {
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     let runtime = runtime.expect("a runtime without drivers");
-    let mut reused = 0;
+    let mut coverage = Coverage::default();
     for tracking in &HOST.trackings {
         let pool = Pool::new(&HOST.engine, tracking);
         if let Ok(parked) = Parked::decode(&mut Reader::new(bytes)) {
@@ -100,7 +112,7 @@ pub(crate) fn run(bytes: &[u8]) -> usize {
             let grain = &mut grains[usize::from(step[0]) % GRAINS];
             let vacant = pool.vacant();
             let mut running = grain.instance(&pool);
-            reused += usize::from(pool.vacant() < vacant);
+            coverage.reused += usize::from(pool.vacant() < vacant);
             grain.check(&mut running.0);
             grain.residence = match runtime.block_on(grain.turn(&mut running, step)) {
                 true => leave(&pool, running, step[2]),
@@ -108,8 +120,9 @@ pub(crate) fn run(bytes: &[u8]) -> usize {
             };
             check_vacant(&pool);
         }
+        coverage.undone += grains.iter().map(|grain| grain.undone).sum::<usize>();
     }
-    reused
+    coverage
 }
 
 /// What becomes of a grain after its turn.
@@ -187,6 +200,8 @@ impl Grain {
             expected: State::new(),
             deltas: Vec::new(),
             committed: State::new(),
+            wants_copies: false,
+            undone: 0,
         }
     }
 
@@ -199,7 +214,11 @@ impl Grain {
                 pool.start(&HOST.module, &self.deltas)
             }
         };
-        Box::new(started.expect("there are enough slots"))
+        let (mut instance, mut occupant) = started.expect("there are enough slots");
+        if std::mem::take(&mut self.wants_copies) {
+            occupant.keep_all_pages(&mut instance).expect("tracking works");
+        }
+        Box::new((instance, occupant))
     }
 
     /// The instance holds this grain's state, and in its dead stack nothing of another grain.
@@ -217,10 +236,10 @@ impl Grain {
         assert!(!leaks, "another grain's bytes are in the dead stack");
     }
 
-    /// Runs a write, a read or a turn that traps. Returns whether the instance is still usable.
+    /// Runs a write, a read, or a turn that traps or is undone. Returns whether the instance is still usable.
     async fn turn(&mut self, (instance, occupant): &mut (Instance, Occupant), step: &[u8; 8]) -> bool {
         let [_, kind, _, high, low, size, value, stack] = step.map(usize::from);
-        let (state, traps) = (&mut self.expected, kind % 16 == 0);
+        let (state, traps) = (&mut self.expected, kind % 16 < 2);
         let grow = usize::from(kind / 16 == 1 && state.memory.len() < MAXIMUM);
         let len = state.memory.len() + grow * WASM_PAGE;
         state.memory.resize(len, 0);
@@ -252,13 +271,27 @@ impl Grain {
         let args = words.map(|word| (word as u32).to_le_bytes()).concat();
         let answer = instance.call(Arc::new(Listener::default()), "", "", "", &args).await;
         assert_eq!(answer.is_err(), traps, "{answer:?}");
-        if traps {
-            return false;
+        if traps || kind % 16 == 2 {
+            return self.undo(instance, occupant);
         }
         self.check(instance);
-        if kind % 16 > 5 {
+        if kind % 16 > 6 {
             self.commit(occupant.take_delta(instance).expect("tracking works"));
         }
+        true
+    }
+
+    /// Returns whether the instance is still usable.
+    fn undo(&mut self, instance: &mut Instance, occupant: &mut Occupant) -> bool {
+        let undo = occupant.undo(instance).expect("tracking works");
+        self.wants_copies = undo == Undo::PageForgotten;
+        if undo != Undo::Restored {
+            return false;
+        }
+        self.undone += 1;
+        self.expected = self.committed.clone();
+        self.check(instance);
+        assert_eq!(instance.is_fresh(), self.deltas.is_empty(), "whether constructors run");
         true
     }
 

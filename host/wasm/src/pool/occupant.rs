@@ -1,4 +1,4 @@
-//! Follows the changes of the grain that occupies an instance, and decides whether it is small enough to be parked.
+//! Follows and undoes the changes of the grain that occupies an instance, and decides whether it is small enough to be parked.
 
 use std::io;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use granary_core::page::Patches;
 
 use super::parked::Parked;
 use crate::instance::Instance;
+use crate::instance::checkpoint::Checkpoint;
 use crate::module::Module;
 use crate::snapshot::{ParkingLimits, Touched, Tracker};
 
@@ -27,6 +28,8 @@ const WRITTEN_PAGES: usize = 1024;
 #[derive(Debug)]
 pub struct Occupant {
     tracker: Tracker,
+    /// The instance as it was at the last delta or load, if that is known. A planned restart does not pass it on.
+    pub(super) checkpoint: Option<Checkpoint>,
     /// Set while the instance may go back to the pool.
     pub(super) lease: Option<Lease>,
     /// [`Instance::entries`] at the last collection, while the tracker has that collection's scan.
@@ -35,6 +38,17 @@ pub struct Occupant {
     is_large: bool,
     /// Set once the grain is parked.
     pub(super) touched: Option<Touched>,
+}
+
+/// How an attempt to undo changes in place has ended. The instance is unchanged unless it is [`Undo::Restored`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Undo {
+    /// The instance equals one that is loaded from all deltas so far, apart from its dead stack.
+    Restored,
+    /// The earlier content of a written page was not kept. [`Occupant::keep_all_pages`] prevents that.
+    PageForgotten,
+    /// The memory has grown, the turn has failed by something other than a trap, or the earlier globals are unknown.
+    NeedsNewInstance,
 }
 
 /// What a pooled instance was like before its grain came.
@@ -52,6 +66,7 @@ impl Occupant {
     pub fn new(tracker: Tracker) -> Occupant {
         Occupant {
             tracker,
+            checkpoint: None,
             lease: None,
             collected_at: None,
             is_large: false,
@@ -62,13 +77,43 @@ impl Occupant {
     /// The changes since the last call, or since the last commit. After an error the instance must be dropped.
     pub fn take_delta(&mut self, instance: &mut Instance) -> io::Result<Delta> {
         let mut patches = Patches::new();
+        // Nothing can be undone after a collection that has failed halfway.
+        let earlier = self.checkpoint.take();
         self.tracker.collect(&instance.span(), &mut patches)?;
+        self.checkpoint = Some(instance.checkpoint(earlier));
         self.collected_at = Some(instance.entries());
         Ok(Delta {
             memory_len: instance.memory_len(),
             globals: instance.globals(),
             patches,
         })
+    }
+
+    /// Undoes all changes since the last delta, including those of reads and of a turn that has trapped. After an error the
+    /// instance must be dropped.
+    pub fn undo(&mut self, instance: &mut Instance) -> io::Result<Undo> {
+        let checkpoint = self.checkpoint.as_ref();
+        let Some((checkpoint, span)) = checkpoint.zip(checkpoint.and_then(|it| instance.span_at(it))) else {
+            return Ok(Undo::NeedsNewInstance);
+        };
+        self.collected_at = None;
+        let Some(pages) = self.tracker.pages_to_undo(&span)? else {
+            return Ok(Undo::PageForgotten);
+        };
+        self.tracker.restore(&pages, instance.memory_mut());
+        instance.return_to(checkpoint).map_err(io::Error::other)?;
+        Ok(Undo::Restored)
+    }
+
+    /// Keeps the content of all pages until the grain rests, as far as the host's limit on copies allows. After an error
+    /// the grain goes on without them.
+    pub fn keep_all_pages(&mut self, instance: &mut Instance) -> io::Result<()> {
+        self.tracker.keep_all_pages(&instance.span())
+    }
+
+    /// The most bytes that [`Occupant::keep_all_pages`] would allocate.
+    pub fn forgotten_bytes(&self) -> u64 {
+        self.tracker.forgotten_bytes()
     }
 
     /// The whole memory, over the module's base image. Nothing changes for the next delta.
@@ -116,6 +161,8 @@ impl Occupant {
         let parked = self.park_idle(instance)?;
         if parked.is_none() {
             self.tracker.rest(&instance.span())?;
+            // If a read has moved the stack pointer, resting may discard pages that are live at the checkpoint.
+            self.checkpoint.take_if(|checkpoint| !instance.is_at(checkpoint));
             instance.rest();
         }
         Ok(parked)
@@ -147,7 +194,8 @@ impl Occupant {
         Ok(Some(Parked {
             pages,
             memory_len: instance.memory_len(),
-            globals: (!instance.is_fresh()).then(|| instance.globals()),
+            globals: (!instance.is_fresh()).then(|| instance.globals().into()),
+            is_at_checkpoint: self.checkpoint.take().is_some_and(|it| instance.is_at(&it)),
         }))
     }
 }

@@ -12,7 +12,9 @@ pub struct Parked {
     pub(super) pages: ParkedPages,
     pub(super) memory_len: u64,
     /// The mutable globals; `None` before the grain's constructors have run.
-    pub(super) globals: Option<Vec<u128>>,
+    pub(super) globals: Option<Box<[u128]>>,
+    /// Whether the length and the globals are known to be those of the last delta. A read may have changed them.
+    pub(super) is_at_checkpoint: bool,
 }
 
 impl Parked {
@@ -21,7 +23,8 @@ impl Parked {
         Parked {
             pages: ParkedPages::of(module.base(), parts),
             memory_len: parts.last().map_or(module.memory_minimum(), |last| last.memory_len),
-            globals: parts.last().map(|last| last.globals.clone()),
+            globals: parts.last().map(|last| last.globals.as_slice().into()),
+            is_at_checkpoint: true,
         }
     }
 
@@ -51,6 +54,7 @@ impl Parked {
         Ok(Parked {
             memory_len,
             globals: globals.transpose()?,
+            is_at_checkpoint: false,
             pages: ParkedPages::decode(reader)?,
         })
     }

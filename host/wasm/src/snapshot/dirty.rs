@@ -125,6 +125,12 @@ impl Tracking {
         false
     }
 
+    /// Copies of cold pages only serve an undo. They get half of the room, so that failing grains cannot make the
+    /// commits of all others slower and larger.
+    pub(super) fn has_room_for_cold_copies(&self) -> bool {
+        self.kept_pages() < self.most / 2
+    }
+
     pub(super) fn return_copies(&self, copies: usize) {
         self.kept.fetch_sub(copies, Ordering::Relaxed);
     }

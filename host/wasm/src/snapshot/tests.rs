@@ -1,5 +1,7 @@
 //! One suite for every method of finding changed pages.
 
+mod undo;
+
 use std::sync::Arc;
 
 use granary_core::commit::Delta;

@@ -16,6 +16,7 @@
 //! one that takes a memory over is told which pages these are.
 
 pub(super) mod parking;
+mod undo;
 
 use std::io;
 use std::ops::Range;
@@ -44,6 +45,8 @@ pub struct Tracker {
     armed: usize,
     /// How many pages are [`Was::Copy`].
     copies: usize,
+    /// Whether a page keeps its copy when it cools, so that a write to it can be undone.
+    keeps_cold_copies: bool,
     /// For scans; kept to save allocations.
     found: Vec<u32>,
 }
@@ -136,6 +139,7 @@ impl Tracker {
             left,
             armed: 0,
             copies: 0,
+            keeps_cold_copies: false,
             found: Vec::new(),
         };
         for &index in changed {
@@ -212,17 +216,18 @@ impl Tracker {
         self.arm_pages(span, &cold)
     }
 
-    /// Protects hot pages and drops their copies, for a grain that has been idle for a while. Uncollected changes stay
+    /// Protects hot pages and drops all copies, for a grain that has been idle for a while. Uncollected changes stay
     /// marked.
     pub fn rest(&mut self, span: &Span<'_>) -> io::Result<()> {
         if !self.tracking.dirty.sees_writes() {
             return Ok(());
         }
+        self.keeps_cold_copies = false;
         let mut cold = Vec::new();
         for at in 0..self.known.len() {
             let Known { index, was, quiet } = &self.known[at];
             let page = page(span, *index);
-            if quiet.is_some() && self.is(was, *index, page) {
+            if (quiet.is_some() || matches!(was, Was::Copy(_))) && self.is(was, *index, page) {
                 cold.push(*index);
                 self.cool(at, page);
             }
@@ -325,7 +330,8 @@ impl Tracker {
     /// Makes a page cold. The caller protects it.
     fn cool(&mut self, at: usize, page: &Page) {
         let Known { index, was, .. } = &self.known[at];
-        if matches!(was, Was::Copy(_)) {
+        let keeps_copy = self.keeps_cold_copies && self.tracking.has_room_for_cold_copies();
+        if matches!(was, Was::Copy(_)) && !keeps_copy {
             let was = self.shorten(*index, page);
             self.known[at].was = was;
             self.copies -= 1;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::guest::{Guest, add, call, engine, trackings};
 use crate::pool::model;
-use crate::{Module, Parked, Pool};
+use crate::{Module, Parked, Pool, Undo};
 
 /// With the argument `?`, returns how many bytes 0xa7 the whole memory has, its length in pages and a global. Otherwise
 /// leaves such bytes in its dead stack, its data, its heap and the global, after growing by the argument.
@@ -39,15 +39,53 @@ fn parked_after(pool: &Pool, module: &Arc<Module>, args: &[u8]) -> Parked {
 #[test]
 fn random_turns_of_grains_that_share_instances_match_plain_arrays() {
     let first = std::env::var("GRANARY_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let mut reused = 0;
+    let (mut reused, mut undone) = (0, 0);
     for seed in first..first + 24_u64 {
         eprintln!("seed {seed}");
         let mut bytes = [0; 8 * 120];
         let mut hasher = blake3::Hasher::new();
         hasher.update(&seed.to_le_bytes()).finalize_xof().fill(&mut bytes);
-        reused += model::run(&bytes);
+        let coverage = model::run(&bytes);
+        reused += coverage.reused;
+        undone += coverage.undone;
     }
     assert!(reused > 1_000, "only {reused} turns had a used instance");
+    assert!(undone > 500, "only {undone} turns were undone in place");
+}
+
+#[test]
+fn a_trap_is_undone_in_place_but_growth_and_other_failures_are_not() {
+    // Counts its calls in the memory and in a global, and then fails as its argument says.
+    let failing = "
+        (i32.store8 (i32.const 66016) (i32.add (i32.load8_u (i32.const 66016)) (i32.const 1)))
+        (global.set $calls (i32.add (global.get $calls) (i32.const 1)))
+        (i32.store8 (i32.const 66017) (global.get $calls))
+        (local.set $n (i32.load8_u (local.get $ap)))
+        (if (i32.eq (local.get $n) (i32.const 1)) (then unreachable))
+        (if (i32.eq (local.get $n) (i32.const 2)) (then (i32.store (i32.const -8) (i32.const 1))))
+        (if (i32.eq (local.get $n) (i32.const 3)) (then (drop (memory.grow (i32.const 1))) unreachable))
+        (if (i32.eq (local.get $n) (i32.const 4)) (then (call $recurse)))
+        (if (i32.eq (local.get $n) (i32.const 5)) (then (return (i32.const -8))))
+        (call $ok (i32.const 66016) (i32.const 2))";
+    let engine = engine();
+    let guest = Guest {
+        extra: "(global $calls (mut i32) (i32.const 0)) (func $recurse (call $recurse))",
+        ..Guest::calling(failing)
+    };
+    let module = guest.compile(&engine);
+    for tracking in trackings(&engine) {
+        let pool = Pool::new(&engine, &tracking);
+        for last in 3..=5 {
+            let (mut instance, mut occupant) = pool.unpark(&module, parked_after(&pool, &module, &[0])).unwrap();
+            for trap in [1, 2].repeat(50) {
+                call(&mut instance, &[trap]).unwrap_err();
+                assert_eq!(occupant.undo(&mut instance).unwrap(), Undo::Restored);
+                assert_eq!(call(&mut instance, &[0]).unwrap(), [2, 2]);
+            }
+            call(&mut instance, &[last]).unwrap_err();
+            assert_eq!(occupant.undo(&mut instance).unwrap(), Undo::NeedsNewInstance, "{last}");
+        }
+    }
 }
 
 #[test]

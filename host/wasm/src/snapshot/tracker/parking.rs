@@ -142,6 +142,7 @@ impl Tracker {
             known: pages.known,
             armed: len / PAGE_SIZE,
             copies: 0,
+            keeps_cold_copies: false,
             found: Vec::new(),
         }
     }
