@@ -132,6 +132,8 @@ fn plain() -> Method {
         task: false,
         signal: false,
         http: false,
+        non_atomic: false,
+        serializable: false,
         params: vec![
             param("a", "integer", true),
             param("b", "string", false),

@@ -36,6 +36,8 @@ impl FormatLevel {
     pub const ALIGNED: FormatLevel = FormatLevel(4);
     /// The imports for tasks, rows, sockets, webhooks, tokens and cryptography.
     pub const TYPED_IMPORTS: FormatLevel = FormatLevel(4);
+    /// Modules of edition 3, and the requests, intents and decisions of their transactions.
+    pub const TRANSACTIONS: FormatLevel = FormatLevel(4);
     /// The highest level that this release supports. Standalone hosts and new clusters are at this level.
     pub const NEWEST: FormatLevel = FormatLevel::SESSIONS;
 

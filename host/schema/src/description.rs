@@ -2,6 +2,7 @@
 //!
 //! The document's format is in `docs/reference/describe.md`.
 
+mod atomicity;
 mod bounds;
 mod format;
 mod handlers;
@@ -32,7 +33,7 @@ pub use self::tasks::TaskOptions;
 pub use self::users::{Action, Topic, UserRule};
 
 /// The newest edition that this release supports.
-const EDITION: u32 = 2;
+const EDITION: u32 = 3;
 
 /// A grain type's description.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -110,6 +111,12 @@ pub struct Method {
     /// Whether the method is an HTTP handler. See `docs/reference/handler-protocol.md`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub http: bool,
+    /// Whether a method of edition 3 keeps the rules of edition 2, where each call commits alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub non_atomic: bool,
+    /// Whether the method also holds the grains that it reads.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub serializable: bool,
     /// Who may call the method.
     #[serde(default, skip_serializing_if = "Visibility::is_public")]
     pub visibility: Visibility,
@@ -251,6 +258,7 @@ impl Contract {
         let description: Description = serde_json::from_slice(document)
             .map_err(|error| format!("`describe` returned an invalid document: {error}"))?;
         bounds::check(&description)?;
+        atomicity::check(&description)?;
         users::check(&description)?;
         presence::check(&description)?;
         handlers::check(&description)?;
@@ -310,6 +318,17 @@ impl Contract {
     /// Whether a delivery that ends with an error because of a failed call or effect is undone, as from edition 2 on.
     pub fn undoes_failures(&self) -> bool {
         self.description.edition >= 2
+    }
+
+    /// Whether methods are all or nothing unless they are marked, as from edition 3 on.
+    pub fn has_atomic_methods(&self) -> bool {
+        self.description.edition >= 3
+    }
+
+    /// Finds a method that is all or nothing.
+    pub fn atomic_method(&self, name: &str) -> Option<&Method> {
+        let (_, method) = self.has_atomic_methods().then(|| self.method(name))??;
+        (!method.non_atomic && !method.task).then_some(method)
     }
 
     /// Whether a method has a former name.

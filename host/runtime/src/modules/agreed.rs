@@ -73,7 +73,9 @@ impl Modules {
 pub(super) fn check_format_level(level: FormatLevel, module: &Deployment) -> Result<(), CallFailure> {
     let (contract, description) = (&module.contract, &module.contract.description);
     let has_internal = description.methods.iter().any(|method| !method.visibility.is_public());
-    if module.code().imports_typed() {
+    if contract.has_atomic_methods() {
+        level.require(FormatLevel::TRANSACTIONS, Code::BadModule, "a module of edition 3")
+    } else if module.code().imports_typed() {
         let what = "a TypeScript module built with this release, or one that imports its functions for tasks, rows, \
                     sockets, webhooks, tokens or cryptography,";
         level.require(FormatLevel::TYPED_IMPORTS, Code::BadModule, what)

@@ -53,7 +53,7 @@ const INDEX: [Field; 4] = [
     ("unique", Format::Flag, false),
     ("users", Format::Object, false),
 ];
-const METHOD: [Field; 15] = [
+const METHOD: [Field; 17] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("kind", Format::Text, true),
@@ -69,6 +69,8 @@ const METHOD: [Field; 15] = [
     ("signal", Format::Flag, false),
     ("http", Format::Flag, false),
     ("socket", Format::Text, false),
+    ("non_atomic", Format::Flag, false),
+    ("serializable", Format::Flag, false),
 ];
 const TOPIC: [Field; 3] = [
     ("name", Format::Text, true),
