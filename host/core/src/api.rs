@@ -6,13 +6,18 @@ mod traps;
 use std::fmt;
 
 use crate::codec::serde_as_text;
-use crate::system::Aftermath;
+use crate::system::{Aftermath, RecordedError};
 
 /// Starts the message of a failure that a method propagated after its turn committed. The guest interface has no field
 /// for [`Committed`], so the SDKs recognize such a failure by this prefix. It must never change.
 pub const PROPAGATED: &str = "a call made by the method failed: ";
 /// For guests, starts the message of a [`Code::GuestError`] whose turn was rolled back.
 pub const ROLLED_BACK: &str = "the callee was rolled back: ";
+
+/// Bytes of a request's body, unless the operator has chosen another limit.
+pub const BODY_LIMIT: usize = 8 << 20;
+/// Bytes of a turn's result.
+pub const REPLY_LIMIT: usize = 8 << 20;
 
 /// Whether a call's effect on its grain lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -410,6 +415,29 @@ impl CallFailure {
             error: None,
             status: None,
             aftermath: None,
+        }
+    }
+}
+
+impl From<&CallFailure> for RecordedError {
+    fn from(failure: &CallFailure) -> RecordedError {
+        RecordedError {
+            code: failure.code.as_str().into(),
+            detail: failure.detail[..].into(),
+            error: failure.error.as_deref().map(Box::from),
+            status: failure.status.map(u32::from),
+        }
+    }
+}
+
+impl RecordedError {
+    /// The failure that was recorded.
+    pub fn to_failure(&self, committed: Committed) -> CallFailure {
+        CallFailure {
+            committed,
+            error: self.error.as_deref().map(Vec::from),
+            status: self.status.and_then(|status| status.try_into().ok()),
+            ..CallFailure::before(Code::from_word(&self.code).unwrap_or(Code::Internal), &*self.detail)
         }
     }
 }

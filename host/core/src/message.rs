@@ -11,7 +11,7 @@ use crate::api::{CallFailure, Durability, PROPAGATED};
 use crate::id::{Ballot, CallId, GrainId, GrainName, RequestId, Revision, Seq, SpanId};
 use crate::identity::Identity;
 use crate::reply_table::Outcome;
-use crate::system::{CallRecord, SystemWork};
+use crate::system::{Branch, CallRecord, RunHistory, SystemWork, TransactionRequest};
 use crate::time::Time;
 
 /// How deep calls may nest: a call that would go deeper fails. Stops recursion through many grains that never closes a
@@ -37,6 +37,8 @@ pub struct Envelope {
     /// Set for a call below a message, schedule or callback that keeps a record: what the callee's earlier attempts
     /// have called.
     pub record: Option<Arc<CallRecord>>,
+    /// Set for a call within a transaction. Its reply is an encoded [`BranchReply`](crate::system::BranchReply).
+    pub branch: Option<Arc<Branch>>,
     /// The grains whose turns wait for this request, outermost first. Empty for a request from outside.
     pub chain: Arc<[GrainId]>,
     /// When the caller stops waiting.
@@ -57,8 +59,18 @@ pub struct Envelope {
 impl Envelope {
     /// Whether the request may be sent again though nobody knows whether it has run: a repeat has no second effect.
     pub fn is_repeatable(&self) -> bool {
+        // A transaction runs again as a whole.
+        if self.branch.is_some() {
+            return false;
+        }
         // Not a deletion: others may have used the key since.
         self.is_read() || self.once.is_some() || matches!(&self.work, Work::System(work) if work.is_idempotent())
+    }
+
+    /// The grain whose wait for this request belongs in the [`WaitGraph`](crate::waits::WaitGraph). Transactions avoid
+    /// deadlocks by their ages instead.
+    pub fn blocked_caller(&self) -> Option<GrainId> {
+        (self.caller).filter(|_| self.branch.is_none() && self.work.transaction_request().is_none())
     }
 
     /// On whose behalf the request is made.
@@ -97,6 +109,9 @@ impl Envelope {
             once: self.once,
             record: self.record,
             rerun: None,
+            branch: self.branch,
+            arrived_ms: 0,
+            next_run: None,
             span: self.span,
         };
         (self.grain, request)
@@ -126,8 +141,23 @@ pub struct Request {
     pub record: Option<Arc<CallRecord>>,
     /// Set if an earlier turn for this request was undone because its revision had been replaced.
     pub rerun: Option<Arc<Rerun>>,
+    /// See [`Envelope::branch`].
+    pub branch: Option<Arc<Branch>>,
+    /// When it entered the mailbox, in Unix milliseconds. The activation sets this.
+    pub arrived_ms: u64,
+    /// Set if the transaction that this request begins has been aborted.
+    pub next_run: Option<Box<NextRun>>,
     /// What the request is a part of, if it's traced.
     pub span: Option<SpanId>,
+}
+
+/// How an aborted transaction runs again.
+#[derive(Clone, Debug)]
+pub struct NextRun {
+    /// What it inherits.
+    pub history: RunHistory,
+    /// The end of its pause.
+    pub not_before: Time,
 }
 
 /// The kind of caller, which decides when the reply may leave.
@@ -185,6 +215,16 @@ pub enum Work {
     System(Arc<SystemWork>),
     /// Copy or replace the grain's memory.
     Memory(Arc<MemoryWork>),
+}
+
+impl Work {
+    /// The step of a transaction's commit, if this is one.
+    pub fn transaction_request(&self) -> Option<TransactionRequest> {
+        match self {
+            Work::System(work) if let SystemWork::Transaction(request) = **work => Some(request),
+            _ => None,
+        }
+    }
 }
 
 /// A request for a grain's memory as a whole. It runs no guest code.
@@ -340,6 +380,11 @@ impl Outcome {
                 error,
                 status,
                 aftermath: None,
+            }),
+            Outcome::Undone { error, message, status } => Err(CallFailure {
+                error,
+                status,
+                ..CallFailure::before(crate::api::Code::GuestError, message)
             }),
             Outcome::PassedOn {
                 code,

@@ -125,6 +125,15 @@ pub enum Outcome {
         /// The HTTP status, if it isn't the code's.
         status: Option<u16>,
     },
+    /// An atomic method's error, which has committed nothing but this reply. Stored only at format level 4.
+    Undone {
+        /// The error's value as UTF-8 JSON.
+        error: Option<Vec<u8>>,
+        /// A text for a person.
+        message: String,
+        /// 400 to 599, if the guest chose one.
+        status: Option<u16>,
+    },
 }
 
 impl Outcome {
@@ -132,9 +141,9 @@ impl Outcome {
     fn len(&self) -> usize {
         match self {
             Outcome::Value(value) => value.len(),
-            Outcome::GuestError { error, message, .. } | Outcome::PassedOn { error, message, .. } => {
-                error.as_ref().map_or(0, Vec::len) + message.len()
-            }
+            Outcome::GuestError { error, message, .. }
+            | Outcome::PassedOn { error, message, .. }
+            | Outcome::Undone { error, message, .. } => error.as_ref().map_or(0, Vec::len) + message.len(),
         }
     }
 
@@ -146,6 +155,10 @@ impl Outcome {
             }
             Outcome::GuestError { error, message, status } => {
                 out.push(2 + u8::from(error.is_some()));
+                put_failure(out, error.as_deref(), message, *status);
+            }
+            Outcome::Undone { error, message, status } => {
+                out.push(6 + u8::from(error.is_some()));
                 put_failure(out, error.as_deref(), message, *status);
             }
             Outcome::PassedOn {
@@ -189,7 +202,11 @@ impl Outcome {
                     status,
                 }
             }
-            _ => return Err(reader.error("a stored reply kind from 0 to 5")),
+            form @ (6 | 7) => {
+                let (error, message, status) = failure(reader, form == 7)?;
+                Outcome::Undone { error, message, status }
+            }
+            _ => return Err(reader.error("a stored reply kind from 0 to 7")),
         };
         Ok(Some(outcome))
     }

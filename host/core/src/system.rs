@@ -22,6 +22,7 @@ mod sockets;
 mod task_ids;
 mod tasks;
 mod timing;
+mod transactions;
 mod webhooks;
 mod work;
 
@@ -59,6 +60,10 @@ pub use self::tasks::{
     WaitingTask, disconnected,
 };
 pub use self::timing::{Repeat, STEP_MS, TIME_LIMIT_MS, Timing};
+pub use self::transactions::{
+    Abort, Branch, BranchReply, Intent, Participant, Priority, RunHistory, Transaction, TransactionRequest,
+    TransactionVerb,
+};
 pub use self::webhooks::{Webhook, WebhookState, Webhooks};
 pub use self::work::{
     Awake, Batch, Details, FetchView, Held, Listing, Receipt, Resolution, Resolved, SystemWork, TopicView, call_id,

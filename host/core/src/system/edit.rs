@@ -17,9 +17,10 @@ use super::retries::{Attempted, Retry, RetryKey};
 use super::row::Row;
 use super::sockets::{Socket, SocketId};
 use super::tasks::TaskEdit;
+use super::transactions::Intent;
 use super::webhooks::Webhook;
 use crate::codec::{DecodeError, Reader, put_bytes};
-use crate::id::CallId;
+use crate::id::{CallId, GrainName};
 
 /// A section's tag and an encoded key.
 pub(super) type SectionKey = (u8, Box<[u8]>);
@@ -67,8 +68,12 @@ pub enum Edit {
     Webhook(CallId, Option<Webhook>),
     /// The grain's row.
     Row(Option<Arc<Row>>),
-    /// The low half of a topic's earlier epoch, by topic and last offset. Written only at format level 4.
+    /// The low half of a topic's earlier epoch, by topic and last offset. Written only at format level 4, as are the next two.
     Epoch((Arc<str>, u64), Option<u32>),
+    /// The changes of a prepared transaction.
+    Intent(Option<Arc<Intent>>),
+    /// The participants of a transaction that this grain has committed as its root, until all have applied it.
+    Decision(CallId, Option<Arc<Vec<GrainName>>>),
     /// An entry of a later release, by section and key.
     Unknown(SectionKey, Option<Box<[u8]>>),
 }
@@ -100,6 +105,8 @@ mod section {
     pub(super) const WEBHOOKS: u8 = 22;
     pub(super) const ROW: u8 = 23;
     pub(super) const EPOCHS: u8 = 24;
+    pub(super) const INTENT: u8 = 25;
+    pub(super) const DECISIONS: u8 = 26;
 }
 
 impl Encoding for Edit {
@@ -130,6 +137,8 @@ impl Encoding for Edit {
             Edit::Webhook(key, value) => put_typed(out, section::WEBHOOKS, key, value.as_ref()),
             Edit::Row(value) => put_typed(out, section::ROW, &0_u32, value.as_ref()),
             Edit::Epoch(key, value) => put_typed(out, section::EPOCHS, key, value.as_ref()),
+            Edit::Intent(value) => put_typed(out, section::INTENT, &0_u32, value.as_ref()),
+            Edit::Decision(key, value) => put_typed(out, section::DECISIONS, key, value.as_ref()),
             Edit::Unknown((section, key), value) => put_entry(out, *section, key, value.as_deref()),
         }
     }
@@ -163,6 +172,8 @@ impl Encoding for Edit {
             section::WEBHOOKS => typed(key, value, Edit::Webhook),
             section::ROW if key == [0] => typed(key, value, |_: u32, row| Edit::Row(row)),
             section::EPOCHS => typed(key, value, Edit::Epoch),
+            section::INTENT if key == [0] => typed(key, value, |_: u32, intent| Edit::Intent(intent)),
+            section::DECISIONS => typed(key, value, Edit::Decision),
             _ => Ok(Edit::Unknown((section, key.into()), value.map(Box::from))),
         }
     }

@@ -13,8 +13,10 @@ use super::retries::{Attempted, Holdup, Retry, RetryKey};
 use super::row::Row;
 use super::sockets::Sockets;
 use super::tasks::Tasks;
+use super::transactions::Intent;
 use super::webhooks::Webhooks;
 use crate::codec::{DecodeError, Reader};
+use crate::id::{CallId, GrainName};
 
 /// Pending messages per grain. Every image and full copy of the grain carries them.
 pub const OUTBOX_LIMIT: usize = 100_000;
@@ -56,7 +58,7 @@ fields!(Stamp: clock, wall_ms);
 pub struct Agenda {
     /// The earliest schedule, delayed message or cleanup, in Unix milliseconds.
     pub next_due_ms: Option<u64>,
-    /// Whether messages are waiting for an acknowledgement.
+    /// Whether messages are waiting for an acknowledgement, or a transaction has yet to be settled.
     pub is_sending: bool,
     /// Whether the grain has dead letters.
     pub has_dead_letters: bool,
@@ -97,6 +99,8 @@ pub struct Effects {
     pub sockets: Option<Box<Sockets>>,
     pub webhooks: Option<Box<Webhooks>>,
     pub row: Option<Arc<Row>>,
+    pub intent: Option<Arc<Intent>>,
+    pub decisions: BTreeMap<CallId, Arc<Vec<GrainName>>>,
     unknown: BTreeMap<SectionKey, Box<[u8]>>,
     /// Schedules by due time, so that no commit has to scan them.
     pub by_time: BTreeSet<(u64, Arc<str>)>,
@@ -157,7 +161,13 @@ impl Effects {
             && self.tasks.is_none()
             && self.sockets.is_none()
             && self.webhooks.is_none()
+            && !self.has_transactions()
             && self.unknown.is_empty()
+    }
+
+    /// Whether the grain has an intent or a decision.
+    pub fn has_transactions(&self) -> bool {
+        self.intent.is_some() || !self.decisions.is_empty()
     }
 
     pub fn apply(&mut self, edit: Edit) {
@@ -208,6 +218,8 @@ impl Effects {
                 self.webhooks.take_if(|webhooks| webhooks.all.is_empty());
             }
             Edit::Row(row) => self.row = row,
+            Edit::Intent(intent) => self.intent = intent,
+            Edit::Decision(key, value) => set(&mut self.decisions, key, value, &mut 0, |_| 0),
             Edit::Unknown(key, value) => set(&mut self.unknown, key, value, &mut 0, |_| 0),
         }
     }
@@ -222,7 +234,7 @@ impl Effects {
         let expiry = self.webhooks.as_ref().and_then(|it| Some(it.by_expiry.first()?.0));
         Agenda {
             next_due_ms: due_ms.chain(self.counters.sweep_ms).chain(expiry).min(),
-            is_sending: is_running && !self.outbox.is_empty(),
+            is_sending: (is_running && !self.outbox.is_empty()) || self.has_transactions(),
             has_dead_letters: !self.dead_letters.is_empty(),
         }
     }
@@ -256,6 +268,8 @@ impl Effects {
             .chain(self.sockets.iter().flat_map(|it| edits(&it.marks, Edit::SocketMark)))
             .chain(self.webhooks.iter().flat_map(|it| edits(&it.all, Edit::Webhook)))
             .chain(self.row.clone().map(|row| Edit::Row(Some(row))))
+            .chain(self.intent.clone().map(|intent| Edit::Intent(Some(intent))))
+            .chain(edits(&self.decisions, Edit::Decision))
             .chain(edits(&self.unknown, Edit::Unknown));
         EffectsChange {
             header: self.header,

@@ -1,5 +1,6 @@
 //! The binary encoding of effects, on disk and between hosts, built from the primitives in [`codec`](crate::codec).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
@@ -175,5 +176,19 @@ impl Encoding for GrainId {
 
     fn take(reader: &mut Reader<'_>) -> Result<GrainId, DecodeError> {
         reader.array().map(GrainId)
+    }
+}
+
+impl<K: Encoding + Ord, V: Encoding> Encoding for BTreeMap<K, V> {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.len() as u64).put(out);
+        for (key, value) in self {
+            key.put(out);
+            value.put(out);
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<BTreeMap<K, V>, DecodeError> {
+        (0..u64::take(reader)?).map(|_| <(K, V)>::take(reader)).collect()
     }
 }

@@ -10,6 +10,7 @@ use super::presence::Declaration;
 use super::retries::{Attempted, Retry};
 use super::row::Contest;
 use super::tasks::{Pull, Resume, TaskId, TaskRequest, WaitId};
+use super::transactions::TransactionRequest;
 use crate::codec::{DecodeError, Reader};
 use crate::id::{CallId, GrainName, Revision};
 
@@ -84,6 +85,8 @@ pub enum SystemWork {
     ReadRow(Option<Contest>),
     /// Makes a commit, so that none of an earlier activation can take effect any more. Replies with whether the grain has a row.
     Seal,
+    /// A step of a transaction's commit. Sent only at format level 4.
+    Transaction(TransactionRequest),
 }
 
 /// What waits for a grain's upgrade: a queued task, or the first message of a batch.
@@ -357,6 +360,7 @@ impl Encoding for SystemWork {
             SystemWork::ListSockets(claim) => tagged(out, 21, claim),
             SystemWork::ReadRow(contest) => tagged(out, 22, contest),
             SystemWork::Seal => out.push(23),
+            SystemWork::Transaction(request) => tagged(out, 24, request),
         }
     }
 
@@ -390,7 +394,8 @@ impl Encoding for SystemWork {
             21 => Encoding::take(reader).map(SystemWork::ListSockets),
             22 => Encoding::take(reader).map(SystemWork::ReadRow),
             23 => Ok(SystemWork::Seal),
-            _ => Err(reader.error("a system request from 0 to 23")),
+            24 => Encoding::take(reader).map(SystemWork::Transaction),
+            _ => Err(reader.error("a system request from 0 to 24")),
         }
     }
 }

@@ -117,6 +117,9 @@ impl World {
             once,
             record: None,
             rerun: None,
+            branch: None,
+            arrived_ms: 0,
+            next_run: None,
             span: None,
         };
         self.input(Input::Arrive(request));

@@ -23,6 +23,7 @@ fn call(read: bool) -> Envelope {
         once: None,
         chain: Arc::default(),
         record: None,
+        branch: None,
         deadline: Time(30 * SECOND),
         caller: None,
         max_age: Duration::ZERO,
