@@ -13,7 +13,7 @@
 //!
 //! # A turn that fails
 //!
-//! A turn that traps or exceeds a limit leaves no trace: its instance is dropped. The next turn runs on an instance
+//! A turn that traps or exceeds a limit leaves no trace: its memory is restored in place, or else its instance is
 //! rebuilt from the commits of the turns that ended well, durable or not. A later trap never undoes those commits.
 //!
 //! # An upgrade
@@ -36,9 +36,11 @@
 mod answers;
 mod backoff;
 mod claims;
+mod committing;
 mod departing;
 mod effects;
 mod event;
+mod holding;
 mod leaving;
 mod mailbox;
 mod memory;
@@ -46,6 +48,7 @@ mod ousting;
 mod pipeline;
 mod precondition;
 mod publishing;
+mod settling;
 mod system_requests;
 mod tasks;
 #[cfg(test)]
@@ -53,21 +56,19 @@ mod tests;
 mod upgrade;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use self::answers::stored_replies;
 use self::backoff::Backoff;
 use self::effects::ActiveEffects;
 pub use self::event::{CommitOrder, Input, Limits, Loaded, Makes, Now, Output, UpgradeEnd, Upgraded};
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{CallId, Lsn, Revision, Seq};
 use granary_core::message::{Caller, Once, Request, RestsOn, Token, Work};
-use granary_core::reply_table::{Outcome, ReplyTable, StoredReply, TableClock, TableTime, Window};
-use granary_core::system::SystemChange;
+use granary_core::reply_table::{ReplyTable, TableClock, TableTime, Window};
 use granary_core::time::Time;
 
+use self::holding::Transactions;
 use self::mailbox::Mailbox;
-use self::pipeline::{Pending, Pipeline};
+use self::pipeline::Pipeline;
 use self::upgrade::{FailedUpgrade, PendingUpgrade};
 pub use crate::turn::TurnEnd;
 
@@ -79,10 +80,10 @@ enum Phase {
     /// An instance is loaded, and no turn runs.
     Idle,
     Running(Running),
-    /// Between [`Output::Commit`] and [`Input::Appended`].
-    Committing(Running, Makes, Result<Vec<u8>, CallFailure>),
+    /// Between [`Output::Commit`] and [`Input::Appended`]. Holds the reply, and whether an instance is loaded.
+    Committing(Running, Makes, Result<Vec<u8>, CallFailure>, bool),
     /// A commit without a turn is being appended. Holds the reply, and whether an instance is loaded.
-    Recording(Running, Vec<u8>, bool),
+    Recording(Running, Result<Vec<u8>, CallFailure>, bool),
     /// Between [`Output::Upgrade`] and [`Input::Upgraded`].
     Upgrading(PendingUpgrade),
     /// The commit of the upgrade to another revision is being appended.
@@ -122,6 +123,12 @@ pub struct Activation {
     /// Set while a `volatile` grain has changes that no commit holds: how many of the newest replies belong to them.
     unsaved: Option<usize>,
     effects: Option<Box<ActiveEffects>>,
+    /// Allocated while the grain takes part in a transaction.
+    transactions: Option<Box<Transactions>>,
+    /// Whether the last turn has undone its own changes.
+    is_restored: bool,
+    /// Counts the changes that have no commit of their own.
+    volatile_turns: u32,
     /// [`Loaded::seed`] of the first load.
     seed: u64,
     /// [`Loaded::nonce`] of the first load.
@@ -157,6 +164,9 @@ impl Activation {
             reply_clock: None,
             unsaved: None,
             effects: None,
+            transactions: None,
+            is_restored: false,
+            volatile_turns: 0,
             seed: 0,
             nonce: 0,
             at_work: BTreeSet::new(),
@@ -183,13 +193,15 @@ impl Activation {
             return self.handle_ousted(input, out);
         }
         if matches!(input, Input::Ended { .. } | Input::Overtaken(_) | Input::Upgraded(_)) {
-            self.end_claims();
+            self.end_turn_locks();
         }
         match input {
             Input::Want(values) => return self.want(now, values, out),
             Input::Appended { lsn, .. } if self.announced(lsn) => return,
+            Input::Appended { lsn, bytes } if self.interim_appended(now, lsn, bytes) => {}
+            Input::Transaction(event) => self.on_transaction_event(now, event, out),
             Input::Arrive(request) => self.arrive(now, request, out),
-            Input::Loaded(loaded) => self.loaded(now, loaded),
+            Input::Loaded(loaded) => self.loaded(now, loaded, out),
             Input::LoadFailed(failure) => self.load_failed(failure, out),
             Input::Ended { end, seen } => self.ended(now, end, seen, out),
             Input::Overtaken(request) => self.overtaken(*request, out),
@@ -197,20 +209,26 @@ impl Activation {
             Input::Appended { lsn, bytes } => self.appended(now, lsn, bytes, out),
             Input::Durable => self.release(now, out),
             Input::Delivered(target, receipt) => self.delivered(now, target, receipt),
-            Input::Withdraw(token) => self.withdraw(token, out),
+            Input::Withdraw(token) => self.withdraw(now, token, out),
             Input::Cancel(token) => self.cancel(now, token, out),
             Input::Oust => return self.oust(out),
-            Input::Depart => self.depart(out),
+            Input::Depart => self.depart(now, out),
             Input::Evict => self.evict(now, out),
             Input::Wake => {}
         }
         self.publish(now, out);
+        if self.transactions.is_some() && !self.serve_transactions(now, out) {
+            return;
+        }
         if self.departing {
             return self.evict(now, out);
         }
         self.ship(now, out);
         if matches!(self.phase, Phase::Cold | Phase::Idle) {
             self.start_next(now, out);
+        }
+        if self.transactions.is_some() {
+            self.set_timers(now, out);
         }
     }
 
@@ -219,9 +237,15 @@ impl Activation {
         self.pipeline.first().into_iter().chain(self.gate_waits_for()).min()
     }
 
-    /// When [`Input::Wake`] is due: the grain rests after failed turns, and requests wait.
+    /// When [`Input::Wake`] is due.
     pub fn deadline(&self) -> Option<Time> {
-        let rests = matches!(self.phase, Phase::Cold) && !self.mailbox.is_empty();
+        let timer = self.transactions.as_ref().and_then(|transactions| transactions.timer);
+        timer.into_iter().chain(self.rests_until()).min()
+    }
+
+    /// Until when requests wait because the grain rests after failed turns.
+    pub fn rests_until(&self) -> Option<Time> {
+        let rests = matches!(self.phase, Phase::Cold) && !self.mailbox.is_empty() && !self.is_prepared();
         self.backoff.until().filter(|_| rests)
     }
 
@@ -292,10 +316,16 @@ impl Activation {
 
     /// Whether nothing is going on, so that [`Input::Evict`] would end the activation.
     pub fn is_idle(&self) -> bool {
-        matches!(self.phase, Phase::Cold | Phase::Idle) && self.mailbox.is_empty() && self.pipeline.is_empty()
+        matches!(self.phase, Phase::Cold | Phase::Idle)
+            && self.mailbox.is_empty()
+            && self.pipeline.is_empty()
+            && self
+                .transactions
+                .as_ref()
+                .is_none_or(|it| it.may_leave(matches!(self.phase, Phase::Idle)))
     }
 
-    fn arrive(&mut self, now: Now, request: Request, out: &mut Vec<Output>) {
+    fn arrive(&mut self, now: Now, mut request: Request, out: &mut Vec<Output>) {
         if matches!(self.phase, Phase::Gone) {
             out.push(Output::Return(request));
             return;
@@ -303,6 +333,12 @@ impl Activation {
         if self.departing {
             self.fail(request.token, departing::departing(), out);
             return;
+        }
+        if let Some(step) = request.work.transaction_request() {
+            return self
+                .transactions()
+                .requests
+                .push_back((Some((request.token, request.caller)), step));
         }
         if let Some(once) = &request.once {
             if self.at_work.contains(&once.call) {
@@ -317,7 +353,9 @@ impl Activation {
         if self.answer_system(now, &request, out) {
             return;
         }
-        if !self.mailbox.has_room(&request, &self.limits) {
+        // The holder's own call is what lets all the others proceed.
+        let is_of_holder = request.branch.as_ref().is_some_and(|branch| branch.callee.is_some());
+        if !is_of_holder && !self.mailbox.has_room(&request, &self.limits) {
             let detail = format!(
                 "the grain's mailbox is full (limit: {} requests or {} bytes): retry later",
                 self.limits.mailbox_messages, self.limits.mailbox_bytes
@@ -330,12 +368,17 @@ impl Activation {
             };
         }
         self.at_work.extend(request.once.map(|once| once.call));
+        request.arrived_ms = now.wall_ms;
+        if request.branch.is_some() {
+            self.transactions();
+        }
         self.mailbox.push(request);
     }
 
-    fn loaded(&mut self, now: Now, loaded: Loaded) {
+    fn loaded(&mut self, now: Now, loaded: Loaded, out: &mut Vec<Output>) {
         assert!(matches!(self.phase, Phase::Loading), "loaded without having asked");
         self.phase = Phase::Idle;
+        let is_first = self.reply_clock.is_none();
         let has_replies = self.seq == loaded.seq && !self.replies.is_empty();
         self.seq = loaded.seq;
         // Storage doesn't know of changes that no commit holds yet.
@@ -357,6 +400,9 @@ impl Activation {
             self.horizon = self.horizon.max(loaded.lsn);
         }
         self.last_used = now.time;
+        if is_first {
+            self.recover_transactions(now, out);
+        }
     }
 
     fn load_failed(&mut self, failure: CallFailure, out: &mut Vec<Output>) {
@@ -364,14 +410,15 @@ impl Activation {
         while let Some(request) = self.mailbox.pop() {
             self.fail(request.token, failure.clone(), out);
         }
+        self.fail_transaction_requests(&failure, out);
         self.at_work.clear();
         self.phase = Phase::Cold;
     }
 
     /// Starts the next turn, or loads the instance for it.
     fn start_next(&mut self, now: Now, out: &mut Vec<Output>) {
-        while !self.pipeline.is_full(&self.limits) {
-            if self.commit_acknowledged(now, out) {
+        while !self.pipeline.is_full(&self.limits) && !self.is_prepared() {
+            if self.holder().is_none() && self.commit_acknowledged(now, out) {
                 return;
             }
             if matches!(self.phase, Phase::Cold) {
@@ -381,8 +428,13 @@ impl Activation {
                 }
                 return;
             }
-            let Some(request) = self.mailbox.next(now.time) else {
-                return;
+            let request = match self.holder().map(|holder| holder.id) {
+                Some(id) => self.mailbox.take_branch(|branch| branch.transaction.id == id),
+                None => self.mailbox.next(now.time),
+            };
+            let Some(request) = request else { return };
+            let Some(request) = self.admit_held(now, request, out) else {
+                continue;
             };
             if self.repeat(now, &request, out) || self.answer_system(now, &request, out) {
                 self.forget_call(request.once);
@@ -421,176 +473,32 @@ impl Activation {
                     false => continue,
                 }
             }
-            let running = Running {
-                token: Some(request.token),
-                caller: request.caller,
-                may_commit: request.may_commit(),
-                delete: matches!(request.work, Work::Delete | Work::DeleteIf(_) | Work::Expire),
-                is_system: false,
-                is_retried: request.record.is_some(),
-                once: request.once,
-            };
-            if !running.delete {
-                self.phase = Phase::Running(running);
-                out.push(Output::Run(request));
-                return;
-            }
-            let may_delete = request.work != Work::Expire || self.is_left_over(now);
-            if self.delete(now, running, may_delete, out) {
+            if self.start_call(now, request, out) {
                 return;
             }
         }
     }
 
-    /// The entries for a repeat of the running call; none without [`Once`].
-    fn stored_replies(&self, now: Now, running: &Running, outcome: &Outcome) -> Vec<Arc<StoredReply>> {
-        let stored = |once| stored_replies(once, self.table_time(now.time), outcome);
-        running.once.map(stored).unwrap_or_default()
-    }
-
-    fn ended(&mut self, now: Now, end: TurnEnd, seen: Lsn, out: &mut Vec<Output>) {
-        let Phase::Running(running) = std::mem::replace(&mut self.phase, Phase::Idle) else {
-            panic!("a turn ended that wasn't running");
+    /// Starts a call or a deletion. Returns whether the activation is now busy.
+    fn start_call(&mut self, now: Now, request: Request, out: &mut Vec<Output>) -> bool {
+        if let Some(branch) = &request.branch {
+            self.transactions().lock.running = Some((branch.transaction.clone(), None));
+        }
+        let running = Running {
+            token: Some(request.token),
+            caller: request.caller,
+            may_commit: request.may_commit(),
+            delete: matches!(request.work, Work::Delete | Work::DeleteIf(_) | Work::Expire),
+            is_system: false,
+            is_retried: request.record.is_some(),
+            once: request.once,
         };
-        if running.caller != Caller::Query {
-            self.last_used = now.time;
+        if !running.delete {
+            self.phase = Phase::Running(running);
+            out.push(Output::Run(request));
+            return true;
         }
-        self.horizon = self.horizon.max(seen);
-        match &end {
-            TurnEnd::Done(_) => self.backoff.succeeded(),
-            TurnEnd::Failed(_) if !running.is_retried => self.backoff.failed(now.time, &self.limits),
-            TurnEnd::Failed(_) | TurnEnd::Refused(_) | TurnEnd::Undone(_) => {}
-        }
-        let Some((running, end)) = self.end_effects(now, running, end, out) else {
-            return;
-        };
-        let (failure, rests_on) = match end {
-            TurnEnd::Done(outcome) if running.may_commit => {
-                let stored = self.stored_replies(now, &running, &outcome);
-                return self.stand(now, running, outcome.into_result(), stored, out);
-            }
-            TurnEnd::Done(outcome) => match outcome.into_result() {
-                Ok(value) => return self.finish(now, running, Ok(value), RestsOn::State, 0, out),
-                Err(failure) => (failure, RestsOn::State),
-            },
-            // No reply was stored for this call, which a quorum can confirm unless its absence is the failure.
-            TurnEnd::Refused(failure)
-                if running.may_commit && running.once.is_some() && failure.code != Code::NoQuorum =>
-            {
-                (failure, RestsOn::State)
-            }
-            TurnEnd::Refused(failure) => (failure, RestsOn::Nothing),
-            // A read's changes to memory stay there however the read ends.
-            TurnEnd::Undone(failure) if !running.may_commit => (failure, RestsOn::State),
-            TurnEnd::Undone(failure) | TurnEnd::Failed(failure) => {
-                self.phase = Phase::Cold;
-                out.push(Output::Drop);
-                (failure, RestsOn::State)
-            }
-        };
-        let failure = CallFailure {
-            committed: Committed::No,
-            ..failure
-        };
-        self.finish(now, running, Err(failure), rests_on, 0, out);
-    }
-
-    /// Commits the changes of a turn, or keeps them in memory for a `volatile` grain.
-    fn stand(
-        &mut self,
-        now: Now,
-        running: Running,
-        result: Result<Vec<u8>, CallFailure>,
-        stored: Vec<Arc<StoredReply>>,
-        out: &mut Vec<Output>,
-    ) {
-        let has_edits = self.prepare_effects(now, running.delete);
-        let is_needed = !stored.is_empty() || self.must_stay_vacant(now);
-        stored.iter().for_each(|stored| self.replies.insert(stored.clone()));
-        if self.durability == Durability::Volatile && !running.delete {
-            *self.unsaved.get_or_insert(0) += stored.len();
-            self.exists = true;
-            out.push(Output::Keep);
-            // The mark of a message must not outlive the changes that the message made, nor the reverse.
-            if !has_edits {
-                return self.finish(now, running, result, RestsOn::OwnChange, 0, out);
-            }
-        }
-        let (makes, replies) = match running.delete {
-            false if self.durability == Durability::Volatile => (Makes::Changes, self.unsaved_replies()),
-            false => (Makes::Changes, stored),
-            true if is_needed => {
-                *self.unsaved.get_or_insert(0) += stored.len();
-                (Makes::Vacancy, self.unsaved_replies())
-            }
-            true => (Makes::Deletion, Vec::new()),
-        };
-        self.order_commit(makes, replies, out);
-        self.phase = Phase::Committing(running, makes, result);
-    }
-
-    fn order_commit(&mut self, makes: Makes, replies: Vec<Arc<StoredReply>>, out: &mut Vec<Output>) {
-        self.seq = self.seq.next();
-        let effects = self.take_effects(makes);
-        out.push(Output::Commit(CommitOrder {
-            seq: self.seq,
-            makes,
-            system: SystemChange { replies, effects },
-        }));
-    }
-
-    fn appended(&mut self, now: Now, lsn: Lsn, bytes: usize, out: &mut Vec<Output>) {
-        self.effects_appended(now, lsn);
-        let (running, makes, result) = match std::mem::replace(&mut self.phase, Phase::Idle) {
-            Phase::Committing(running, makes, result) => (running, makes, result),
-            Phase::Recording(running, reply, has_instance) => {
-                self.phase = if has_instance { Phase::Idle } else { Phase::Cold };
-                return self.reply(now, running, Ok(reply), RestsOn::OwnCommit, bytes, out);
-            }
-            Phase::Switching(order, upgraded) => return self.switched(now, order, &upgraded, lsn, bytes, out),
-            Phase::Leaving => return self.leave(out),
-            _ => panic!("a commit was appended that wasn't ordered"),
-        };
-        self.exists = !running.delete;
-        if self.durability == Durability::Committed || running.delete {
-            self.horizon = self.horizon.max(lsn);
-        }
-        if makes == Makes::Deletion {
-            self.replies = ReplyTable::new();
-        }
-        if running.delete {
-            self.unsaved = None;
-            self.refusal = None;
-            self.phase = Phase::Cold;
-            out.push(Output::Drop);
-        }
-        if lsn > now.durable && self.durability == Durability::Relaxed {
-            // Nobody waits for this commit, but turns may run only so far ahead of the disk.
-            self.pipeline.push(Pending {
-                place: lsn,
-                bytes,
-                answer: None,
-            });
-            self.finish(now, running, result, RestsOn::OwnChange, 0, out);
-        } else {
-            self.finish(now, running, result, RestsOn::OwnCommit, bytes, out);
-        }
-    }
-
-    /// Answers a turn whose commit, if it made one, has its place.
-    fn finish(
-        &mut self,
-        now: Now,
-        running: Running,
-        result: Result<Vec<u8>, CallFailure>,
-        rests_on: RestsOn,
-        bytes: usize,
-        out: &mut Vec<Output>,
-    ) {
-        if running.is_system {
-            return self.reply(now, running, result, rests_on, bytes, out);
-        }
-        self.forget_call(running.once);
-        self.answer(now, (running.token, running.caller), result, rests_on, bytes, out);
+        let may_delete = request.work != Work::Expire || self.is_left_over(now);
+        self.delete(now, running, may_delete, out)
     }
 }

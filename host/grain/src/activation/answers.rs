@@ -76,14 +76,28 @@ impl Activation {
         bytes: usize,
         out: &mut Vec<Output>,
     ) {
-        let reply = Reply {
+        self.send_reply(now, (token, caller), self.reply_with(result, rests_on), bytes, out);
+    }
+
+    pub(super) fn reply_with(&self, result: Result<Vec<u8>, CallFailure>, rests_on: RestsOn) -> Reply {
+        Reply {
             result,
             seq: self.seq,
             revision: self.revision,
             durability: self.durability,
             rests_on,
             by: None,
-        };
+        }
+    }
+
+    pub(super) fn send_reply(
+        &mut self,
+        now: Now,
+        (token, caller): (Option<Token>, Caller),
+        reply: Reply,
+        bytes: usize,
+        out: &mut Vec<Output>,
+    ) {
         let horizon = self.horizon;
         let is_durable = horizon <= now.durable;
         let mut answer = token.map(|token| (token, reply));
@@ -114,10 +128,18 @@ impl Activation {
         }
     }
 
-    pub(super) fn withdraw(&mut self, token: Token, out: &mut Vec<Output>) {
+    pub(super) fn withdraw(&mut self, now: Now, token: Token, out: &mut Vec<Output>) {
+        self.withdraw_from_transactions(now, token, out);
         if let Some(request) = self.mailbox.remove(token) {
             self.forget_call(request.once);
-            self.fail(token, CallFailure::deadline(Committed::No), out);
+            let mut failure = CallFailure::deadline(Committed::No);
+            if let Some(holder) = self.holder() {
+                failure.detail += &format!(
+                    ". The grain is held by `{}` of the type `{}`",
+                    holder.method, holder.root.kind
+                );
+            }
+            self.fail(token, failure, out);
             return;
         }
         let is_mine = match &mut self.phase {
@@ -159,14 +181,7 @@ impl Activation {
 
     /// Answers with a failure that reveals nothing of the grain's state: needs no waiting.
     pub(super) fn fail(&self, token: Token, failure: CallFailure, out: &mut Vec<Output>) {
-        let reply = Reply {
-            result: Err(failure),
-            seq: self.seq,
-            revision: self.revision,
-            durability: self.durability,
-            rests_on: RestsOn::Nothing,
-            by: None,
-        };
+        let reply = self.reply_with(Err(failure), RestsOn::Nothing);
         out.push(Output::Answer {
             token,
             reply,
@@ -191,7 +206,17 @@ pub(super) fn stored_replies(once: Once, at: TableTime, outcome: &Outcome) -> Ve
         outcome: Some(outcome.clone()),
     };
     if stored.cost() > REPLY_LIMIT {
-        stored.outcome = None;
+        // A missing outcome would say that the call has committed.
+        stored.outcome = match outcome {
+            Outcome::Undone { status, .. } => Some(Outcome::Undone {
+                error: None,
+                message: format!(
+                    "the call has failed with an error of more than {REPLY_LIMIT} bytes, which was not stored"
+                ),
+                status: *status,
+            }),
+            _ => None,
+        };
     }
     [stored].into_iter().chain(companion(&once, at)).map(Arc::new).collect()
 }

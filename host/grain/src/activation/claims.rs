@@ -77,7 +77,7 @@ impl Activation {
     /// The reply to a request for the row, unless a commit has to come first.
     pub(super) fn read_row(&mut self, contest: Option<&Contest>) -> Option<RowReply> {
         // Every turn begins without leftovers, so whatever is wanted during one is its own.
-        let is_running = matches!(self.phase, Phase::Running(_) | Phase::Upgrading(_));
+        let is_running = matches!(self.phase, Phase::Running(_) | Phase::Upgrading(_)) || self.holder().is_some();
         let (exists, active) = (self.exists, self.active());
         if contest.is_some() && !is_running && committed::has_wanted(&active.ledger) {
             return None;

@@ -3,11 +3,13 @@
 
 use granary_core::api::{CallFailure, Code};
 
-use super::{Activation, Output};
+use super::{Activation, Now, Output};
 
 impl Activation {
-    pub(super) fn depart(&mut self, out: &mut Vec<Output>) {
+    pub(super) fn depart(&mut self, now: Now, out: &mut Vec<Output>) {
         self.departing = true;
+        self.fail_transaction_requests(&departing(), out);
+        self.reply_to_decided(now, |_, _| true, out);
         while let Some(request) = self.mailbox.pop() {
             self.forget_call(request.once);
             self.fail(request.token, departing(), out);

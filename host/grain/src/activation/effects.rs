@@ -9,7 +9,7 @@ use std::sync::Arc;
 use granary_core::api::{CallFailure, Code, Durability};
 use granary_core::id::{GrainName, Lsn, RequestId, Revision};
 use granary_core::message::{Caller, Once, Request, RestsOn, Work};
-use granary_core::reply_table::Outcome;
+use granary_core::reply_table::{Outcome, StoredReply};
 use granary_core::system::{
     Aftermath, Awake, Effects, EffectsChange, Encoding, PartReceipt, Publication, Receipt, SystemWork, Verdict,
 };
@@ -45,7 +45,7 @@ pub(super) struct ActiveEffects {
     /// The running turn's effects.
     staged: Option<TurnEffects>,
     /// The running turn's delivery, and the request that it came from.
-    delivery: Option<(Delivery, Request)>,
+    pub(super) delivery: Option<(Delivery, Request)>,
     /// The request to put back in the mailbox after the commit that is being appended.
     pub(super) unfinished: Option<Request>,
     pub(super) slice_ends: Option<Time>,
@@ -75,10 +75,16 @@ impl Activation {
 
     /// The state that the turn of [`Output::Run`] starts in.
     pub fn start_of_turn(&self) -> Start {
+        let held = self.held_effects();
         Start {
             seq: self.seq,
-            is_new: !self.exists,
-            effects: self.begin_turn(),
+            is_new: !self.exists && held.is_none(),
+            version: Some(
+                self.seed
+                    .wrapping_add(self.seq.0)
+                    .wrapping_add(self.volatile_turns.into()),
+            ),
+            effects: held.unwrap_or_else(|| self.begin_turn()),
         }
     }
 
@@ -89,8 +95,14 @@ impl Activation {
             effects,
             seen,
             rerun,
+            is_restored,
+            conclusion,
         } = ended;
-        self.stage(effects);
+        self.is_restored = is_restored;
+        match conclusion {
+            Some(conclusion) => self.transactions().ended = Some((conclusion, Box::new(effects))),
+            None => self.stage(effects),
+        }
         rerun.map_or(Input::Ended { end, seen }, Input::Overtaken)
     }
 
@@ -212,6 +224,9 @@ impl Activation {
             once: Some(Once::root(delivery.call)),
             record: delivery.record.clone(),
             rerun: None,
+            branch: None,
+            arrived_ms: request.arrived_ms,
+            next_run: request.next_run.take(),
             span,
         }));
         self.phase = Phase::Running(Running::of(Some(&request)));
@@ -273,8 +288,7 @@ impl Activation {
         };
         drop(staged);
         if has_run {
-            self.phase = Phase::Cold;
-            out.push(Output::Drop);
+            self.undo(out);
             self.mailbox.end_slice();
         }
         self.delivery_failed(now, running, delivery?, (failure, has_run), out);
@@ -341,10 +355,22 @@ impl Activation {
 
     /// Commits the ledger's edits without running a turn.
     pub(super) fn record(&mut self, now: Now, running: Running, reply: Vec<u8>, out: &mut Vec<Output>) {
+        self.record_outcome(now, running, Outcome::Value(reply), out);
+    }
+
+    pub(super) fn record_outcome(&mut self, now: Now, running: Running, outcome: Outcome, out: &mut Vec<Output>) {
         self.ledger(now);
-        let stored = self.stored_replies(now, &running, &Outcome::Value(reply.clone()));
+        let stored = self.stored_replies(now, &running, &outcome);
         stored.iter().for_each(|stored| self.replies.insert(stored.clone()));
-        let (makes, replies) = match &mut self.unsaved {
+        let (makes, replies) = self.without_turn(stored);
+        let has_instance = matches!(self.phase, Phase::Idle);
+        self.order_commit(makes, replies, out);
+        self.phase = Phase::Recording(running, outcome.into_result(), has_instance);
+    }
+
+    /// The kind and the replies of a commit that has no turn's changes.
+    pub(super) fn without_turn(&mut self, stored: Vec<Arc<StoredReply>>) -> (Makes, Vec<Arc<StoredReply>>) {
+        match &mut self.unsaved {
             // Storage may not know this `volatile` grain yet, so the commit has to bring its memory.
             Some(count) => {
                 *count += stored.len();
@@ -352,10 +378,7 @@ impl Activation {
             }
             None if self.exists => (Makes::SystemOnly, stored),
             None => (Makes::Vacancy, stored),
-        };
-        let has_instance = matches!(self.phase, Phase::Idle);
-        self.order_commit(makes, replies, out);
-        self.phase = Phase::Recording(running, reply, has_instance);
+        }
     }
 
     /// Whether the next commit must be made even for a `volatile` grain. `deletes` cancels its schedules.
@@ -447,7 +470,7 @@ impl ActiveEffects {
     }
 
     /// Returns the request's reply if `delivery` was its last. Otherwise the request continues after the delivery's commit.
-    fn after(&mut self, now: Now, delivery: &Delivery, request: Request) -> Vec<u8> {
+    pub(super) fn after(&mut self, now: Now, delivery: &Delivery, request: Request) -> Vec<u8> {
         let is_last = |number: u64| matches!(&request.work, Work::System(work) if work.last_number() == Some(number));
         let is_late = request.deadline <= now.time;
         let is_part = matches!(&request.work, Work::System(work) if matches!(**work, SystemWork::Part(_)));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Durability};
+use granary_core::commit::Delta;
 use granary_core::id::{GrainName, Lsn, Revision, Seq};
 use granary_core::message::{Reply, Request, Token};
 use granary_core::reply_table::{TableTime, Window};
@@ -11,6 +12,7 @@ use granary_core::time::Time;
 
 use crate::messages::lanes::Shipment;
 use crate::messages::releases::Release;
+use crate::transactions::messages::{TransactionEvent, TransactionMessage};
 use crate::turn::TurnEnd;
 
 /// How much an activation takes in and lets run ahead.
@@ -98,6 +100,8 @@ pub enum Input {
     Durable,
     /// The batch for this target has ended, with a receipt or an unknown outcome; answers [`Output::Send`].
     Delivered(GrainName, Option<Receipt>),
+    /// News of a transaction; may answer [`Output::Transaction`].
+    Transaction(TransactionEvent),
     /// The caller's deadline has passed.
     Withdraw(Token),
     /// The request is part of a circle of calls: it fails, if it hasn't begun.
@@ -187,7 +191,8 @@ pub struct Upgraded {
 /// An action for the activation's driver.
 #[derive(Debug)]
 pub enum Output {
-    /// Restore the instance from the last commit; answer with [`Input::Loaded`] or [`Input::LoadFailed`].
+    /// Restore the instance from the last commit and the [held changes](super::Activation::held_changes); answer with
+    /// [`Input::Loaded`] or [`Input::LoadFailed`].
     Load,
     /// Run a turn; answer with [`Input::Ended`], or with [`Input::Upgraded`] if the request is for the memory as a whole.
     Run(Request),
@@ -198,6 +203,10 @@ pub enum Output {
     Commit(CommitOrder),
     /// Keep the turn's changes in memory, in case a `volatile` grain's instance has to be rebuilt.
     Keep,
+    /// Take these changes of a transaction as those of a turn that has just ended. An instance has them already.
+    Apply(Delta),
+    /// [Send](TransactionMessage::send) a message, and give its result to [`Input::Transaction`].
+    Transaction(TransactionMessage),
     /// Deliver messages whose commits are durable; answer with [`Input::Delivered`].
     Send(Shipment),
     /// Tell a receiver that it can drop a mark of this grain.

@@ -39,6 +39,13 @@ impl Activation {
     }
 
     pub(super) fn evict(&mut self, now: Now, out: &mut Vec<Output>) {
+        if self.holder().is_some() && self.mailbox.is_empty() && matches!(self.phase, Phase::Cold | Phase::Idle) {
+            // A prepared grain leaves with its intent.
+            match self.is_prepared() {
+                true => self.drop_instance(out),
+                false => self.end_hold(out),
+            }
+        }
         if !self.is_idle() {
             return;
         }
@@ -56,7 +63,7 @@ impl Activation {
     }
 
     pub(super) fn leave(&mut self, out: &mut Vec<Output>) {
-        self.phase = Phase::Gone;
+        (self.phase, self.transactions) = (Phase::Gone, None);
         out.push(Output::Drop);
         out.push(Output::Gone);
     }

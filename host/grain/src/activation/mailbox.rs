@@ -2,12 +2,14 @@
 //!
 //! Deliveries, which are the requests that run messages, schedules and callbacks, have a queue and bounds of their own.
 //! They run for a slice of time, and then the calls that are waiting by then go first. So neither a backlog of messages
-//! nor a flood of calls can keep the other kind out. Each queue is first in, first out.
+//! nor a flood of calls can keep the other kind out. Each queue is first in, first out, except that a transaction's calls and
+//! further runs take the place that their request's age gives them.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 use granary_core::message::{Caller, Request, Token, Work};
-use granary_core::system::SystemWork;
+use granary_core::system::{Branch, Priority, SystemWork};
 use granary_core::time::Time;
 
 use super::Limits;
@@ -54,6 +56,15 @@ impl Mailbox {
         match &request.work {
             // A turn ahead of it might claim the same value as the grain that asks, and wait for that one.
             Work::System(work) if matches!(**work, SystemWork::ReadRow(_)) => self.push_front(request),
+            _ if request.branch.is_some() || request.next_run.is_some() => {
+                // From the back, so that it follows every older request even if the clock has been set back.
+                let (own, queue) = (priority(&request), self.queue_for(&request));
+                let at = queue
+                    .iter()
+                    .rposition(|other| priority(other) <= own)
+                    .map_or(0, |at| at + 1);
+                queue.insert(at, request);
+            }
             _ => self.queue_for(&request).push_back(request),
         }
     }
@@ -65,19 +76,52 @@ impl Mailbox {
 
     /// The request whose turn it is at `now`.
     pub(super) fn next(&mut self, now: Time) -> Option<Request> {
-        let Some(deliveries) = self.deliveries.as_mut().filter(|it| !it.queue.requests.is_empty()) else {
-            return self.calls.pop();
+        let Some(deliveries) = self
+            .deliveries
+            .as_mut()
+            .filter(|it| it.queue.first_ready(now).is_some())
+        else {
+            return self.calls.pop_ready(now);
         };
         if deliveries.slice_ends.take_if(|ends| *ends <= now).is_some() {
             deliveries.calls_first = self.calls.requests.len();
         }
         deliveries.calls_first = deliveries.calls_first.min(self.calls.requests.len());
-        if deliveries.calls_first > 0 {
+        if deliveries.calls_first > 0
+            && let Some(call) = self.calls.pop_ready(now)
+        {
             deliveries.calls_first -= 1;
-            return self.calls.pop();
+            return Some(call);
         }
         deliveries.slice_ends.get_or_insert(now.plus_nanos(SLICE_NANOS));
-        deliveries.queue.pop()
+        deliveries.queue.pop_ready(now)
+    }
+
+    /// The waiting calls of transactions, the oldest first.
+    pub(super) fn branches(&self) -> impl Iterator<Item = &Branch> {
+        self.calls
+            .requests
+            .iter()
+            .filter_map(|request| request.branch.as_deref())
+    }
+
+    pub(super) fn take_branch(&mut self, mut is_wanted: impl FnMut(&Branch) -> bool) -> Option<Request> {
+        let at = self
+            .calls
+            .requests
+            .iter()
+            .position(|it| it.branch.as_deref().is_some_and(&mut is_wanted))?;
+        self.calls.take(at)
+    }
+
+    /// When the next pause of an aborted transaction ends.
+    pub(super) fn next_resumption(&self, now: Time) -> Option<Time> {
+        let requests = self
+            .deliveries()
+            .into_iter()
+            .chain([&self.calls])
+            .flat_map(|queue| &queue.requests);
+        requests.filter_map(|request| paused_until(request, now)).min()
     }
 
     /// Lets the calls that are waiting at the next turn go before any delivery.
@@ -137,7 +181,23 @@ impl Mailbox {
 
 impl Queue {
     fn pop(&mut self) -> Option<Request> {
-        let request = self.requests.pop_front()?;
+        self.take(0)
+    }
+
+    fn pop_ready(&mut self, now: Time) -> Option<Request> {
+        self.take(self.first_ready(now)?)
+    }
+
+    /// Other grains and the host may pass a request that pauses. Clients may not, because pipelined calls keep their order.
+    fn first_ready(&self, now: Time) -> Option<usize> {
+        self.requests.iter().enumerate().position(|(at, request)| {
+            let may_pass = || !request.chain.is_empty() || matches!(request.work, Work::System(_));
+            paused_until(request, now).is_none() && (at == 0 || may_pass())
+        })
+    }
+
+    fn take(&mut self, at: usize) -> Option<Request> {
+        let request = self.requests.remove(at)?;
         self.bytes -= request.cost();
         if self.requests.is_empty() && self.requests.capacity() > 16 {
             // An idle grain would keep a burst's room.
@@ -147,11 +207,20 @@ impl Queue {
     }
 
     fn remove(&mut self, token: Token) -> Option<Request> {
-        let at = self.requests.iter().position(|request| request.token == token)?;
-        let request = self.requests.remove(at)?;
-        self.bytes -= request.cost();
-        Some(request)
+        self.take(self.requests.iter().position(|request| request.token == token)?)
     }
+}
+
+fn priority(request: &Request) -> Priority {
+    let history = request.branch.as_ref().map(|branch| &branch.transaction.history);
+    match history.or(request.next_run.as_ref().map(|next| &next.history)) {
+        Some(history) => history.priority(),
+        None => (request.arrived_ms, u64::MAX, Reverse(0)),
+    }
+}
+
+fn paused_until(request: &Request, now: Time) -> Option<Time> {
+    Some(request.next_run.as_ref()?.not_before).filter(|until| *until > now)
 }
 
 fn is_delivery(request: &Request) -> bool {

@@ -22,6 +22,10 @@ impl Activation {
                 self.fail(token, moved(Committed::Unknown), out);
             }
         }
+        self.fail_transaction_requests(&moved(Committed::No), out);
+        for token in self.transactions.take().into_iter().flat_map(|it| it.end()) {
+            self.fail(token, moved(Committed::Unknown), out);
+        }
         self.at_work.clear();
         self.unsaved = None;
         match &mut self.phase {

@@ -16,6 +16,7 @@ use crate::rules::Rule;
 use crate::schedules::clock_steps;
 use crate::sockets::table;
 use crate::tasks::{controls, due, endings, exchanges, held, replies};
+use crate::transactions::decisions;
 use crate::webhooks::expiry;
 
 impl Activation {
@@ -79,6 +80,7 @@ impl Activation {
             SystemWork::Inspect(after) => (listing::list(ledger, *after), listing::details(ledger, *after)).to_bytes(),
             SystemWork::Forget(_)
             | SystemWork::Seal
+            | SystemWork::Transaction(_)
             | SystemWork::ReadRow(_)
             | SystemWork::Resume(_)
             | SystemWork::Pull(_)
@@ -167,6 +169,7 @@ impl Activation {
             | SystemWork::Probe { .. }
             | SystemWork::List { .. }
             | SystemWork::Inspect(_)
+            | SystemWork::Transaction(_)
             | SystemWork::ReadTopic(..) => unreachable!("these are always answered at once"),
         };
         let commits = self.ledger(now).has_edits();
@@ -184,6 +187,7 @@ impl Activation {
         outbox::promote(ledger);
         clock_steps::resume_stranded(ledger);
         outbox::remove_acknowledged(ledger);
+        decisions::remove_applied(ledger);
         expiry::expire_webhooks(ledger);
         if endings::expire_tasks(ledger) {
             self.end_workflow(now, running, out);

@@ -13,6 +13,7 @@ use crate::messages::outbox;
 use crate::requests::parts;
 use crate::rules::Rule;
 use crate::tasks::{endings, held, replies};
+use crate::transactions::decisions;
 
 impl Activation {
     /// The grain's committed tasks.
@@ -87,8 +88,8 @@ impl Activation {
         self.stand(now, running, Ok(Awake::default().to_bytes()), Vec::new(), out);
     }
 
-    /// Kills the tasks of a deleted type. If others wait for them, the grain has to stay until it has told them, and
-    /// refuses the request that would have deleted it. Returns whether it stays.
+    /// Kills the tasks of a deleted type. If others wait for them or for a decision, the grain has to stay until it has
+    /// told them, and refuses the request that would have deleted it. Returns whether it stays.
     pub(super) fn lingers(&mut self, now: Now, order: &PendingUpgrade, out: &mut Vec<Output>) -> bool {
         if self.effects().is_none() {
             return false;
@@ -96,7 +97,8 @@ impl Activation {
         let ledger = self.ledger(now);
         endings::kill_tasks(ledger, "the task's type was deleted");
         outbox::remove_acknowledged(ledger);
-        if !replies::owes_replies(ledger) {
+        decisions::remove_applied(ledger);
+        if !replies::owes_replies(ledger) && !ledger.state().is_some_and(|state| state.has_transactions()) {
             return false;
         }
         repairs::set_paused(ledger, false);

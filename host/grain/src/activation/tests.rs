@@ -102,7 +102,9 @@ impl World {
             Output::Upgrade => self.log.push("upgrade".into()),
             // Only a replacement publishes anything here.
             Output::Publish(_) => self.published += 1,
-            Output::Send(_) | Output::Release(_) | Output::Held(_) => unreachable!("these grains have no effects"),
+            Output::Send(_) | Output::Release(_) | Output::Held(_) | Output::Apply(_) | Output::Transaction(_) => {
+                unreachable!("these grains have no effects")
+            }
             Output::Keep => self.log.push("keep".into()),
             Output::Drop => self.log.push("drop".into()),
             Output::Return(request) => self.log.push(format!("return {}", request.token.0)),
@@ -149,6 +151,9 @@ fn request(token: u64) -> Request {
         chain: Arc::new([]),
         record: None,
         rerun: None,
+        branch: None,
+        arrived_ms: 0,
+        next_run: None,
         once: None,
         span: None,
     }

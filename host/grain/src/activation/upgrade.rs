@@ -164,7 +164,7 @@ impl Activation {
         // The reply's revision confirms that this host knew of the deletion.
         self.revision = order.target;
         self.order_commit(Makes::Deletion, Vec::new(), out);
-        self.phase = Phase::Committing(running, Makes::Deletion, Ok(b"null".to_vec()));
+        self.phase = Phase::Committing(running, Makes::Deletion, Ok(b"null".to_vec()), false);
     }
 
     /// Switches the grain to the other revision, since the upgrade's commit is in the log.

@@ -146,6 +146,7 @@ impl World {
             }
             Output::Gone => self.leave(),
             Output::Drop | Output::Keep => {}
+            Output::Apply(_) | Output::Transaction(_) => unreachable!("this grain is in no transaction"),
             Output::Return(_) => unreachable!("nothing is sent to one that is gone"),
         }
     }
