@@ -17,6 +17,7 @@ use crate::sockets::table;
 use crate::staged::TurnEffects;
 use crate::tasks::table::without_superseded;
 use crate::tasks::{endings, steps};
+use crate::transactions::decisions;
 
 /// What a turn starts with. A schedule's own turn sees it as already advanced, so it can cancel or replace it.
 pub(crate) fn begin_turn(ledger: &Ledger, delivery: Option<&Delivery>) -> TurnEffects {
@@ -99,6 +100,7 @@ pub(crate) fn vacate(ledger: &mut Ledger) {
     presence::remove_presence(ledger);
     table::remove_sockets(ledger);
     outbox::remove_acknowledged(ledger);
+    decisions::remove_applied(ledger);
     let names = ledger
         .state()
         .into_iter()
@@ -117,12 +119,15 @@ pub(crate) fn reset_streams(ledger: &mut Ledger) {
 }
 
 pub(crate) fn wants_commit(ledger: &Ledger, is_busy: bool, exists: bool) -> bool {
-    ledger.lanes.wants_commit(is_busy, exists) || committed::has_wanted(ledger)
+    ledger.lanes.wants_commit(is_busy, exists)
+        || committed::has_wanted(ledger)
+        || (!exists && !ledger.applied.is_empty())
 }
 
 /// The change for the next commit. `is_vacant` says that the grain has no memory after it.
 pub(crate) fn take_change(ledger: &mut Ledger, is_vacant: bool) -> Option<Box<EffectsChange>> {
     outbox::remove_acknowledged(ledger);
+    decisions::remove_applied(ledger);
     // This commit replaces the stamp that shows the step.
     clock_steps::resume_stranded(ledger);
     endings::release_queued_tasks(ledger);

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::CallFailure;
+use granary_core::commit::Delta;
 use granary_core::guest::wit::tasks::{self, Step};
 use granary_core::guest::wit::tokens::{Grant, Revocation};
 use granary_core::guest::{Answer, Fault, LogLevel, LogSource, Refusal, TurnFailure, TurnHost};
 use granary_core::id::{GrainId, GrainName, GrainType, Lsn, RequestId, Revision, Seq};
 use granary_core::message::{Envelope, Reply};
-use granary_core::system::{Row, UniqueValue};
+use granary_core::system::{Row, Transaction, UniqueValue};
 use granary_core::time::Time;
 use granary_schema::description::Contract;
 
@@ -20,6 +21,7 @@ use crate::deployed::Deployed;
 use crate::report::Report;
 use crate::rows::claims::Claims;
 use crate::rows::finder::RowFinder;
+use crate::transactions::preemption::Preemption;
 
 /// The result of something that takes time.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -131,8 +133,11 @@ pub trait Indexes {
     fn set_row_admitted(&self, is_admitted: bool) -> bool;
 }
 
-/// What a running turn needs of its activation for rows.
+/// What a running turn needs of its activation for rows and transactions.
 pub trait Claimant: Send + Sync {
+    /// Gives the activation [`TransactionEvent::Joined`](crate::transactions::messages::TransactionEvent::Joined).
+    fn join(self: Arc<Self>, transaction: Arc<Transaction>, preemption: Preemption);
+
     /// Announces values, and returns the position that must be durable before they are checked. `None` if another
     /// activation has taken over.
     fn want(self: Arc<Self>, values: Vec<UniqueValue>) -> Option<Lsn>;
@@ -216,5 +221,23 @@ pub trait Guest {
     /// Ends a turn whose changes are to stand, and captures them if it `may_commit`. A failure undoes the turn.
     fn keep_changes(&mut self, _may_commit: bool) -> Result<(), CallFailure> {
         Ok(())
+    }
+
+    /// Hands over what [`Guest::keep_changes`] has captured, for a transaction to keep. The driver gets it back through
+    /// [`held_changes`](crate::activation::Activation::held_changes) and [`Output::Apply`](crate::activation::Output::Apply).
+    /// `None` for a stateless type.
+    fn take_changes(&mut self) -> Option<Delta> {
+        None
+    }
+
+    /// Restores the memory that the last kept turn has left, after an error or a plain trap. If this returns false, the
+    /// instance is dropped instead.
+    fn undo_changes(&mut self) -> bool {
+        false
+    }
+
+    /// The state as an upgrade would save it, if reads are to be checked for changes. After a failure the instance is unusable.
+    fn saved_state(&mut self) -> impl Future<Output = Result<Option<Vec<u8>>, CallFailure>> {
+        std::future::ready(Ok(None))
     }
 }

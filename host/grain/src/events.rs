@@ -15,7 +15,7 @@ use std::sync::Arc;
 use granary_core::system::Run;
 
 /// A turn's events.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct StagedEvents {
     pub(crate) runs: BTreeMap<Arc<str>, Run>,
     pub(crate) ephemeral: Vec<(Arc<str>, Arc<str>)>,

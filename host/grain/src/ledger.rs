@@ -18,9 +18,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use granary_core::api::Code;
-use granary_core::id::Lsn;
+use granary_core::id::{CallId, Lsn};
 use granary_core::rng::Rng;
-use granary_core::system::{Attempted, DeadLetter, Edit, Effects, Publication, RetryKey, Row, Sender, TaskId, Tasks};
+use granary_core::system::{
+    Attempted, DeadLetter, Edit, Effects, EffectsChange, Publication, RetryKey, Row, Sender, TaskId, Tasks,
+};
 
 use crate::messages::lanes::Lanes;
 use crate::messages::releases::Releases;
@@ -45,6 +47,8 @@ pub(crate) struct Ledger {
     /// The last message of each sender that was refused because it needs the new code.
     pub(crate) held: BTreeMap<Sender, u64>,
     pub(crate) releases: Releases,
+    /// Decisions that all participants have applied, and that the next commit drops.
+    pub(crate) applied: Vec<CallId>,
     /// HTTP requests up to this number have been listed in the reply to a wake-up.
     pub(crate) listed: u64,
     /// The position of the last commit with edits.
@@ -71,6 +75,7 @@ impl Ledger {
             lanes: Lanes::new(state.as_ref().map_or(0, |state| state.counters.last_number)),
             held: BTreeMap::new(),
             releases: Releases::default(),
+            applied: Vec::new(),
             state,
             edits: Vec::new(),
             released: 0,
@@ -165,6 +170,18 @@ impl Ledger {
         let counters = self.state_mut().counters;
         self.edit(Edit::Counters(counters));
         self.row().is_some()
+    }
+
+    /// The change for a commit with only these edits. Staged effects stay valid across it.
+    pub(crate) fn interim_change(&mut self, edits: Vec<Edit>) -> Box<EffectsChange> {
+        let (wall_ms, state) = (self.wall_ms, self.state_mut());
+        edits.iter().for_each(|edit| state.apply(edit.clone()));
+        state.header.agenda.is_sending |= state.has_transactions();
+        state.header.stamp.clock = state.header.stamp.clock.saturating_add(1);
+        // A stamp from before a step of the clock must stay until the next ordinary commit has seen it.
+        state.header.stamp.wall_ms = state.header.stamp.wall_ms.max(wall_ms);
+        let header = state.header;
+        Box::new(EffectsChange { header, edits })
     }
 
     /// Messages and requests are written only once, under a new number.

@@ -33,6 +33,7 @@ pub mod sessions;
 pub mod sockets;
 pub mod staged;
 pub mod tasks;
+pub mod transactions;
 pub mod turn;
 pub mod upgrades;
 pub mod waiting;

@@ -4,9 +4,12 @@ use granary_core::api::CallFailure;
 use granary_core::guest::{LogLevel, TurnFailure};
 use granary_core::identity::Identity;
 use granary_core::reply_table::Outcome;
-use granary_core::system::{Aftermath, Verdict};
+use granary_core::system::{Abort, Aftermath, Verdict};
 
 use crate::turn::TurnEnd;
+
+/// A transaction with more participants gets a warning.
+const MANY_PARTICIPANTS: usize = 256;
 
 /// Something that has happened in a turn, and that its caller may never hear of.
 #[derive(Clone, Copy, Debug)]
@@ -15,6 +18,12 @@ pub enum Report<'a> {
     Trapped { method: &'a str, failure: &'a TurnFailure },
     /// The turn is undone because a deploy has overtaken it.
     Interrupted { method: &'a str, failure: &'a CallFailure },
+    /// An atomic method's error has undone its effects, or its calls of other grains.
+    Reverted { method: &'a str, failure: &'a CallFailure },
+    /// A transaction is aborted, and its root runs again.
+    Rerun(Abort),
+    /// A transaction commits with so many grains besides its root.
+    Decided { method: &'a str, participants: usize },
     /// The turn is undone because of its row.
     RowRefused(&'a CallFailure),
     /// The turn of a message, schedule, callback or step has ended.
@@ -27,6 +36,8 @@ pub enum Report<'a> {
     },
     /// A WebSocket's hook has returned an error, which closes the socket.
     HookFailed { method: &'a str, message: &'a str },
+    /// The same for an atomic hook, which is undone.
+    HookUndone { method: &'a str, failure: &'a CallFailure },
     /// A handler has accepted a WebSocket, but has not responded with it.
     SocketUnanswered,
 }
@@ -39,6 +50,18 @@ impl Report<'_> {
                 return Some((LogLevel::Error, format!("`{method}` failed: {failure}")));
             }
             Report::Interrupted { method, failure } => format!("`{method}` was undone: {}", failure.detail),
+            Report::Reverted { method, failure } => {
+                return Some((
+                    LogLevel::Info,
+                    format!("`{method}` failed, so its calls and effects were undone: {failure}"),
+                ));
+            }
+            Report::Decided { method, participants } if participants > MANY_PARTICIPANTS => {
+                format!(
+                    "`{method}` has held {participants} grains, which serve nobody else meanwhile: consider messages or a task"
+                )
+            }
+            Report::Rerun(_) | Report::Decided { .. } => return None,
             Report::RowRefused(failure) => format!("the turn was undone: {failure}"),
             Report::Delivered {
                 has_listener: true,
@@ -48,6 +71,9 @@ impl Report<'_> {
             Report::Delivered { method, end, .. } => unheard(method, end)?,
             Report::HookFailed { method, message } => {
                 format!("`{method}` returned an error, so its WebSocket is closed; its turn is committed: {message}")
+            }
+            Report::HookUndone { method, failure } => {
+                format!("`{method}` was undone, and its WebSocket is closed: {failure}")
             }
             Report::SocketUnanswered => {
                 "a handler has accepted a WebSocket but returned another response, so the socket is \
@@ -62,7 +88,7 @@ impl Report<'_> {
 /// The error of a delivery. Traps have a report of their own.
 fn unheard(method: &str, end: &TurnEnd) -> Option<String> {
     Some(match end {
-        TurnEnd::Done(Outcome::GuestError { message, .. }) => {
+        TurnEnd::Done(Outcome::GuestError { message, .. } | Outcome::Undone { message, .. }) => {
             format!("`{method}` returned an error that no caller receives, and its turn is committed: {message}")
         }
         TurnEnd::Done(Outcome::PassedOn { code, message, .. }) => format!(

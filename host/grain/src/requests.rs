@@ -18,7 +18,7 @@ use granary_core::system::{Fetch, Message};
 use serde_json::value::RawValue;
 
 /// A turn's changes to its grain's requests.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct StagedFetches {
     /// The guest needs a request's number at once, so requests take the first numbers of their commit.
     pub(crate) numbers: u64,

@@ -19,6 +19,7 @@ pub fn envelope(id: RequestId, grain: GrainName, work: Work, deadline: Time) -> 
         once: None,
         chain: Arc::default(),
         record: None,
+        branch: None,
         deadline,
         caller: None,
         identity: Identity::default(),

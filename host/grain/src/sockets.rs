@@ -14,7 +14,7 @@ use std::sync::Arc;
 use granary_core::system::{Socket, SocketId};
 
 /// A turn's changes to its grain's sockets.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct StagedSockets {
     pub(crate) changed: BTreeMap<SocketId, Option<Arc<Socket>>>,
     pub(crate) marks: BTreeMap<SocketId, u64>,

@@ -14,7 +14,7 @@ use crate::sockets::StagedSockets;
 use crate::tasks::StagedTasks;
 
 /// What a turn has asked for so far. A refused request changes nothing.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct TurnEffects {
     /// The committed effects, which do not change while a turn runs.
     pub(crate) base: Option<Arc<Effects>>,

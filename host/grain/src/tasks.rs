@@ -24,7 +24,7 @@ use granary_core::id::Revision;
 use granary_core::system::{Ended, Signal, Task, TaskId, TaskResult, Wait, WaitId};
 
 /// A turn's changes to its grain's tasks.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct StagedTasks {
     /// The task that the turn's call has started or attached to.
     pub(crate) called: Option<TaskId>,
@@ -32,11 +32,11 @@ pub(crate) struct StagedTasks {
     /// Set if that task has to wait for an upgrade, with the time at which it stops waiting.
     pub(crate) queued: Option<Option<u64>>,
     pub(crate) step: Option<StagedStep>,
-    pub(crate) signal: Option<(TaskId, Signal)>,
+    pub(crate) signals: Vec<(TaskId, Signal)>,
     pub(crate) woken: Vec<TaskId>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct StagedStep {
     pub(crate) task: TaskId,
     pub(crate) revision: Revision,

@@ -3,6 +3,7 @@
 //! **Not here:** when a turn runs, and what its end means for the grain ([`activation`](crate::activation)).
 
 pub mod answer;
+mod atomic;
 mod callee_statuses;
 mod callee_traps;
 mod calls;
@@ -19,6 +20,7 @@ pub(crate) mod translate;
 
 use std::sync::Arc;
 
+use granary_core::api::{CallFailure, Code};
 use granary_core::id::{Lsn, Seq};
 use granary_core::message::Request;
 
@@ -28,6 +30,7 @@ use crate::deployed::Deployed;
 use crate::environment::{Environment, Guest};
 use crate::sockets::batch;
 use crate::staged::TurnEffects;
+use crate::transactions::conclusion::{Conclusion, Next};
 
 /// The state that a turn begins in; see [`start_of_turn`](crate::activation::Activation::start_of_turn). The
 /// default is that of a stateless type.
@@ -37,6 +40,8 @@ pub struct Start {
     pub seq: Seq,
     /// Whether the turn would create the grain's state.
     pub is_new: bool,
+    /// Differs between any two states of the grain, and between its activations.
+    pub version: Option<u64>,
     /// The grain's effects.
     pub effects: TurnEffects,
 }
@@ -52,6 +57,20 @@ pub struct Ended {
     pub seen: Lsn,
     /// Its request, if that has to run again because the revision was replaced.
     pub rerun: Option<Box<Request>>,
+    /// Whether the turn is undone, and its instance is as it was before.
+    pub is_restored: bool,
+    /// What follows for its transaction.
+    pub(crate) conclusion: Option<Box<Conclusion>>,
+}
+
+impl Ended {
+    /// What the caller of a stateless type gets.
+    pub fn into_result(self, may_commit: bool) -> Result<Vec<u8>, CallFailure> {
+        match self.conclusion.map(|conclusion| conclusion.next) {
+            Some(Next::Reply { reply, .. }) => Ok(reply),
+            _ => answer::result_alone(self.end, may_commit),
+        }
+    }
 }
 
 impl Start {
@@ -62,6 +81,8 @@ impl Start {
             effects: self.effects,
             seen: Lsn(0),
             rerun: None,
+            is_restored: false,
+            conclusion: None,
         }
     }
 }
@@ -86,20 +107,27 @@ pub async fn run(
         has_written: false,
         rerun: None,
         imports: None,
+        request: None,
+        is_discarded: false,
     };
-    let mut end = match batch::is_batch(&request) {
+    let end = match batch::is_batch(&request) {
         true => Box::pin(batch::run(&mut turn, request)).await,
         false => turn.run_method(request).await,
     };
-    if matches!(end, TurnEnd::Done(_))
-        && let Err(failure) = turn.guest.keep_changes(may_commit)
-    {
-        end = turn.fail(failure);
-    }
+    let (end, conclusion) = match turn.request.take() {
+        Some(request) => atomic::conclude(&mut turn, request, start.version, end).await,
+        None => (turn.keep_changes(end, may_commit), None),
+    };
+    let is_undone = turn.is_undone(&end, may_commit) || conclusion.as_ref().is_some_and(|it| it.is_undone);
+    // A limit may have stopped the guest within a call of the host.
+    let may_restore = !matches!(&end, TurnEnd::Failed(failure) if failure.code != Code::Trap);
+    let is_restored = is_undone && may_restore && turn.guest.undo_changes();
     let Turn { seen, rerun, .. } = turn;
     Ended {
         seen,
         rerun,
+        is_restored,
+        conclusion,
         ..start.end(end)
     }
 }

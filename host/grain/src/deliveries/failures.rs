@@ -81,6 +81,18 @@ pub(crate) fn fail(
     false
 }
 
+/// Ends the run of a repeating schedule that has returned an error. It gets no dead letter, because the next run takes its
+/// place. Returns false for any other delivery.
+pub(crate) fn skip_run(ledger: &mut Ledger, origin: &Origin) -> bool {
+    let repeats =
+        matches!(origin, Origin::Schedule(_, schedule) if timing::advanced(schedule, ledger.wall_ms).is_some());
+    if repeats {
+        attempts::end_retry(ledger, origin);
+        skip(ledger, origin);
+    }
+    repeats
+}
+
 /// Adds this attempt to the earlier ones, whose entry it removes. `None` if none of them has kept a record.
 fn add_attempt(ledger: &mut Ledger, delivery: &Delivery, calls: Option<Vec<RecordedCall>>) -> Option<Attempted> {
     let earlier = attempts::end_retry(ledger, &delivery.origin).map(|retry| Attempted {

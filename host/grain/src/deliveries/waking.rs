@@ -27,6 +27,7 @@ pub(crate) fn asleep(ledger: &mut Ledger) -> Option<Awake> {
     let awake = wake_reply(ledger, Vec::new());
     let has_work = awake.wait_ms == Some(0)
         || !ledger.lanes.acknowledged().is_empty()
+        || !ledger.applied.is_empty()
         || !clock_steps::stranded(ledger).is_empty();
     (!has_work || is_urgent).then_some(awake)
 }

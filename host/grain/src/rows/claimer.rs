@@ -13,6 +13,7 @@ use super::finder::Rival;
 use super::values::{duplicate, index_of};
 use crate::environment::Environment;
 use crate::rules::Rule;
+use crate::transactions::context::Context;
 use crate::turn::scope::Scope;
 use crate::waiting::{Unordered, before};
 
@@ -34,6 +35,8 @@ pub(super) struct Claimer<'a> {
     pub(super) deadline: Time,
     /// The grains whose turns wait for this one.
     pub(super) waiting: &'a [GrainId],
+    /// Its participants wait for this turn too.
+    pub(super) transaction: Option<&'a Context>,
     /// Whether the caller may learn which grain has a value. Grains pass errors on to end users, so only services may.
     pub(super) names_holder: bool,
 }
@@ -44,6 +47,7 @@ impl<'a> Claimer<'a> {
             env: &*scope.env,
             deadline: scope.callees_deadline(),
             waiting: &scope.waiting,
+            transaction: scope.transaction(),
             names_holder: matches!(scope.caller, Identity::Service(_)),
         }
     }
@@ -122,8 +126,8 @@ impl<'a> Claimer<'a> {
             Duration::from_nanos(self.env.time().nanos_since(began)),
         );
         let waits_for_this = |key: &GrainKey| {
-            self.waiting
-                .contains(&GrainName::new(grain.kind.clone(), key.clone()).id())
+            let rival = GrainName::new(grain.kind.clone(), key.clone());
+            self.waiting.contains(&rival.id()) || self.transaction.is_some_and(|it| it.holds(&rival))
         };
         let contract = &self.env.current().contract;
         let key = match rival {

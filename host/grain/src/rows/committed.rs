@@ -61,14 +61,15 @@ pub(crate) fn announce(ledger: &mut Ledger, wanted: Vec<UniqueValue>) -> Box<Eff
         ..old
     })));
     ledger.has_written_row = true;
-    let wall_ms = ledger.wall_ms;
-    let state = ledger.state_mut();
-    state.apply(edit.clone());
-    state.header.stamp.clock = state.header.stamp.clock.saturating_add(1);
-    // A stamp from before a step of the clock must stay until the next ordinary commit has seen it.
-    state.header.stamp.wall_ms = state.header.stamp.wall_ms.max(wall_ms);
-    Box::new(EffectsChange {
-        header: state.header,
-        edits: vec![edit],
-    })
+    ledger.interim_change(vec![edit])
+}
+
+/// The row as it is, with its claims, if this is the activation's first commit. See [`finish_row`].
+pub(crate) fn repeat(ledger: &mut Ledger) -> Option<Edit> {
+    let row = Row {
+        table_version: None,
+        ..Row::clone(ledger.row().filter(|_| !ledger.has_written_row)?)
+    };
+    ledger.has_written_row = true;
+    Some(Edit::Row(Some(Arc::new(row))))
 }

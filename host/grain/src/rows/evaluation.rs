@@ -67,6 +67,7 @@ pub async fn of_new_memory(
         env: &**env,
         deadline: env.time().plus_nanos(CLAIM_TIMEOUT.as_nanos() as u64),
         waiting: &[],
+        transaction: None,
         names_holder: true,
     };
     admit(claimer, old.as_ref(), row, is_upgrade).await

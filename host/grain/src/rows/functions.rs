@@ -31,7 +31,7 @@ pub(crate) fn invalid_claim(why: impl ToString) -> CallFailure {
 /// `given` has JSON for each field of the index `name`.
 pub(crate) async fn claim(scope: &Scope, kind: &str, name: &str, given: &[String]) -> Result<(), CallFailure> {
     let (env, running) = (&*scope.env, &*scope.running);
-    if !scope.may_commit || kind != env.name().kind.as_str() {
+    if !(scope.may_commit || scope.is_dry_run()) || kind != env.name().kind.as_str() {
         let detail = "only a method that commits can claim a value, and only in its own type's indexes";
         return Err(CallFailure::before(Code::EffectNotAllowed, detail));
     }
@@ -56,7 +56,7 @@ pub(crate) async fn claim(scope: &Scope, kind: &str, name: &str, given: &[String
     let is_own = row.is_some_and(|row| index.unique_values(&row).any(|own| own == value));
     // A grain that is held back may run a revision with an index that has been dropped since.
     let is_current = env.current().contract.indexes().any(|(_, it)| it.id == index.id);
-    match values.has_null || is_own || !is_current {
+    match values.has_null || is_own || !is_current || scope.is_dry_run() {
         true => Ok(()),
         false => Claimer::of(scope).claim(vec![value]).await,
     }

@@ -39,13 +39,25 @@ pub(crate) async fn run(turn: &mut Turn<'_, impl Guest>, mut request: Request) -
         Ok(frames) => frames,
         Err(failure) => return TurnEnd::Refused(failure),
     };
+    let end = run_frames(turn, &request, &frames).await;
+    // If the last frame's transaction is aborted, the whole batch runs again.
+    if let Some(last) = &mut turn.request {
+        request.work = super::frames::work(&frames, turn.running.revision);
+        *last = request;
+    }
+    end
+}
+
+async fn run_frames(turn: &mut Turn<'_, impl Guest>, request: &Request, frames: &[Frame]) -> TurnEnd {
     let (until, mut count) = (turn.env.time().plus_nanos(BATCH_TIME.as_nanos() as u64), 0_u64);
-    for frame in &frames {
+    for frame in frames {
         if let Some(socket) = turn.effects.begin_frame(frame)
-            && let Err(failure) = deliver(turn, &request, frame, socket.caller.clone()).await
+            && let Err(mut end) = deliver(turn, request, frame, socket.caller.clone()).await
         {
-            let error = Some(count.to_bytes());
-            return TurnEnd::Failed(CallFailure { error, ..failure });
+            if let TurnEnd::Undone(failure) | TurnEnd::Failed(failure) = &mut end {
+                failure.error = Some(count.to_bytes());
+            }
+            return end;
         }
         if frame.event.is_end() {
             turn.effects.remove_socket(frame.socket);
@@ -80,13 +92,13 @@ fn take_frames(request: &mut Request, effects: &TurnEffects) -> Result<Vec<Frame
     }
 }
 
-/// Runs a frame's hook. An error that it returns commits, and closes the socket.
+/// Runs a frame's hook. An error that it returns closes the socket, and commits unless the hook is atomic.
 async fn deliver(
     turn: &mut Turn<'_, impl Guest>,
     batch: &Request,
     frame: &Frame,
     caller: Identity,
-) -> Result<(), CallFailure> {
+) -> Result<(), TurnEnd> {
     let (contract, call) = (&turn.running.contract, call_id(frame));
     if matches!(&frame.event, SocketEvent::Close(1006, reason) if &**reason == SOCKET_UNANSWERED) {
         turn.env.report(batch.id, Report::SocketUnanswered);
@@ -123,22 +135,42 @@ async fn deliver(
     // The row is evaluated after each frame, so that a duplicate closes the socket that has caused it.
     let (code, reason, message) = match turn.run_method(request).await {
         _ if turn.rerun.take().is_some() => {
-            return Err(CallFailure::before(
-                Code::Overloaded,
-                "the grain's revision was replaced",
-            ));
+            let failure = CallFailure::before(Code::Overloaded, "the grain's revision was replaced");
+            return Err(TurnEnd::Failed(failure));
         }
         TurnEnd::Done(Outcome::Value(_)) => return Ok(()),
-        TurnEnd::Done(Outcome::GuestError { message, .. }) => (1008, message.clone(), message),
+        TurnEnd::Done(Outcome::GuestError { message, .. } | Outcome::Undone { message, .. }) => {
+            (1008, message.clone(), message)
+        }
         // Only an application error's message is meant for the client.
         TurnEnd::Done(Outcome::PassedOn { code, message, .. }) => {
             (1011, code.to_string(), format!("{code}: {message}"))
         }
         // The frame would otherwise be repeated for ever, as if the grain had been unavailable.
         TurnEnd::Failed(failure) if failure.code == Code::Deadline => {
-            return Err(CallFailure::before(Code::TurnTimeout, failure.detail));
+            return Err(TurnEnd::Failed(CallFailure::before(Code::TurnTimeout, failure.detail)));
         }
-        TurnEnd::Refused(failure) | TurnEnd::Undone(failure) | TurnEnd::Failed(failure) => return Err(failure),
+        TurnEnd::Undone(mut failure)
+            if let Some(context) = turn.imports.as_ref().and_then(|it| it.scope.transaction()) =>
+        {
+            if context.check().is_ok() {
+                turn.env.report(
+                    RequestId(call.0),
+                    Report::HookUndone {
+                        method,
+                        failure: &failure,
+                    },
+                );
+                // Only an aborted run is worth repeating. A call back into the hook's own grain would fail for ever.
+                if failure.code.is_retryable() {
+                    failure.code = Code::Trap;
+                }
+            }
+            return Err(TurnEnd::Undone(failure));
+        }
+        TurnEnd::Refused(failure) | TurnEnd::Undone(failure) | TurnEnd::Failed(failure) => {
+            return Err(TurnEnd::Failed(failure));
+        }
     };
     let (reason, message) = (&reason[..reason.floor_char_boundary(SOCKET_REASON_LIMIT)], &*message);
     turn.effects.close_socket(frame.socket, code, reason);

@@ -1,6 +1,6 @@
 //! What the holder of a WebSocket sends to its grain, and what it does if that fails.
 
-use granary_core::api::{CallFailure, Committed};
+use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::Revision;
 use granary_core::message::Work;
 use granary_core::system::{Encoding, Frame, SOCKET_MESSAGE_LIMIT, SOCKET_METHOD, SOCKET_REASON_LIMIT, SocketEvent};
@@ -27,6 +27,14 @@ pub fn after_failure(event: &SocketEvent, failure: &CallFailure) -> Option<Socke
     match event {
         // A socket whose hook fails must not stay for ever.
         SocketEvent::Close(..) => Some(SocketEvent::Remove),
+        // Only an application error's message is meant for the client.
+        SocketEvent::Text(_) | SocketEvent::Binary(_)
+            if failure.code == Code::GuestError && !failure.is_propagated() =>
+        {
+            Some(SocketEvent::Failed(
+                failure.detail[..failure.detail.floor_char_boundary(SOCKET_REASON_LIMIT)].into(),
+            ))
+        }
         SocketEvent::Text(_) | SocketEvent::Binary(_) => Some(SocketEvent::Failed(failure.code.as_str().into())),
         SocketEvent::Remove | SocketEvent::Failed(_) => None,
     }

@@ -204,11 +204,20 @@ impl TurnEffects {
         let none = || unknown(format!("the grain has no unfinished task that could get `{name}`"));
         let tasks = self.tasks().ok_or_else(none)?;
         let unfinished: Vec<TaskId> = tasks.unfinished().map(|(id, ..)| id).collect();
+        // A transaction may send several.
+        let unread = |id: TaskId| {
+            let staged = self
+                .tasks
+                .iter()
+                .flat_map(|it| &it.signals)
+                .filter(move |(task, _)| *task == id);
+            (tasks.signals_of(id).map(|(_, it)| &it.name)).chain(staged.map(|(_, it)| &it.name))
+        };
         // A wait that an earlier signal has ended does not count, although its task may not have run yet.
         let is_waiting = |id: &&TaskId| {
             let is_for_it = |wait: &Wait| wait.kind == WaitKind::Signal && *wait.name == *name;
             let waits = tasks.waits_of(**id).filter(|(_, wait)| is_for_it(wait)).count();
-            waits > tasks.signals_of(**id).filter(|(_, it)| *it.name == *name).count()
+            waits > unread(**id).filter(|it| ***it == *name).count()
         };
         let target = match (named, unfinished.iter().find(is_waiting), &unfinished[..]) {
             (Some(id), ..) if !unfinished.contains(&id) => {
@@ -223,7 +232,7 @@ impl TurnEffects {
                 )));
             }
         };
-        if tasks.signals_of(target).count() >= SIGNAL_LIMIT || tasks.bytes >= TASK_BYTE_LIMIT {
+        if unread(target).count() >= SIGNAL_LIMIT || tasks.bytes >= TASK_BYTE_LIMIT {
             return Err(full(format!(
                 "task {target} has too many unread signals ({SIGNAL_LIMIT}, or {TASK_BYTE_LIMIT} bytes in its grain)"
             )));
@@ -236,7 +245,7 @@ impl TurnEffects {
         if signal.value.len() > ARGUMENT_LIMIT {
             return Err(format!("a signal may carry at most {ARGUMENT_LIMIT} bytes"));
         }
-        self.staged_tasks().signal = Some((task, signal));
+        self.staged_tasks().signals.push((task, signal));
         Ok(())
     }
 

@@ -38,7 +38,7 @@ pub(crate) fn accept_tasks(ledger: &mut Ledger, staged: StagedTasks, caller: &mu
             .for_each(|caller| replies::add_caller(ledger, id, caller));
     }
     staged.step.into_iter().for_each(|step| accept_step(ledger, step));
-    if let Some((task, signal)) = staged.signal {
+    for (task, signal) in staged.signals {
         let number = ledger.next_number();
         table::edit_tasks(
             ledger,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{CallId, CallRoot, GrainName, Lsn};
 use granary_core::message::{Caller, Envelope, Once, Request, Work};
 use granary_core::reply_table::Window;
@@ -66,6 +66,11 @@ impl Calls {
             has_written: false,
             seen: Lsn(0),
         }
+    }
+
+    /// A transaction's calls commit with it, so they need neither IDs nor a record.
+    pub(super) fn enter_transaction(&mut self) {
+        (self.children, self.replay) = (None, None);
     }
 
     /// Whether a new grain has to run `activate` in a call of its own, so that the record can tell its calls apart.
@@ -161,6 +166,17 @@ impl Calls {
             replay.end(call, &result);
         }
         children.end(call, result)
+    }
+
+    /// The same for a call of an atomic method. That stores its error, so the call's ID is spent although nothing has changed.
+    pub(super) fn end_atomic(&mut self, call: Option<CallId>, result: CallResult) -> CallResult {
+        let with = |committed, failure| CallFailure { committed, ..failure };
+        match result {
+            Err(it) if it.code == Code::GuestError && it.committed == Committed::No && it.aftermath.is_none() => {
+                (self.end(call, Err(with(Committed::Yes, it)))).map_err(|it| with(Committed::No, it))
+            }
+            result => self.end(call, result),
+        }
     }
 
     /// The failure of a call that this turn did not send. If the turn is a repeat, an earlier run may have sent it.

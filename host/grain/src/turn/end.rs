@@ -4,7 +4,7 @@ use granary_core::api::CallFailure;
 use granary_core::reply_table::Outcome;
 
 /// How a turn ended.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum TurnEnd {
     /// The method has run to its end; its changes stand.
     Done(Outcome),

@@ -12,13 +12,13 @@ use granary_core::guest::{
 use granary_core::id::{CallId, GrainId, GrainKey, GrainName, GrainType, NameError, Seq};
 use granary_core::identity::Identity;
 use granary_core::message::{CALL_DEPTH_LIMIT, Envelope, Principal, Request, Work};
-use granary_core::reply_table::Window;
-use granary_core::system::Cursor;
+use granary_core::system::{Abort, Cursor};
 
 use super::calls::{CallResult, Calls};
 use super::scope::{Scope, not_allowed};
 use crate::deployed::Deployed;
 use crate::staged::TurnEffects;
+use crate::transactions::context::Role;
 use crate::{events, messages, released, requests, schedules};
 
 mod functions;
@@ -79,7 +79,15 @@ impl Imports {
     /// Makes concurrent calls. Each result comes with whether its call is known to be a write.
     async fn call_all(&self, calls: Vec<GuestCall>) -> Vec<(CallResult, bool)> {
         let (env, count) = (&*self.scope.env, calls.len());
-        if let Err(failure) = self.may_call().await {
+        let may_call = match self.scope.transaction() {
+            // Whatever a callee makes of this grain's state commits only after it.
+            Some(transaction) if calls.iter().all(|call| call.kind != released::calls::ROWS_TYPE) => {
+                transaction.check()
+            }
+            _ => self.may_call().await,
+        };
+        if let Err(failure) = may_call {
+            self.note_in_transaction(&failure);
             return vec![(Err(failure), false); count];
         }
         let chain: Arc<[GrainId]> = self.scope.waiting.iter().copied().chain([env.id()]).collect();
@@ -87,30 +95,56 @@ impl Imports {
         for ((result, is_write), call) in results.iter_mut().zip(calls) {
             if call.kind == released::calls::ROWS_TYPE {
                 let seen = self.calls().seen;
-                *result = Some(Box::pin(released::calls::answer_rows(&self.scope, call, seen)).await);
+                let answer = Box::pin(released::calls::answer_rows(&self.scope, call, seen)).await;
+                *result = Some(answer.inspect_err(|failure| self.note_in_transaction(failure)));
                 continue;
             }
             match self.envelope(call, &chain).await {
-                Ok((envelope, window)) => {
+                Ok((envelope, callee)) => {
                     *is_write = matches!(envelope.work, Work::Call { read: false, .. });
                     self.calls().has_written |= *is_write;
-                    prepared.push((result, envelope, window));
+                    prepared.push((result, envelope, callee));
                 }
-                Err(failure) => *result = Some(Err(self.calls().unsent(failure))),
+                Err(failure) => {
+                    self.note_in_transaction(&failure);
+                    *result = Some(Err(self.calls().unsent(failure)));
+                }
             }
         }
+        if let Some(transaction) = self.scope.transaction() {
+            let (slots, envelopes): (Vec<_>, _) =
+                prepared.into_iter().map(|(slot, envelope, _)| (slot, envelope)).unzip();
+            let replies = Box::pin(transaction.call_all(env, envelopes)).await;
+            slots
+                .into_iter()
+                .zip(replies)
+                .for_each(|(slot, reply)| *slot = Some(reply));
+            self.calls().seen = transaction.seen();
+        } else if let Err(failure) = self.call_separately(prepared).await {
+            return vec![(Err(failure), false); count];
+        }
+        let or_stopped =
+            |(result, is_write): (Option<_>, _)| (result.unwrap_or_else(|| Err(CallFailure::stopped())), is_write);
+        results.into_iter().map(or_stopped).collect()
+    }
+
+    /// Makes calls that each commit alone, and fills in their results.
+    async fn call_separately(
+        &self,
+        prepared: Vec<(&mut Option<CallResult>, Envelope, Arc<Deployed>)>,
+    ) -> Result<(), CallFailure> {
+        let (env, count) = (&*self.scope.env, prepared.len());
         let (mut envelopes, mut sent) = (Vec::with_capacity(count), Vec::with_capacity(count));
         {
             let (mut calls, wall_ms) = (self.calls(), env.wall_ms());
-            if let Err(failure) = calls.begin(prepared.iter().map(|(_, envelope, _)| envelope)) {
-                return vec![(Err(failure), false); count];
-            }
-            for (result, mut envelope, window) in prepared {
+            calls.begin(prepared.iter().map(|(_, envelope, _)| envelope))?;
+            for (result, mut envelope, callee) in prepared {
                 let call = envelope.once.map(|once| once.call);
-                match calls.replayed(&mut envelope, window, wall_ms) {
+                match calls.replayed(&mut envelope, callee.contract.window, wall_ms) {
                     Some(answer) => *result = Some(calls.end(call, answer)),
                     None => {
-                        sent.push((result, call, envelope.is_read()));
+                        let is_atomic = matches!(&envelope.work, Work::Call { method, .. } if callee.contract.atomic_method(method).is_some());
+                        sent.push((result, call, envelope.is_read(), is_atomic));
                         envelopes.push(envelope);
                     }
                 }
@@ -118,20 +152,22 @@ impl Imports {
         }
         let replies = env.call_all(envelopes).await;
         let mut calls = self.calls();
-        for ((result, call, is_read), (reply, horizon)) in sent.into_iter().zip(replies) {
+        for ((result, call, is_read, is_atomic), (reply, horizon)) in sent.into_iter().zip(replies) {
             if !is_read {
                 calls.overtaking.writes.end(call, &reply.result);
             }
             calls.seen = calls.seen.max(horizon);
-            *result = Some(calls.end(call, reply.result));
+            *result = Some(match is_atomic && !is_read {
+                true => calls.end_atomic(call, reply.result),
+                false => calls.end(call, reply.result),
+            });
         }
-        let or_stopped =
-            |(result, is_write): (Option<_>, _)| (result.unwrap_or_else(|| Err(CallFailure::stopped())), is_write);
-        results.into_iter().map(or_stopped).collect()
+        Ok(())
     }
 
     /// Waits until the turn may reach other grains.
     async fn may_call(&self) -> Result<(), CallFailure> {
+        self.scope.transaction().map_or(Ok(()), |it| it.check())?;
         let interruption = self.calls().overtaking.interruption.clone();
         let may_call = match interruption {
             Some(interruption) => Err(interruption.failure()),
@@ -149,8 +185,12 @@ impl Imports {
         results.into_iter().map(|result| Ok(result?)).collect()
     }
 
-    /// A call as a request that can go anywhere, and how long its callee caches replies.
-    async fn envelope(&self, call: GuestCall, chain: &Arc<[GrainId]>) -> Result<(Envelope, Window), CallFailure> {
+    /// A call as a request that can go anywhere, and its callee's revision.
+    async fn envelope(
+        &self,
+        call: GuestCall,
+        chain: &Arc<[GrainId]>,
+    ) -> Result<(Envelope, Arc<Deployed>), CallFailure> {
         let Scope { env, running, .. } = &self.scope;
         let bad = |error: NameError| CallFailure::before(Code::BadArguments, error.to_string());
         let grain = GrainName::new(
@@ -167,6 +207,9 @@ impl Imports {
             );
             return Err(CallFailure::before(Code::EffectNotAllowed, detail));
         }
+        if !target.read {
+            self.check_write(&grain, &call.method)?;
+        }
         if chain.len() >= CALL_DEPTH_LIMIT {
             let detail =
                 format!("cannot call `{grain}`: calls are already nested {CALL_DEPTH_LIMIT} deep, which is the limit");
@@ -180,6 +223,7 @@ impl Imports {
             work: target.work(call.args),
             once,
             record: None,
+            branch: None,
             chain: chain.clone(),
             deadline: self.scope.callees_deadline(),
             caller: Some(env.id()),
@@ -188,7 +232,21 @@ impl Imports {
             stateless: target.stateless,
             span: self.scope.span,
         };
-        Ok((envelope, callee.contract.window))
+        Ok((envelope, callee))
+    }
+
+    /// Refuses a writing call that nothing could commit. That aborts the run, so that no `catch` hides the mistake.
+    fn check_write(&self, callee: &GrainName, method: &str) -> Result<(), CallFailure> {
+        let Some(transaction) = self.scope.transaction() else {
+            return Ok(());
+        };
+        let why = match transaction.role {
+            _ if !self.scope.may_commit && !self.scope.is_dry_run() => "a read method may only call read methods",
+            Role::Stateless => "a stateless type cannot commit a transaction, so mark the calling method as non-atomic",
+            Role::Root(_) | Role::Callee(_) => return Ok(()),
+        };
+        let detail = format!("cannot call `{method}` of `{callee}`, which may write: {why}");
+        Err(transaction.abort(Abort::Refused, CallFailure::before(Code::EffectNotAllowed, detail)))
     }
 
     async fn stage(&self, effect: GuestEffect) -> Result<bool, CallFailure> {
@@ -216,13 +274,26 @@ impl Imports {
 
     fn note_failure(&self, failure: &CallFailure) {
         let Scope { env, running, .. } = &self.scope;
-        self.calls().overtaking.observe(&**env, running, failure);
+        let overtaking = &mut self.calls().overtaking;
+        overtaking.observe(&**env, running, failure);
+        if let Some(transaction) = self
+            .scope
+            .transaction()
+            .filter(|it| !matches!(it.role, Role::Stateless))
+            && let Some(interruption) = overtaking.interruption.take()
+        {
+            transaction.abort(Abort::Unavailable, interruption.failure());
+        }
+    }
+
+    fn note_in_transaction(&self, failure: &CallFailure) {
+        self.scope.transaction().into_iter().for_each(|it| it.observe(failure));
     }
 
     fn observed<T>(&self, result: Result<T, CallFailure>) -> Result<T, CallFailure> {
         self.calls()
             .observe_effect(result.as_ref().err().map(|failure| failure.code));
-        result
+        result.inspect_err(|failure| self.note_in_transaction(failure))
     }
 }
 
@@ -251,6 +322,9 @@ impl TurnHost for Imports {
         let result = requests::functions::fetch(&self.scope, &mut *self.staged()?, fetch);
         let code = result.as_ref().err().and_then(|refusal| Code::from_word(refusal.code));
         self.calls().observe_effect(code);
+        if let (Some(code), Err(refusal)) = (code, &result) {
+            self.note_in_transaction(&CallFailure::before(code, &*refusal.message));
+        }
         result
     }
 

@@ -155,11 +155,11 @@ impl Replay {
             CallState::InDoubt(since_ms) => (*since_ms, Committed::Unknown),
             CallState::Returned(Some(reply)) => return Step::Answer(Ok(reply.to_vec())),
             CallState::Returned(None) => return Step::Answer(Err(reply_not_kept())),
-            CallState::Failed(failed) => return Step::Answer(Err(replayed(failed, Committed::Yes))),
+            CallState::Failed(failed) => return Step::Answer(Err(failed.to_failure(Committed::Yes))),
         };
         if let Some(handled) = &entry.call.handled {
             // The guest must see what it saw before, even if an attempt before that one has left a doubt.
-            let mut failure = replayed(handled, Committed::No);
+            let mut failure = handled.to_failure(Committed::No);
             if !failure.code.means_no_effect_to_guests() {
                 failure.committed = committed;
             }
@@ -484,21 +484,7 @@ fn committed_state(result: &Result<Vec<u8>, CallFailure>, room: usize) -> CallSt
 }
 
 fn recorded(failure: &CallFailure) -> Arc<RecordedError> {
-    Arc::new(RecordedError {
-        code: failure.code.as_str().into(),
-        detail: failure.detail[..].into(),
-        error: failure.error.as_deref().map(Box::from),
-        status: failure.status.map(u32::from),
-    })
-}
-
-fn replayed(failed: &RecordedError, committed: Committed) -> CallFailure {
-    CallFailure {
-        committed,
-        error: failed.error.as_deref().map(Vec::from),
-        status: failed.status.and_then(|status| status.try_into().ok()),
-        ..CallFailure::before(Code::from_word(&failed.code).unwrap_or(Code::Internal), &*failed.detail)
-    }
+    Arc::new(failure.into())
 }
 
 fn reply_not_kept() -> CallFailure {

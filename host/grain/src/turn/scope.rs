@@ -1,5 +1,6 @@
 //! The facts about a method's call that stay the same while it runs.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use granary_core::time::Time;
 
 use crate::deployed::Deployed;
 use crate::environment::{Config, Environment};
+use crate::transactions::context::Context;
 
 /// The most time that a turn keeps for itself when one of its calls runs into its deadline.
 const RESERVE: Duration = Duration::from_millis(100);
@@ -27,6 +29,10 @@ pub(crate) struct Scope {
     pub(crate) caller: Identity,
     /// The grains that wait for this turn.
     pub(crate) waiting: Arc<[GrainId]>,
+    /// Set once the method is known to run in a transaction.
+    pub(super) transaction: OnceLock<Box<Context>>,
+    /// Set while an atomic read of a new grain runs `activate`, which may do anything because all of it is discarded.
+    pub(super) is_dry_run: AtomicBool,
     deadline: Time,
     /// The version of the configuration that the turn has seen.
     config: OnceLock<Arc<dyn Config>>,
@@ -42,9 +48,19 @@ impl Scope {
             may_commit: request.may_commit(),
             caller: request.identity.clone(),
             waiting: request.chain.clone(),
+            transaction: OnceLock::new(),
+            is_dry_run: false.into(),
             deadline: request.deadline,
             config: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn transaction(&self) -> Option<&Context> {
+        self.transaction.get().map(|context| &**context)
+    }
+
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.is_dry_run.load(Ordering::Relaxed)
     }
 
     pub(crate) fn config(&self) -> &dyn Config {
@@ -67,7 +83,7 @@ impl Scope {
 
     /// Refuses an effect unless the turn makes a commit that could hold it.
     pub(crate) fn check_commits(&self) -> Result<(), CallFailure> {
-        if !self.may_commit {
+        if !self.may_commit && !self.is_dry_run() {
             return Err(not_allowed("a read method"));
         }
         if self.running.contract.durability == Durability::Volatile {

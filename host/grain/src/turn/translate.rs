@@ -34,7 +34,13 @@ pub(crate) async fn translate(
             "the grain is waiting for its upgrade from revision {}: retry later",
             running.revision.0
         );
-        return Err(CallFailure::before(Code::Overloaded, detail));
+        // A transaction runs again after `moved`, and would take `overloaded` to its caller.
+        let code = if request.branch.is_some() {
+            Code::Moved
+        } else {
+            Code::Overloaded
+        };
+        return Err(CallFailure::before(code, detail));
     }
     if is_delivery {
         if *revision != running.revision && running.contract.method(method).is_none() {

@@ -55,6 +55,7 @@ impl Imports {
 
     /// The result of such a function, under the rules of a call that reads.
     fn called<T>(&self, result: Result<T, CallFailure>) -> Answered<T> {
+        let result = result.inspect_err(|failure| self.note_in_transaction(failure));
         self.for_guest(vec![(result, false)]).remove(0)
     }
 }
@@ -92,13 +93,13 @@ impl sockets::Host for Imports {
 impl webhooks::Host for Imports {
     fn begin(&self, id: String, keep_ms: u64) -> Answered<webhooks::Progress> {
         self.change("webhooks.begin", |scope, effects| {
-            deliveries::begin(scope, effects, &id, keep_ms)
+            deliveries::begin(scope, effects, id, keep_ms)
         })
     }
 
     fn end(&self, id: String, keep_ms: u64, is_done: bool) -> Answered<()> {
         self.change("webhooks.end", |scope, effects| {
-            effects.end_webhook(&id, is_done, keep_ms, scope.env.wall_ms())
+            deliveries::end(scope, effects, id, keep_ms, is_done)
         })
     }
 }
