@@ -25,6 +25,10 @@ impl World {
             self.carry_out(grain, output, &mut out);
             at += 1;
         }
+        match self.slot(grain).activation.as_ref().and_then(Activation::deadline) {
+            Some(at) => self.alarms.insert(grain.clone(), at),
+            None => self.alarms.remove(grain),
+        };
     }
 
     fn handle(&mut self, grain: &GrainName, input: Input, out: &mut Vec<Output>) {
@@ -57,6 +61,8 @@ impl World {
                 let lsn = self.commit(grain, order);
                 self.handle(grain, Input::Appended { lsn, bytes: 0 }, out);
             }
+            Output::Apply(delta) => self.slot(grain).applied = Some(delta),
+            Output::Transaction(outgoing) => self.jobs.push_back((grain.clone(), Job::Send(outgoing))),
             Output::Keep => {
                 let slot = self.slot(grain);
                 slot.stored.revision = slot.running.as_ref().map(|running| running.revision);
@@ -208,6 +214,7 @@ impl World {
     }
 
     pub(crate) fn deactivate(&mut self, grain: &GrainName) {
+        self.alarms.remove(grain);
         let slot = self.slot(grain);
         (slot.activation, slot.running, slot.doomed) = (None, None, None);
         (slot.instance, slot.activations) = (slot.instance + 1, slot.activations + 1);

@@ -9,7 +9,7 @@ use granary_core::api::CallFailure;
 use granary_core::guest::{LogLevel, LogSource};
 use granary_core::id::{GrainId, GrainName, GrainType, Lsn, RequestId, Revision, Seq};
 use granary_core::message::{Envelope, Reply};
-use granary_core::system::{Row, UniqueValue};
+use granary_core::system::{Row, Transaction, UniqueValue};
 use granary_core::time::Time;
 use granary_grain::activation::{Activation, Input};
 use granary_grain::deployed::Deployed;
@@ -19,6 +19,8 @@ use granary_grain::environment::{
 use granary_grain::report::Report;
 use granary_grain::rows::claims::Claims;
 use granary_grain::rows::finder::RowFinder;
+use granary_grain::transactions::messages::TransactionEvent;
+use granary_grain::transactions::preemption::Preemption;
 use granary_schema::description::Contract;
 
 use crate::events::Event;
@@ -198,6 +200,11 @@ impl Active {
 }
 
 impl Claimant for Active {
+    fn join(self: Arc<Self>, transaction: Arc<Transaction>, preemption: Preemption) {
+        let event = TransactionEvent::Joined(transaction, preemption);
+        self.0.lock().step(&self.1, Input::Transaction(event));
+    }
+
     fn want(self: Arc<Self>, values: Vec<UniqueValue>) -> Option<Lsn> {
         self.0.lock().step(&self.1, Input::Want(values));
         self.with(|activation| Some(activation.claims()?.1))

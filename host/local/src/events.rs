@@ -143,7 +143,9 @@ fn arguments(method: &str, args: &[u8]) -> String {
 fn summary(end: &TurnEnd) -> String {
     match end {
         TurnEnd::Done(Outcome::Value(value)) => short(value),
-        TurnEnd::Done(Outcome::GuestError { message, .. }) => format!("guest_error: {message}"),
+        TurnEnd::Done(Outcome::GuestError { message, .. } | Outcome::Undone { message, .. }) => {
+            format!("guest_error: {message}")
+        }
         TurnEnd::Done(Outcome::PassedOn { code, message, .. }) => format!("{code}: {message}"),
         TurnEnd::Refused(failure) | TurnEnd::Undone(failure) | TurnEnd::Failed(failure) => format!("undone: {failure}"),
     }

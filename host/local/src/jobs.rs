@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::commit::Delta;
 use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, TurnFailure, TurnHost};
 use granary_core::id::{GrainId, GrainName, GrainType, RequestId, Revision};
@@ -17,7 +18,7 @@ use granary_grain::activation::{Activation, Input, UpgradeEnd, Upgraded};
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::{Environment, Guest, Obstacle, Stepped};
 use granary_grain::rows::evaluation::of_new_memory;
-use granary_grain::turn::answer::result_alone;
+use granary_grain::transactions::messages::TransactionMessage;
 use granary_grain::turn::log_only::LogOnly;
 use granary_grain::turn::{self, Ended, Start, TurnEnd};
 use granary_grain::upgrades::{self, UpgradePlan};
@@ -38,6 +39,8 @@ pub(crate) struct Guests {
     pub(crate) programs: RefCell<Programs>,
     /// After each grain's last turn that has stood. It counts only if the grain's slot has a revision for it.
     memories: RefCell<BTreeMap<GrainName, Memory>>,
+    /// After each call of the transaction that holds a grain. The engine knows them by deltas that have only their positions here.
+    savepoints: RefCell<BTreeMap<GrainName, Vec<Memory>>>,
     /// The instances between their turns, each with its number in the grain's slot.
     instances: RefCell<Instances>,
 }
@@ -48,6 +51,7 @@ impl Guests {
             shared,
             programs: RefCell::default(),
             memories: RefCell::default(),
+            savepoints: RefCell::default(),
             instances: RefCell::default(),
         }
     }
@@ -71,6 +75,7 @@ impl Guests {
         grain: &GrainName,
         revision: Revision,
     ) -> Result<Box<dyn Instance>, CallFailure> {
+        let held = self.held_memory(grain);
         let (number, has_memory) = {
             let mut world = self.shared.lock();
             let slot = world.slot(grain);
@@ -81,7 +86,40 @@ impl Guests {
             return Ok(instance);
         }
         let memory = self.memories.borrow().get(grain).filter(|_| has_memory).cloned();
-        self.start(grain, revision, memory.as_ref())
+        self.start(grain, revision, held.or(memory).as_ref())
+    }
+
+    /// The memory that the grain's holder has made. Keeps that of a committed transaction first, and drops the rest.
+    fn held_memory(&self, grain: &GrainName) -> Option<Memory> {
+        let (applied, held, is_prepared) = {
+            let mut world = self.shared.lock();
+            let slot = world.slot(grain);
+            let is_prepared = slot
+                .stored
+                .system
+                .effects
+                .as_ref()
+                .is_some_and(|it| it.intent.is_some());
+            (
+                slot.applied.take(),
+                slot.activation.as_ref().and_then(Activation::held_changes),
+                is_prepared,
+            )
+        };
+        let memory = |delta: Delta| self.savepoints.borrow()[grain][delta.globals[0] as usize].clone();
+        applied.into_iter().for_each(|delta| self.keep(grain, memory(delta)));
+        if held.is_none() && !is_prepared {
+            let dropped = self.savepoints.borrow_mut().remove(grain);
+            drop(dropped);
+        }
+        held.map(memory)
+    }
+
+    pub(crate) async fn send(&self, grain: &GrainName, outgoing: TransactionMessage) {
+        let env = Surroundings::of(&self.shared, grain, grain.id(), None);
+        if let Some(event) = outgoing.send(&*env).await {
+            self.shared.lock().step(grain, Input::Transaction(event));
+        }
     }
 
     /// Keeps an instance for the next turn. With a seed, each turn starts from the memory instead, as it may after any crash.
@@ -97,6 +135,7 @@ impl Guests {
     }
 
     fn keep(&self, grain: &GrainName, memory: Memory) {
+        self.shared.lock().slot(grain).applied = None;
         let replaced = self.memories.borrow_mut().insert(grain.clone(), memory);
         drop(replaced);
     }
@@ -133,6 +172,13 @@ impl Guests {
                     .run((grain, grain.id()), &running, instance, (start, request), fail.as_ref())
                     .await;
                 guest.memory.into_iter().for_each(|memory| self.keep(grain, memory));
+                if let Some(memory) = guest.savepoint {
+                    self.savepoints
+                        .borrow_mut()
+                        .entry(grain.clone())
+                        .or_default()
+                        .push(memory);
+                }
                 self.put_back(grain, guest.instance);
                 ended
             }
@@ -165,10 +211,10 @@ impl Guests {
                     (grain, GrainId::of_stateless_call(HOST, token.0)),
                     (Start::default(), request),
                 );
-                result_alone(
-                    self.run(who, &running, instance, turn, fail.as_ref()).await.0.end,
-                    may_commit,
-                )
+                self.run(who, &running, instance, turn, fail.as_ref())
+                    .await
+                    .0
+                    .into_result(may_commit)
             }
             Err(failure) => Err(failure),
         };
@@ -193,15 +239,15 @@ impl Guests {
             _ => None,
         };
         self.shared.lock().note(grain, Event::Began(running, &request));
+        let env = Surroundings::of(&self.shared, grain, id, calls_left);
         let mut guest = Turning {
-            instance,
-            memory: None,
             traps: fail == Some(&Fail::Trap),
+            savepoint_count: self.savepoints.borrow().get(grain).map_or(0, Vec::len),
+            ..Turning::new(&env, instance)
         };
         if guest.traps {
             self.shared.lock().note(grain, Event::Fault(INJECTED_TRAP));
         }
-        let env = Surroundings::of(&self.shared, grain, id, calls_left);
         let ended = turn::run(&env, running, &mut guest, start, request).await;
         if calls_left.is_some() {
             self.shared.lock().crash(grain);
@@ -292,11 +338,7 @@ impl Guests {
         is_upgrade: bool,
     ) -> Result<Option<Row>, CallFailure> {
         let env = Surroundings::of(&self.shared, grain, grain.id(), None);
-        let mut guest = Turning {
-            instance: self.start(grain, to.revision, None)?,
-            memory: None,
-            traps: false,
-        };
+        let mut guest = Turning::new(&env, self.start(grain, to.revision, None)?);
         guest.instance.load(log_only(&env), version, state).await?;
         let memory = guest.instance.snapshot()?;
         let row = of_new_memory(&env, &to.contract, &mut guest, is_upgrade).await?;
@@ -394,14 +436,29 @@ fn log_only(env: &Arc<dyn Environment>) -> Arc<dyn TurnHost> {
 
 /// An instance during a turn.
 struct Turning {
+    env: Arc<dyn Environment>,
     instance: Box<dyn Instance>,
     /// Set if the turn has stood.
     memory: Option<Memory>,
+    /// Set instead if a transaction keeps the changes.
+    savepoint: Option<Memory>,
+    savepoint_count: usize,
     /// Whether the test wants the method to trap at its end.
     traps: bool,
 }
 
 impl Turning {
+    fn new(env: &Arc<dyn Environment>, instance: Box<dyn Instance>) -> Turning {
+        Turning {
+            env: env.clone(),
+            instance,
+            memory: None,
+            savepoint: None,
+            savepoint_count: 0,
+            traps: false,
+        }
+    }
+
     fn end<T>(&self, result: T) -> Result<T, TurnFailure> {
         let injected = || TurnFailure::Trap {
             message: "trap injected by the test".to_owned(),
@@ -438,6 +495,22 @@ impl Guest for Turning {
     ) -> Result<Stepped, TurnFailure> {
         let stepped = self.instance.step(host, request_id, step).await?;
         self.end(stepped)
+    }
+
+    fn take_changes(&mut self) -> Option<Delta> {
+        self.savepoint = Some(self.memory.take()?);
+        Some(Delta {
+            globals: vec![self.savepoint_count as u128],
+            ..Delta::default()
+        })
+    }
+
+    async fn saved_state(&mut self) -> Result<Option<Vec<u8>>, CallFailure> {
+        match self.instance.save(log_only(&self.env)).await {
+            Err(failure) if failure.code == Code::Trap => Err(failure),
+            // A state that cannot be saved fails its upgrade, and not its reads.
+            saved => Ok(saved.ok()),
+        }
     }
 
     fn keep_changes(&mut self, may_commit: bool) -> Result<(), CallFailure> {

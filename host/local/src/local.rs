@@ -7,6 +7,7 @@ use std::sync::Arc;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, GrainType, ModuleHash, Revision};
 use granary_core::system::Effects;
+use granary_grain::activation::Input;
 use granary_grain::deployed::Deployed;
 use granary_schema::description::Contract;
 
@@ -228,7 +229,7 @@ impl Local {
         self.executor.spawn(number, grain, Box::pin(future));
     }
 
-    /// Runs until no task is left.
+    /// Runs until no task is left, and no grain is held.
     fn run_all(&self) {
         loop {
             self.start_jobs();
@@ -243,10 +244,17 @@ impl Local {
             if self.executor.poll_one(choose) {
                 continue;
             }
+            let mut world = self.shared.lock();
+            let alarm = world.alarms.iter().map(|(grain, at)| (*at, grain.clone())).min();
+            let timer = world.timers.first_key_value().map(|((at, _), _)| *at);
+            if let Some((at, grain)) = alarm.filter(|(at, _)| timer.is_none_or(|timer| *at <= timer)) {
+                world.time = world.time.max(at);
+                world.step(&grain, Input::Wake);
+                continue;
+            }
             if self.executor.is_idle() {
                 return;
             }
-            let mut world = self.shared.lock();
             let ((at, _), waker) = world
                 .timers
                 .pop_first()
@@ -270,6 +278,7 @@ impl Local {
                 Job::Run(request) => self.spawn(owner, async move { guests.turn(&grain, request).await }),
                 Job::RunAlone(request) => self.spawn(owner, async move { guests.turn_alone(&grain, request).await }),
                 Job::Upgrade => self.spawn(owner, async move { guests.upgrade(&grain).await }),
+                Job::Send(outgoing) => self.spawn(owner, async move { guests.send(&grain, outgoing).await }),
                 Job::Abort => self.executor.abort(&grain),
             }
         }

@@ -186,7 +186,7 @@ impl World {
             true => GrainId::of_stateless_call(HOST, token.0),
             false => envelope.grain.id(),
         };
-        let edge = envelope.caller.map(|caller| (caller, id));
+        let edge = envelope.blocked_caller().map(|caller| (caller, id));
         let closes_cycle = envelope.chain.contains(&id) || edge.is_some_and(|(from, to)| !self.waits.add(from, to));
         if closes_cycle && !envelope.is_keyed_write() {
             return Err(routing::deadlock(&envelope.grain));

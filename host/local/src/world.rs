@@ -6,6 +6,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use granary_core::api::CallFailure;
+use granary_core::commit::Delta;
 use granary_core::id::{GrainName, GrainType, Lsn, Revision, Seq};
 use granary_core::message::{Reply, Request, Token};
 use granary_core::rng::Rng;
@@ -17,6 +18,7 @@ use granary_grain::deployed::{Deployed, unknown_type};
 use granary_grain::environment::{Obstacle, Pending};
 use granary_grain::messages::lanes::Shipment;
 use granary_grain::messages::releases::Release;
+use granary_grain::transactions::messages::TransactionMessage;
 
 use crate::events::{Event, History, Observer};
 use crate::faults::{Fail, Faults};
@@ -49,6 +51,8 @@ pub(crate) struct World {
     pub(crate) waiters: BTreeMap<Token, Waiter>,
     pub(crate) waits: WaitGraph,
     pub(crate) timers: BTreeMap<(Time, u64), Waker>,
+    /// When activations want to be woken.
+    pub(crate) alarms: BTreeMap<GrainName, Time>,
     /// What the executor has to start or stop.
     pub(crate) jobs: VecDeque<(GrainName, Job)>,
     /// What waits until the run settles, by its time and then by its age.
@@ -78,6 +82,8 @@ pub(crate) struct Slot {
     pub(crate) wake: Option<(u64, u64)>,
     /// Whether its activation's last wake-up has run nothing.
     pub(crate) was_woken_in_vain: bool,
+    /// Names the memory that a transaction has committed, until the next instance is needed.
+    pub(crate) applied: Option<Delta>,
     pub(crate) obstacle: Option<Obstacle>,
     /// The lanes whose last attempt has trapped or crashed, so that the next one does not wait.
     pub(crate) hurried: BTreeSet<Lane>,
@@ -137,6 +143,8 @@ pub(crate) enum Job {
     Upgrade,
     /// A call of a stateless type, which has no activation.
     RunAlone(Request),
+    /// Send a message of the commit protocol.
+    Send(TransactionMessage),
     /// Stop the grain's running job.
     Abort,
 }
@@ -171,6 +179,7 @@ impl Shared {
             waiters: BTreeMap::new(),
             waits: WaitGraph::new(),
             timers: BTreeMap::new(),
+            alarms: BTreeMap::new(),
             jobs: VecDeque::new(),
             background: BTreeMap::new(),
             has_sent: false,
