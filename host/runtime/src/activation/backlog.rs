@@ -112,6 +112,9 @@ mod tests {
             chain: Arc::new([]),
             record: None,
             rerun: None,
+            branch: None,
+            arrived_ms: 0,
+            next_run: None,
             once: None,
             span: None,
         }

@@ -34,6 +34,7 @@ use granary_grain::activation::{Input, Now, Output};
 use granary_grain::events::stream::Notice;
 use granary_grain::messages::lanes::Shipment;
 use granary_grain::messages::releases::Release;
+use granary_grain::transactions::messages::TransactionMessage;
 
 pub use self::record::Recorded;
 use self::state::DriverState;
@@ -78,6 +79,7 @@ struct After {
     shipments: Vec<Shipment>,
     releases: Vec<Release>,
     held: Vec<Held>,
+    outgoing: Vec<TransactionMessage>,
     spawn: bool,
     gone: bool,
     register: Option<Lsn>,
@@ -239,8 +241,11 @@ impl Driver {
             after.register = Some(place);
         }
         if let Some(at) = state.machine.deadline()
-            && state.alarm.is_none()
+            && state.alarm.is_none_or(|alarm| at < alarm)
         {
+            if state.machine.rests_until() == Some(at) {
+                self.grain.parts.metrics.backoffs.inc();
+            }
             state.alarm = Some(at);
             after.alarm = Some(at);
         }
@@ -265,6 +270,8 @@ impl Driver {
             Output::Release(release) => after.releases.push(release),
             Output::Held(held) => after.held.push(held),
             Output::Publish(publication) => self.grain.notify(&Notice::Published(publication)),
+            Output::Apply(delta) => state.changes = Some(delta),
+            Output::Transaction(outgoing) => after.outgoing.push(outgoing),
             Output::Keep => state.keep_changes(&self.grain),
             Output::Answer { token, reply, horizon } => {
                 if let Err(failure) = &reply.result
@@ -303,6 +310,14 @@ impl Driver {
         }
         drop(after.dropped);
         after.shipments.into_iter().for_each(|shipment| self.ship(shipment));
+        for outgoing in after.outgoing {
+            let driver = self.clone();
+            parts.runtime.spawn(async move {
+                if let Some(event) = outgoing.send(&*driver.grain).await {
+                    driver.step(driver.lock(), Input::Transaction(event));
+                }
+            });
+        }
         for release in after.releases {
             let Some(router) = parts.call_router() else { break };
             router.release(self.name(), release);
@@ -323,8 +338,7 @@ impl Driver {
             }
         }
         if let Some(at) = after.alarm {
-            parts.metrics.backoffs.inc();
-            tokio::spawn(self.clone().wake(at));
+            parts.runtime.spawn(self.clone().wake(at));
         }
         if after.spawn {
             let work = self.clone().work();
@@ -343,7 +357,7 @@ impl Driver {
     async fn wake(self: Arc<Self>, at: Time) {
         tokio::time::sleep(Duration::from_nanos(at.nanos_since(self.grain.parts.clock.time()))).await;
         let mut state = self.lock();
-        state.alarm = None;
+        state.alarm.take_if(|alarm| *alarm == at);
         self.step(state, Input::Wake);
     }
 

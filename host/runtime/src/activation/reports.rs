@@ -40,8 +40,13 @@ pub(super) fn observe(grain: &Grain, request: RequestId, report: Report<'_>) {
                 unheard(grain, request, method, end);
             }
         }
-        Report::HookFailed { .. } => metrics.delivery_errors.inc(),
-        Report::RowRefused(_) | Report::Interrupted { .. } | Report::SocketUnanswered => {}
+        Report::HookFailed { .. } | Report::HookUndone { .. } => metrics.delivery_errors.inc(),
+        Report::RowRefused(_)
+        | Report::Interrupted { .. }
+        | Report::SocketUnanswered
+        | Report::Reverted { .. }
+        | Report::Rerun(_)
+        | Report::Decided { .. } => {}
     }
     if let Some((level, message)) = report.record() {
         grain.parts.records.note(&grain.name, request, level, message);
@@ -52,7 +57,7 @@ pub(super) fn observe(grain: &Grain, request: RequestId, report: Report<'_>) {
 fn unheard(grain: &Grain, request: RequestId, method: &str, end: &TurnEnd) {
     let metrics = &grain.parts.metrics;
     match end {
-        TurnEnd::Done(Outcome::GuestError { .. }) => {
+        TurnEnd::Done(Outcome::GuestError { .. } | Outcome::Undone { .. }) => {
             metrics.delivery_errors.inc();
             tracing::warn!(target: UNHEARD, grain = %grain.name, %method, %request, "a delivery returned an error; see `granary logs`");
         }
@@ -71,7 +76,9 @@ fn unheard(grain: &Grain, request: RequestId, method: &str, end: &TurnEnd) {
 fn summary(end: &TurnEnd) -> String {
     match end {
         TurnEnd::Done(Outcome::Value(_)) => "ok".to_owned(),
-        TurnEnd::Done(Outcome::GuestError { message, .. }) => format!("committed with an error: {message}"),
+        TurnEnd::Done(Outcome::GuestError { message, .. } | Outcome::Undone { message, .. }) => {
+            format!("committed with an error: {message}")
+        }
         TurnEnd::Done(Outcome::PassedOn { code, message, .. }) => format!("committed with an error: {code}: {message}"),
         TurnEnd::Refused(failure) | TurnEnd::Undone(failure) | TurnEnd::Failed(failure) => format!("undone: {failure}"),
     }

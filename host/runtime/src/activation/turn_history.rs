@@ -113,7 +113,7 @@ impl TurnHistory {
 
 fn failure(end: &TurnEnd) -> Option<Code> {
     match end {
-        TurnEnd::Done(Outcome::GuestError { .. }) => Some(Code::GuestError),
+        TurnEnd::Done(Outcome::GuestError { .. } | Outcome::Undone { .. }) => Some(Code::GuestError),
         TurnEnd::Done(Outcome::PassedOn { code, .. }) => Some(*code),
         TurnEnd::Done(_) => None,
         TurnEnd::Refused(failure) | TurnEnd::Undone(failure) | TurnEnd::Failed(failure) => Some(failure.code),

@@ -12,7 +12,7 @@ use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, 
 use granary_core::idempotency::{SHARED_SCOPE, client_of};
 use granary_core::identity::Identity;
 use granary_core::message::{Envelope, MemoryWork, Once, Precondition, Reply, RestsOn, Token, Work};
-use granary_core::system::{CallRecord, Encoding, SystemWork};
+use granary_core::system::{Branch, CallRecord, Encoding, SystemWork};
 use granary_core::time::Time;
 use granary_protocol::routing::ForwardState;
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,8 @@ pub(super) enum GrainRequest<T> {
     /// Serve this request, which has this encoded [`Identity`] and [`CallRecord`]. The response is followed by the
     /// encoded aftermath of a failure. Sent only at format level 3.
     InvokeRecorded(T, Vec<u8>, Vec<u8>),
+    /// Serve this request, which has this encoded [`Identity`] and [`Branch`]. Sent only at format level 4.
+    InvokeInTransaction(T, Vec<u8>, Vec<u8>),
 }
 
 impl GrainRequest<&SentEnvelope> {
@@ -46,6 +48,12 @@ impl GrainRequest<&SentEnvelope> {
         }
         let with_alias = |alias: NonZeroU64| GrainRequest::InvokeWithAlias(sent, alias.get());
         encode_request(Topic::Grains, &alias.map_or(GrainRequest::Invoke(sent), with_alias))
+    }
+
+    /// Encodes a call within a transaction.
+    pub(super) fn invoke_in_transaction(sent: &SentEnvelope, identity: &Identity, branch: &Branch) -> Bytes {
+        let request = GrainRequest::InvokeInTransaction(sent, identity.to_bytes(), branch.to_bytes());
+        encode_request(Topic::Grains, &request)
     }
 
     /// Encodes a turn's call that carries a record.
@@ -91,6 +99,7 @@ pub(super) struct Extras {
     pub(super) alias: Option<NonZeroU64>,
     pub(super) identity: Identity,
     pub(super) record: Option<Arc<CallRecord>>,
+    pub(super) branch: Option<Arc<Branch>>,
 }
 
 /// Set in the number of a traced request. The id of the sender's span follows from the number, so that a trace needs no
@@ -185,6 +194,7 @@ impl SentEnvelope {
             alias,
             identity,
             record,
+            branch,
         }: Extras,
         now: Time,
     ) -> Option<(Envelope, ForwardState)> {
@@ -228,6 +238,7 @@ impl SentEnvelope {
             work,
             once,
             record,
+            branch,
             chain: self.chain.into(),
             deadline: now.plus_nanos(self.left_nanos),
             caller: None,
@@ -360,6 +371,7 @@ mod tests {
                 work: Work::Delete,
                 once: Some(once),
                 record: None,
+                branch: None,
                 chain: [].into(),
                 deadline: Time(9),
                 caller: None,

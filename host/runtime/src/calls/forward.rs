@@ -340,15 +340,16 @@ impl Calls {
             .parts()
             .spans
             .begin_message(envelope.id, envelope.span, (here, number), name);
-        let request = match &envelope.record {
-            Some(record) => GrainRequest::invoke_recorded(&sent, &envelope.identity, record),
-            None => GrainRequest::invoke(&sent, alias, self.identity_to_send(envelope)),
+        let request = match (&envelope.record, &envelope.branch) {
+            (_, Some(branch)) => GrainRequest::invoke_in_transaction(&sent, &envelope.identity, branch),
+            (Some(record), None) => GrainRequest::invoke_recorded(&sent, &envelope.identity, record),
+            (None, None) => GrainRequest::invoke(&sent, alias, self.identity_to_send(envelope)),
         };
         let answer = cluster.call(to, request, self.time_left(envelope.deadline));
         // The search for a circle begins where the call was sent to first.
         let within_a_turn = sender.filter(|_| !envelope.chain.is_empty());
         let _passed = within_a_turn.map(|call| self.remote_calls.pass_on(call, callee, (to, number)));
-        let answer = match envelope.caller {
+        let answer = match envelope.blocked_caller() {
             Some(caller) => {
                 Box::pin(self.watch_for_deadlock(cluster, (caller, callee), &envelope.grain, (to, number), answer))
                     .await

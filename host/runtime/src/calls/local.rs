@@ -104,6 +104,9 @@ impl Calls {
             chain: Arc::new([]),
             record: None,
             rerun: None,
+            branch: None,
+            arrived_ms: 0,
+            next_run: None,
             once: None,
             span: None,
         };
@@ -125,7 +128,7 @@ impl Calls {
 
     /// Notes that the caller waits for the grain with this id, unless that closes a circle of calls.
     pub(super) fn wait_edge(&self, envelope: &Envelope, id: GrainId) -> Result<Option<WaitEdge>, CallFailure> {
-        let edge = match envelope.caller {
+        let edge = match envelope.blocked_caller() {
             _ if envelope.chain.contains(&id) => None,
             None => return Ok(None),
             Some(caller) => WaitEdge::new(&self.parts().waits, caller, id),

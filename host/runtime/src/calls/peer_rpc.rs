@@ -38,6 +38,11 @@ impl Calls {
                 extras.record = Some(Encoding::from_bytes(&record).ok()?);
                 sent
             }
+            GrainRequest::InvokeInTransaction(sent, identity, branch) => {
+                extras.identity = Identity::from_bytes(&identity).ok()?;
+                extras.branch = Some(Encoding::from_bytes(&branch).ok()?);
+                sent
+            }
             GrainRequest::ProbeDeadlock(origin, at, hops) => {
                 let hops = hops.min(HOPS_MOST);
                 return Some(encode(&Box::pin(self.probe_deadlock(cluster, origin, at, hops)).await));

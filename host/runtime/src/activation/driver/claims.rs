@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use granary_core::api::CallFailure;
 use granary_core::id::Lsn;
-use granary_core::system::{Row, UniqueValue};
+use granary_core::system::{Row, Transaction, UniqueValue};
 use granary_grain::activation::Input;
 use granary_grain::environment::{Claimant, Environment};
 use granary_grain::rows::claims::Claims;
 use granary_grain::rows::evaluation::of_new_memory;
+use granary_grain::transactions::messages::TransactionEvent;
+use granary_grain::transactions::preemption::Preemption;
 
 use super::Driver;
 use crate::activation::jobs::turn::Untracked;
@@ -24,6 +26,12 @@ impl Driver {
     /// The position of the commit that has all rows which were admitted so far, unless it is durable.
     pub(in crate::activation) async fn row_in_flight(&self) -> Option<Lsn> {
         while self.grain.has_admitted_row.load(Ordering::SeqCst) || self.runs_earlier_revision() {
+            tokio::time::sleep(DRAIN_POLL).await;
+        }
+        // A participant's row is admitted long before its commit.
+        let holder = || self.lock().machine.holder().map(|holder| holder.id);
+        let first = holder();
+        while first.is_some() && holder() == first {
             tokio::time::sleep(DRAIN_POLL).await;
         }
         Some(self.horizon()).filter(|place| self.is_in_flight(*place))
@@ -76,6 +84,13 @@ impl Driver {
 }
 
 impl Claimant for Driver {
+    fn join(self: Arc<Self>, transaction: Arc<Transaction>, preemption: Preemption) {
+        self.step(
+            self.lock(),
+            Input::Transaction(TransactionEvent::Joined(transaction, preemption)),
+        );
+    }
+
     fn want(self: Arc<Self>, values: Vec<UniqueValue>) -> Option<Lsn> {
         self.step(self.lock(), Input::Want(values));
         self.lock().machine.claims().map(|(_, announced)| announced)

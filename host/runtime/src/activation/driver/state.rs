@@ -113,7 +113,11 @@ impl DriverState {
     /// Changes that no commit holds yet, with the module whose memory they belong to.
     pub(super) fn unsaved(&self) -> Option<Unsaved> {
         let context = self.commit_context.as_ref()?;
-        Some((context.deployment.clone(), self.unsaved_changes.as_ref()?.delta()))
+        let deltas = [
+            self.unsaved_changes.as_ref().map(UnsavedChanges::delta),
+            self.machine.held_changes(),
+        ];
+        Some((context.deployment.clone(), Delta::merge(deltas.iter().flatten())?))
     }
 
     /// Notes that the grain has been loaded at the commit `seq`.

@@ -10,7 +10,6 @@ use granary_core::api::{CallFailure, Committed};
 use granary_core::id::{GrainId, GrainName, Lsn, Seq};
 use granary_core::message::{Reply, Request, RestsOn};
 use granary_grain::environment::Environment;
-use granary_grain::turn::answer::result_alone;
 use granary_grain::turn::{self, Start};
 
 use super::turn::{Untracked, begin_span};
@@ -45,19 +44,19 @@ async fn run(grain: &Arc<Grain>, mut request: Request) -> Result<Reply, CallFail
     let (parts, may_commit) = (&grain.parts, request.may_commit());
     let _room = reservation::of_instance(&parts.budget).await?;
     let env: Arc<dyn Environment> = grain.clone();
-    let (end, deployment) = loop {
+    let (ended, deployment) = loop {
         let deployment = grain.revisions.current();
         let mut instance = start_copy(parts, &grain.name, &deployment, &[])?;
         let (_span, mut guest) = (begin_span(grain, &mut request), Untracked(&mut instance));
         parts.metrics.turns.inc();
-        let ended = turn::run(&env, deployment.deployed(), &mut guest, Start::default(), request).await;
-        match ended.rerun {
+        let mut ended = turn::run(&env, deployment.deployed(), &mut guest, Start::default(), request).await;
+        match ended.rerun.take() {
             Some(again) => request = *again,
-            None => break (ended.end, deployment),
+            None => break (ended, deployment),
         }
     };
     Ok(Reply {
-        result: result_alone(end, may_commit),
+        result: ended.into_result(may_commit),
         seq: Seq(0),
         revision: deployment.revision,
         durability: deployment.contract.durability,
