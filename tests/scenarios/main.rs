@@ -40,6 +40,7 @@ mod rows;
 mod schedules;
 mod sockets;
 mod tasks;
+mod transactions;
 mod webhooks;
 mod world;
 
@@ -54,6 +55,7 @@ fn each_feature_works_on_postgres() {
         ("tasks", tasks::cycle_is_broken_after_a_crash),
         ("sockets", sockets::trap_closes_only_its_socket),
         ("webhooks", webhooks::id_is_spent_by_success),
+        ("transactions", transactions::crossing_transfers_keep_the_total),
         ("rows", rows::message_waits_for_a_name),
     ]);
 }

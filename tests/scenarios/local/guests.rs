@@ -16,6 +16,7 @@ pub(super) fn deploy(host: Host, guest: &str, upgrades_now: bool) -> Host {
         "portal" => deploy_type::<portal::Portal>,
         "probe" => deploy_type::<probe::Probe>,
         "probe-stateless" => deploy_type::<probe_stateless::ProbeStateless>,
+        "teller" => deploy_type::<teller::Teller>,
         "worker" => deploy_type::<worker::Worker>,
         "worker-2" => deploy_type::<worker_2::Worker>,
         _ => panic!("add `{guest}` to {}", file!()),
