@@ -4,9 +4,11 @@ use std::fmt::Debug;
 
 use granary_core::identity::Identity;
 use granary_core::system::{
-    Awake, Edit, EffectsChange, Encoding, Listing, Receipt, SystemChange, SystemState, SystemWork,
+    Awake, Branch, BranchReply, Edit, EffectsChange, Encoding, Intent, Listing, Receipt, SystemChange, SystemState,
+    SystemWork,
 };
 use granary_grain::events::stream::{Notice, SessionRequest};
+use granary_grain::transactions::intents;
 
 /// Whatever decodes is encoded and decoded again unchanged. Any edits apply, and a copy of the result is equal to it.
 pub(crate) fn effects(bytes: &[u8]) {
@@ -17,6 +19,11 @@ pub(crate) fn effects(bytes: &[u8]) {
     round_trip::<Identity>(bytes);
     round_trip::<SessionRequest>(bytes);
     round_trip::<Notice>(bytes);
+    round_trip::<Branch>(bytes);
+    round_trip::<BranchReply>(bytes);
+    if let Some(intent) = round_trip::<Intent>(bytes) {
+        assert_eq!(matches!(intents::decode(&intent), Ok(None)), intent.delta.is_empty());
+    }
     let Some(edits) = round_trip::<Vec<Edit>>(bytes) else {
         return;
     };
