@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use granary_core::admission::Settings;
+use granary_core::api::BODY_LIMIT;
 use granary_services::cluster::HttpAddress;
 use ipnet::IpNet;
 
@@ -128,7 +129,7 @@ impl Default for HttpConfig {
             dev_key: None,
             static_dir: None,
             app: AppConfig::default(),
-            body_limit: 8 << 20,
+            body_limit: BODY_LIMIT,
             module_limit: 16 << 20,
             body_memory_limit: 256 << 20,
             body_memory_wait: Duration::from_secs(1),

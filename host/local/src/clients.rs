@@ -15,6 +15,7 @@ use granary_grain::tasks::guest::drop_killed;
 use granary_grain::{access, messages, routing};
 use granary_schema::description::Action;
 
+use crate::limits;
 use crate::local::Local;
 use crate::routing::NEVER;
 use crate::world::{Shared, World};
@@ -140,6 +141,7 @@ impl Shared {
             };
             self.authorize(call.id, user, &call.grain, action).await?;
         }
+        limits::check_request(&call)?;
         let principal = match call.identity {
             Identity::Grain(_) => Principal::Grain,
             _ => Principal::Client,

@@ -26,6 +26,7 @@ use granary_grain::upgrades::{self, UpgradePlan};
 use crate::environment::Surroundings;
 use crate::events::Event;
 use crate::faults::{CRASHING_STEP, Fail, INJECTED_TRAP};
+use crate::limits;
 use crate::program::{Instance, Memory, Program};
 use crate::routing::HOST;
 use crate::world::{Shared, World};
@@ -478,6 +479,7 @@ impl Guest for Turning {
         args: &[u8],
     ) -> Result<Answer, TurnFailure> {
         let answer = self.instance.call(host, key, request_id, method, args).await?;
+        limits::check_answer(&answer)?;
         // The empty name only has a new grain run `activate`.
         if method.is_empty() {
             Ok(answer)

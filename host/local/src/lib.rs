@@ -15,6 +15,7 @@ mod events;
 mod executor;
 mod faults;
 mod jobs;
+mod limits;
 mod local;
 mod options;
 mod outgoing;

@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use granary_core::api::REPLY_LIMIT;
 use serde::{Deserialize, Serialize};
 
 /// The settings of [`Engine`](super::Engine). Their stored form goes to the compiler's processes.
@@ -117,7 +118,7 @@ impl Default for WasmConfig {
             turn_cpu: Duration::from_secs(5),
             describe_cpu: Duration::from_secs(1),
             tick: Duration::from_millis(1),
-            reply_limit: 8 << 20,
+            reply_limit: REPLY_LIMIT,
             describe_limit: 1 << 20,
             parallel_calls: 256,
             turn_calls: 10_000,

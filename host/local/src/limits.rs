@@ -1,0 +1,50 @@
+//! The default limits that a real host's HTTP server and WebAssembly runtime put on requests and replies.
+//!
+//! **Not here:** the limits on effects, tasks and rows, which the engine applies.
+
+use granary_core::api::{BODY_LIMIT, CallFailure, Code, REPLY_LIMIT};
+use granary_core::guest::{Answer, TurnFailure};
+use serde::Deserialize;
+
+use crate::clients::Call;
+
+/// A handler's argument.
+#[derive(Deserialize)]
+struct Request {
+    /// In Base64, which is how it counts towards the limit.
+    body: String,
+}
+
+/// Refuses a call whose HTTP request would have too large a body.
+pub(crate) fn check_request(call: &Call) -> Result<(), CallFailure> {
+    if call.args.len() <= BODY_LIMIT {
+        return Ok(());
+    }
+    let limit = match call
+        .is_mounted
+        .then(|| serde_json::from_slice::<[Request; 1]>(&call.args))
+    {
+        Some(Ok([request])) if request.body.len() <= BODY_LIMIT => return Ok(()),
+        Some(Ok(_)) => BODY_LIMIT / 4 * 3,
+        // What is no request for a handler can only be sent as an ordinary call.
+        Some(Err(_)) | None => BODY_LIMIT,
+    };
+    let why = format!(
+        "the request's body for `{}` exceeds the limit of {limit} bytes: send less data",
+        call.method
+    );
+    Err(CallFailure::before(Code::TooLarge, why))
+}
+
+/// Fails a turn whose result or error is too large.
+pub(crate) fn check_answer(answer: &Answer) -> Result<(), TurnFailure> {
+    let (what, bytes) = match answer {
+        Ok(value) => ("result", value.len()),
+        Err(fault) => ("error", fault.error.as_ref().map_or(0, Vec::len)),
+    };
+    if bytes > REPLY_LIMIT {
+        let why = format!("the {what} has {bytes} bytes, and the limit is {REPLY_LIMIT}: return less data");
+        return Err(TurnFailure::TooLarge(why));
+    }
+    Ok(())
+}
