@@ -434,7 +434,7 @@ pub use granary_sdk_macros::http;
 /// | Passes on a failed call or effect | Committed | Closes with 1011 |
 /// | Panics | Rolled back | Closes with 1011 |
 ///
-/// In [edition 3](crate#edition-3), every error rolls the turn back.
+/// In [edition 3](crate#edition-3), every error rolls the turn back, and closes the socket with 1011.
 ///
 /// Its [caller](crate::Context::caller) is that of the request which opened the socket. A type can have one such
 /// method; without it, a message closes its socket with 1003. The method need not be `pub`, and typed clients do not

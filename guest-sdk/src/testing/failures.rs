@@ -6,7 +6,7 @@ use std::fmt;
 use granary_core::api::Code;
 use granary_core::id::{CallId, GrainName};
 use granary_core::reply_table::Outcome;
-use granary_core::system::{self, Attempted, Retry};
+use granary_core::system::{self, Attempted, Edit, Retry};
 
 use crate::call::Failure;
 
@@ -85,7 +85,8 @@ pub enum DeliveryOutcome {
     Retried,
     /// The turn was rolled back, and the delivery is a [dead letter](Host::dead_letters).
     DeadLetter,
-    /// The method returned an error of its own, and the turn was committed.
+    /// The method returned an error of its own, and the turn was committed. In edition 3, this is also the run of a
+    /// repeating schedule that its error has rolled back.
     OwnError,
     /// A task ended with an error that neither the test nor another task has received.
     TaskFailed,
@@ -163,6 +164,25 @@ impl Notes {
         let record = format!("`{}` of {grain} returned an error: {}", report.method, report.message);
         write_log(log::Level::Warn, &record);
         if !turn.is_of_edition_1 {
+            self.failures.add(None, report);
+        }
+    }
+
+    /// Reports the undone run of a repeating schedule, which in edition 3 leaves neither a retry nor a dead letter.
+    pub(super) fn note_skipped_run(&mut self, grain: &GrainName, edits: &[Edit]) {
+        let turn = self.turn(grain);
+        // Only the first commit after a turn is about that turn.
+        if turn.failure.is_none() || !std::mem::take(&mut turn.is_unheard) {
+            return;
+        }
+        let is_kept = |edit: &Edit| matches!(edit, Edit::Retry(_, Some(_)) | Edit::DeadLetter(_, Some(_)));
+        let is_skipped = edits.iter().any(|edit| matches!(edit, Edit::Schedule(..))) && !edits.iter().any(is_kept);
+        if let Some(error) = turn
+            .failure
+            .clone()
+            .filter(|it| is_skipped && it.code == Code::GuestError)
+        {
+            let report = FailedDelivery::new(DeliveryOutcome::OwnError, grain, &turn.method, failure(error));
             self.failures.add(None, report);
         }
     }

@@ -19,7 +19,7 @@ use super::failures::Failures;
 use super::requests::Requests;
 use super::stuck::Pulse;
 use super::tasks::Outcomes;
-use super::{DeadLetter, ids};
+use super::{DeadLetter, ids, write_log};
 
 /// When a test begins: 2026-01-01T00:00:00Z.
 const BEGINNING: Duration = Duration::from_secs(1_767_225_600);
@@ -107,6 +107,10 @@ impl Observer for Notebook {
             }
             Event::Fault(INJECTED_TRAP) => notes.turn(grain).is_injected = true,
             Event::Reported(_, Report::Delivered { has_listener, .. }) => notes.turn(grain).is_unheard = !has_listener,
+            Event::Reported(_, Report::Reverted { method, failure }) => {
+                let record = format!("`{method}` of {grain} failed, so its calls and effects were undone: {failure}");
+                write_log(log::Level::Info, &record);
+            }
             Event::Ended(TurnEnd::Done(outcome)) => notes.note_outcome(grain, outcome),
             Event::Ended(TurnEnd::Undone(failure) | TurnEnd::Failed(failure)) => {
                 notes.turn(grain).failure = Some(failure.clone());
@@ -146,6 +150,7 @@ impl Notes {
     }
 
     fn note_commit(&mut self, grain: &GrainName, change: &EffectsChange, effects: &Effects) {
+        self.note_skipped_run(grain, &change.edits);
         for edit in &change.edits {
             match edit {
                 Edit::Retry(_, Some(retry)) => self.note_retry(grain, retry),

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 #![allow(missing_docs, unreachable_pub, unnameable_types, reason = "test grains")]
 
+mod atomic;
 mod compatibility;
 mod derives;
 mod edition;
@@ -11,6 +12,7 @@ mod effects;
 mod failures;
 mod grains;
 mod handlers;
+mod limits;
 mod mistakes;
 mod overlaps;
 mod rows;

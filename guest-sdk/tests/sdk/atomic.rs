@@ -1,0 +1,10 @@
+//! Edition 3 on the test host: a method is all or nothing.
+
+mod calls;
+mod editions;
+mod errors;
+mod grains;
+#[cfg(feature = "http")]
+mod handlers;
+mod reads;
+mod tasks;
