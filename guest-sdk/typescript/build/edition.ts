@@ -9,8 +9,8 @@ To move, add \`edition = 2\` to grain.toml and run \`npm test\`. To stay, add \`
 /** Warns if the project has selected none. */
 export function readEdition(): number {
   const selected = process.env.GRANARY_EDITION;
-  if (selected === '1' || selected === '2') return Number(selected);
-  if (selected) throw new Error(`unknown edition ${selected}: this release supports 1 to 2`);
+  if (selected === '1' || selected === '2' || selected === '3') return Number(selected);
+  if (selected) throw new Error(`unknown edition ${selected}: this release supports 1 to 3`);
   console.error(WARNING);
   return 1;
 }

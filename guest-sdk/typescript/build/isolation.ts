@@ -119,9 +119,8 @@ export class Isolation {
   }
 
   #hasEffect(node: Node): boolean {
-    if (isDecorator(node) || isCallExpression(node)) {
-      return [undefined, 'serializable'].includes(this.origins.sdkFunction(node));
-    }
+    if (isDecorator(node)) return this.origins.sdkFunction(node) === undefined;
+    if (isCallExpression(node)) return [undefined, 'serializable'].includes(this.origins.sdkFunction(node));
     return EFFECTS.includes(node.kind) || assignmentOperator(node) !== undefined;
   }
 

@@ -1,7 +1,7 @@
 // Type-checks a script, and reads the methods, fields and topics of the grain types that it exports.
 
 import path from 'node:path';
-import { isDecorator, type SourceFile, SyntaxKind } from 'typescript/ast';
+import { isDecorator, type Node, type SourceFile, SyntaxKind } from 'typescript/ast';
 import {
   type API,
   type Checker,
@@ -16,6 +16,7 @@ import {
 import { HOOK_PARAMS, REQUEST_SCHEMA, RESPONSE_SCHEMA } from '../src/handler-protocol.ts';
 import type { Setup } from '../src/runtime/handler.ts';
 import { needsConversion, type Schema, type Signatures } from '../src/schema.ts';
+import { changeOfState } from './changes.ts';
 import { findGrainClasses, type GrainClass } from './classes.ts';
 import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
@@ -23,7 +24,7 @@ import { HiddenFields } from './private.ts';
 import { checkLookups, flawOfRowMethod, rowDecoratorOf } from './rows.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
 import { flawOfHook, hooksOf, statesOfHook } from './socket-hooks.ts';
-import { isScriptFile, modifiersOf, Origins, STANDARD_LIBRARY } from './sources.ts';
+import { isScriptFile, modifiersOf, Origins, positionOf, STANDARD_LIBRARY } from './sources.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
@@ -75,7 +76,7 @@ export function readSignatures(api: API, script: string, sdk: string, edition: n
     throw new Error(`${script} exports no grain type: export a class with \`@grain\`, or as the default export`);
   }
   const grains = new Map(
-    found.map((grain) => [grain, { exported: grain.exported, ...readClass(types, grain.symbol) }]),
+    found.map((grain) => [grain, { exported: grain.exported, ...readClass(types, grain.symbol, edition) }]),
   );
   checkLookups(origins, files, grains);
   const scripts = program.getSourceFileNames().filter((file) => origins.ofFile(file) === 'script');
@@ -105,7 +106,7 @@ function isOwnFile(file: string): boolean {
   return isScriptFile(file) && file.startsWith(process.cwd());
 }
 
-function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'> {
+function readClass(types: Types, symbol: TsSymbol, edition: number): Omit<Signatures, 'exported'> {
   const { checker } = types;
   const instance = checker.getDeclaredTypeOfSymbol(symbol);
   const members = instance.getProperties();
@@ -118,7 +119,12 @@ function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'>
     throw problem(lost, "a socket's hook must be a public method of the instance; clients still cannot call it");
   const hidden = unreachable.find((member) => rowDecoratorOf(types.origins, member));
   if (hidden) throw problem(hidden, '`@row` needs a public method of the instance');
+  for (const mark of ['nonAtomic', 'serializable']) {
+    const helper = unreachable.find((member) => hasDecorator(types.origins, member, mark));
+    if (helper) throw problem(helper, `\`@${mark}\` has no effect: put it on the public method that callers use`);
+  }
   const rowMethod = readRowMethod(types, members);
+  if (edition > 2) checkReads(types.origins, members.filter(isCallable));
   const methods = members.filter(isCallable).map((method) => readMethod(types, method));
   if (methods.length === 0) throw new Error(`the class \`${symbol.name}\` has no public methods`);
   checkSignals(types.origins, members);
@@ -136,6 +142,19 @@ function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'>
       return [{ name: member.name, event: schemaOf(types, event, 'output', member, 'the event') }];
     }),
   };
+}
+
+function hasDecorator(origins: Origins, member: TsSymbol, name: string): boolean {
+  return modifiersOf(declarationOf(member)).some((node) => isDecorator(node) && origins.sdkFunction(node) === name);
+}
+
+function checkReads(origins: Origins, methods: readonly TsSymbol[]): void {
+  for (const method of methods.filter((member) => hasDecorator(origins, member, 'read'))) {
+    const change = changeOfState(origins, declarationOf(method) as Node);
+    if (!change) continue;
+    const remedy = 'change a copy, as `toSorted` and `toReversed` do, or remove `@read`';
+    throw problem(method, `a \`@read\` method must not change the state, as ${positionOf(change)} does: ${remedy}`);
+  }
 }
 
 function readRowMethod({ origins }: Types, members: readonly TsSymbol[]): string | undefined {
@@ -169,8 +188,7 @@ function readMethod(types: Types, method: TsSymbol): Signatures['methods'][0] {
   if (hasModifier(method, SyntaxKind.AbstractKeyword)) throw problem(method, 'a method cannot be abstract');
   const node = declarationOf(method);
   if (node) checkWaits(types.origins, method.name, node);
-  const decorators = modifiersOf(node).filter(isDecorator);
-  const isHandler = decorators.some((decorator) => types.origins.sdkFunction(decorator) === 'http');
+  const isHandler = hasDecorator(types.origins, method, 'http');
   const [given, result] = [signature.getParameters(), checker.getAwaitedType(signature.getReturnType())];
   if (isHandler) checkHandler(checker, method, given, result);
   const [hook, otherHook] = hooksOf(types.origins, method);

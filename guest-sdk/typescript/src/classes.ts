@@ -36,11 +36,8 @@ export const classByPrototype = new Map<object, Named>();
 /** For the classes of which the build knows all fields. */
 export const fieldsByPrototype = new Map<object, string[]>();
 
-/**
- * Lets upgrades carry the instances of a class under a name: by their fields, or through a codec. The classes of the
- * project's own files need this only to keep their old name after a rename.
- */
-export function serializable<T extends object, Saved>(type: Class<T>, name: string, codec?: Codec<T, Saved>): void {
+/** What `serializable` does with a class. */
+export function registerClass<T extends object, Saved>(type: Class<T>, name: string, codec?: Codec<T, Saved>): void {
   const named: Named = { name, type, codec: codec as Codec<object, unknown> | undefined };
   classByName.set(name, named);
   classByPrototype.set(type.prototype, named);

@@ -1,6 +1,6 @@
 // Decorators record a type's options. They change neither classes nor methods.
 
-import { type Class, className, stubOf } from './classes.ts';
+import { type Class, type Codec, className, registerClass, stubOf } from './classes.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: the fields of an older revision have no declared types
 export type SavedFields = Record<string, any>;
@@ -84,6 +84,8 @@ export interface MethodOptions {
   signal?: true;
   http?: true;
   row?: RowOptions;
+  non_atomic?: true;
+  serializable?: true;
 }
 
 /** Fits both standard and experimental decorators. */
@@ -189,6 +191,31 @@ export const signal = setting({ signal: true });
  */
 export const http = setting({ http: true });
 
+/**
+ * The method keeps the rules of edition 2: each of its calls commits alone, a `GrainError` commits its changes, and it
+ * sees transient failures. It cannot be called within a transaction. Needs edition 3.
+ */
+export const nonAtomic = setting({ non_atomic: true });
+
+/**
+ * Lets upgrades carry the instances of a class under a name: by their fields, or through a codec. The classes of the
+ * project's own files need this only to keep their old name after a rename.
+ */
+export function serializable<T extends object, Saved>(type: Class<T>, name: string, codec?: Codec<T, Saved>): void;
+/** The method also holds the grains that it only reads, and so sees them all at one moment. Needs edition 3. */
+export function serializable(method: object, context: ClassMethodDecoratorContext): void;
+/** The method also holds the grains that it only reads, and so sees them all at one moment. Needs edition 3. */
+export function serializable(prototype: object, method: string, descriptor: PropertyDescriptor): void;
+export function serializable(target: object, name: unknown, last?: object): void {
+  if (name === undefined) {
+    throw new TypeError("write `@serializable` on a method, or `serializable(Class, 'Name')` after a class");
+  }
+  // A decorator gets a prototype and a name, or a method and a context. The build refuses a static method.
+  const isClass = typeof target === 'function' && typeof name === 'string';
+  if (isClass) registerClass(target as Class, name, last as Codec<object, unknown> | undefined);
+  else setting({ serializable: true })(target, name, last);
+}
+
 /** Only grains and schedules may call the method. */
 export const internal = setting({ visibility: 'internal' });
 
@@ -203,7 +230,8 @@ export const onLeave = setting({ visibility: 'internal', presence: 'leave' });
 
 /**
  * The method gets `(socket: Socket, data: string | Uint8Array)` for each message of an accepted WebSocket. A `GrainError`
- * commits the turn and closes the socket with 1008. A trap undoes the turn and closes it with 1011.
+ * commits the turn and closes the socket with 1008. A trap, and any error of an atomic hook, undoes the turn and closes
+ * it with 1011.
  */
 export const onMessage = setting({ visibility: 'internal', socket: 'message' });
 

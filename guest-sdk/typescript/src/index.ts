@@ -1,6 +1,6 @@
 // The API of a grain. docs/reference/typescript.md describes it.
 
-export { type Codec, serializable, Uncarried } from './classes.ts';
+export { type Codec, Uncarried } from './classes.ts';
 export {
   type Caller,
   type Client,
@@ -23,6 +23,7 @@ export {
   type IndexOptions,
   type IndexRule,
   internal,
+  nonAtomic,
   onClose,
   onJoin,
   onLeave,
@@ -30,6 +31,7 @@ export {
   type RowOptions,
   read,
   row,
+  serializable,
   signal,
   task,
   type UserRule,

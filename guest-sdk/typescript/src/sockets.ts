@@ -2,7 +2,7 @@
 //
 // **Not here:** the arguments of `@onMessage` and `@onClose` (runtime/socket-hooks.ts), and states (socket-state.ts).
 
-import { type Class, serializable } from './classes.ts';
+import { type Class, registerClass } from './classes.ts';
 import { EffectError } from './errors.ts';
 import { SOCKET_HEADER } from './handler-protocol.ts';
 import { refusalError } from './refusals.ts';
@@ -87,7 +87,7 @@ export class Socket<State = unknown> {
   }
 }
 
-serializable(Socket as unknown as Class<Socket>, 'granary:Socket', { save: ({ id }) => id, load: handleOf });
+registerClass(Socket as unknown as Class<Socket>, 'granary:Socket', { save: ({ id }) => id, load: handleOf });
 
 export function acceptSocket<State>(
   request: Request,

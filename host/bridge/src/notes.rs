@@ -58,10 +58,17 @@ fn of_report(report: Report<'_>) -> Option<Value> {
             let failure = outcome.clone().into_result().err()?;
             Some(json!({ "is": "unheard", "failure": failure_json(&failure) }))
         }
+        Report::Delivered {
+            has_listener: false,
+            end: TurnEnd::Undone(failure),
+            ..
+        } => Some(json!({ "is": "deliveryUndone", "failure": failure_json(failure) })),
         Report::HookFailed { method, message } => {
             Some(json!({ "is": "hookFailed", "method": method, "message": message }))
         }
-        Report::SocketUnanswered => Some(json!({ "is": "log", "message": report.record()?.1 })),
+        Report::SocketUnanswered | Report::Reverted { .. } | Report::HookUndone { .. } | Report::Decided { .. } => {
+            Some(json!({ "is": "log", "message": report.record()?.1 }))
+        }
         _ => None,
     }
 }

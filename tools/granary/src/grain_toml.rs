@@ -12,7 +12,7 @@ use crate::{Failure, script, toml_error};
 /// The file's name, in the guest's folder.
 pub(crate) const NAME: &str = "grain.toml";
 /// The newest edition of the TypeScript SDK.
-const EDITION: u32 = 2;
+const EDITION: u32 = 3;
 
 /// What the file says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_script_may_select_an_edition() {
-        for (line, edition) in [("", None), ("edition = 1", Some(1)), ("edition = 2", Some(2))] {
+        for (line, edition) in [("", None), ("edition = 1", Some(1)), ("edition = 3", Some(3))] {
             let settings = GrainToml::read(folder(&format!("script = 'a.ts'\n{line}")).path()).unwrap();
             let expected = GrainToml::Script(Script {
                 path: PathBuf::from("a.ts"),
@@ -190,7 +190,7 @@ mod tests {
     fn an_unknown_or_misplaced_edition_is_refused() {
         for (text, says) in [
             ("script = 'a.ts'\nedition = 0", "unknown edition 0"),
-            ("script = 'a.ts'\nedition = 3", "unknown edition 3"),
+            ("script = 'a.ts'\nedition = 4", "unknown edition 4"),
             ("build = 'make'\nmodule = 'a.wasm'\nedition = 2", "only to `script`"),
         ] {
             let failure = GrainToml::read(folder(text).path()).unwrap_err().to_string();

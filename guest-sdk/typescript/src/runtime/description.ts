@@ -75,6 +75,7 @@ export function describe(type: Class, { doc, methods, topics, socketState, rowMe
   const row = describeRow(type, methods, rowMethod);
   checkFormerNames(type, methods);
   checkTasks(type, methods);
+  checkMarks(type, methods);
   checkHandlers(type, methods);
   checkSocketHooks(type, methods);
   const description = {
@@ -128,6 +129,23 @@ function checkTasks(type: Class, methods: Signatures['methods']): void {
   const option = (['workflow', 'taskRetention', 'taskDrain'] as const).find((name) => options[name]);
   if (option && !decorated.some(({ task }) => task)) {
     throw new TypeError(`\`${option}\` of \`${typeName(type)}\` needs a public method with \`@task\``);
+  }
+}
+
+function checkMarks(type: Class, methods: Signatures['methods']): void {
+  for (const { name } of methods) {
+    const { non_atomic: isNonAtomic, serializable, task, row } = methodOptions.get(type.prototype[name]) ?? {};
+    if (!isNonAtomic && !serializable) continue;
+    const refuse = (why: string) => {
+      const mark = serializable ? '@serializable' : '@nonAtomic';
+      throw new TypeError(`\`${className(type)}.${name}\` cannot have \`${mark}\`: ${why}`);
+    };
+    if (project.edition < 3) refuse('that needs `edition = 3` in grain.toml');
+    if (task) refuse('it is a task, whose steps and calls each commit on their own');
+    if (row) refuse('it is the row method, which makes no calls and changes nothing');
+    if (!serializable) continue;
+    if (isNonAtomic) refuse('it has `@nonAtomic`, which runs it without a transaction');
+    if (grainOptions.get(type)?.stateless) refuse('a stateless type cannot store the outcome of a transaction');
   }
 }
 

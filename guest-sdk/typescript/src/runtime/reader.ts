@@ -1,6 +1,6 @@
 // The values of docs/reference/states.md that engine/load.c leaves to the interpreter.
 
-import { type Class, classByName, type Link, serializable, stem, Uncarried } from '../classes.ts';
+import { type Class, classByName, type Link, registerClass, stem, Uncarried } from '../classes.ts';
 import { CallError, EffectError, GrainError } from '../errors.ts';
 import { FetchResult } from '../fetch.ts';
 import { fromBase64 } from '../json.ts';
@@ -17,15 +17,15 @@ export class Refusal {
 type Tags = Record<string, unknown>;
 
 for (const type of [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, AggregateError]) {
-  serializable(type as Class, type.name);
+  registerClass(type as Class, type.name);
 }
 // With a prefix, since the project's own classes may have been saved under these names.
 for (const [name, type] of Object.entries({ CallError, EffectError, FetchResult, GrainError })) {
-  serializable(type as Class, `granary:${name}`);
+  registerClass(type as Class, `granary:${name}`);
 }
 
 // The engine keeps its name and message outside of properties.
-serializable(DOMException, 'granary:DOMException', {
+registerClass(DOMException, 'granary:DOMException', {
   save(error) {
     const fields = { ...error };
     // A codec's value is saved on its own, so it could not refer back to the error or to the rest of the state.

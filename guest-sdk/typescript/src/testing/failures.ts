@@ -6,6 +6,7 @@ const OUTCOMES = {
   retried: 'was rolled back for a retry',
   dead_letter: 'became a dead letter',
   own_error: 'committed with an error',
+  undone: 'was rolled back',
   paused: 'was paused',
 };
 
@@ -19,7 +20,10 @@ export interface FailedDelivery {
   message: string;
   /** The number of failed attempts. */
   attempts: number;
-  /** `retried` means that the retry is pending or has succeeded. Only `own_error` has committed. */
+  /**
+   * `retried` means that the retry is pending or has succeeded, and `undone` that a repeating schedule's next run takes
+   * its place. Only `own_error` has committed.
+   */
   outcome: keyof typeof OUTCOMES;
 }
 

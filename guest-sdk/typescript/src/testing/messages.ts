@@ -42,7 +42,7 @@ export interface Progress {
 /** Something that has happened to a grain. */
 export type Note = { grain: GrainName } & (
   | { is: 'began'; method: string; isDelivery: boolean; undoesFailures: boolean }
-  | { is: 'undone' | 'unheard'; failure: Failure }
+  | { is: 'undone' | 'unheard' | 'deliveryUndone'; failure: Failure }
   | { is: 'injected' | 'crashed' }
   // Its fail-over has moved the clock.
   | { is: 'delayed'; ms: number }

@@ -142,8 +142,8 @@ export class Sockets {
     const { grain, number: socket } = connection;
     const { value: reason, failure } = world.attempt({ frame: [grain, { socket, number, event }] });
     if (typeof reason === 'string') this.close(connection, { code: 1009, reason });
-    // An earlier hook may have deleted the grain.
-    if (!failure || failure.code === 'not_found') return;
+    // An earlier hook may have deleted the grain. A hook's own error is logged, whether it commits or not.
+    if (!failure || failure.code === 'not_found' || failure.code === 'guest_error') return;
     const [type, key] = grain as GrainName;
     const method = world.current(type).description.methods.find((it) => it.socket === hook)?.name ?? hook;
     world.failures.report({ type, key, method }, failure, 'dead_letter');

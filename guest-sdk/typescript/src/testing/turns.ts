@@ -13,7 +13,7 @@ interface Turn {
   method: string;
   /** Whether it is a delivery that has yet to be counted. */
   isDelivery: boolean;
-  /** Whether its type is of edition 2. */
+  /** Whether its type is of edition 2 or later. */
   undoesFailures: boolean;
   /** Whether the test has made it trap. */
   isInjected?: boolean;
@@ -21,6 +21,8 @@ interface Turn {
   cause?: string | undefined;
   /** Why it was undone. */
   failure?: Failure;
+  /** Whether a retry, a dead letter or a crash has followed. */
+  isFollowedUp?: boolean;
 }
 
 export class Turns {
@@ -53,9 +55,21 @@ export class Turns {
     const call = { type, key, method: turn.method };
     if (note.is === 'injected') turn.isInjected = true;
     if (note.is === 'undone') turn.failure = note.failure;
+    if (['retry', 'deadLetter', 'crashed'].includes(note.is)) turn.isFollowedUp = true;
+    if (note.is === 'deliveryUndone') this.#reportIfSkipped(call, note.failure, turn);
     if (note.is !== 'unheard') return;
     if (turn.undoesFailures) failures.report(call, withCause(note.failure, turn), 'own_error');
     else logs.push(ownError(call, note.failure));
+  }
+
+  /** The error of a repeating schedule leaves nothing in the commit that comes next. */
+  #reportIfSkipped(call: Omit<Call, 'args'>, failure: Failure, turn: Turn): void {
+    const { revision, method } = this.world.method(call.type, call.method);
+    // Tasks and sockets report their own failures.
+    if ((revision.description.edition ?? 1) < 3 || !method || method.task || method.socket) return;
+    this.world.later.push(() => {
+      if (!turn.isFollowedUp) this.world.failures.report(call, withCause(failure, turn), 'undone');
+    });
   }
 
   #report(note: Note & { is: 'retry' | 'deadLetter' }, turn: Turn | undefined): void {

@@ -6,7 +6,7 @@ import PureUrl from 'core-js-pure/actual/url/index.js';
 import PureParams from 'core-js-pure/actual/url-search-params/index.js';
 // @ts-expect-error: the package has no types
 import internalState from 'core-js-pure/internals/internal-state.js';
-import { classByName, type Link, type Named, serializable } from '../classes.ts';
+import { classByName, type Link, type Named, registerClass } from '../classes.ts';
 import { opaqueClasses } from './clone.ts';
 
 /** A URL and its `searchParams` update each other through the package's internal states. */
@@ -25,6 +25,6 @@ for (const [name, type] of Object.entries(types)) {
   // The bundler may have changed it.
   Object.defineProperty(type, 'name', { value: name });
   opaqueClasses.push(type);
-  serializable(type, name, { save: String, load: (text) => new type(text) });
+  registerClass(type, name, { save: String, load: (text) => new type(text) });
   (classByName.get(name) as Named).link = link;
 }

@@ -1,6 +1,6 @@
 // `CryptoKey`, and the operations that the host runs for it: see `wit/crypto.wit`.
 
-import { serializable } from '../../classes.ts';
+import { registerClass } from '../../classes.ts';
 import { fromBase64, toBase64 } from '../../json.ts';
 import { type Inputs, NO_BYTES, perform } from '../../runtime/crypto.ts';
 import type { Algorithm, Curve, Hash, Key, KeyInfo, Output } from '../../wit/generated.ts';
@@ -123,4 +123,4 @@ function describe(state: KeyState): object {
   return algorithm;
 }
 
-serializable(CryptoKey, 'CryptoKey', { save: (key) => stateOf(key), load: (state) => new CryptoKey(ALLOWED, state) });
+registerClass(CryptoKey, 'CryptoKey', { save: (key) => stateOf(key), load: (state) => new CryptoKey(ALLOWED, state) });
