@@ -65,12 +65,19 @@ impl StoredGrains for Postgres {
             argument([prefix.as_bytes(), &[0xff]].concat(), Type::BYTEA),
             argument(i64::try_from(limit).unwrap_or(i64::MAX).saturating_add(1), Type::INT8),
         ];
-        let found = self.block_on(self.query("SELECT * FROM granary.list($1, $2, $3, $4)", arguments))?;
-        let keys = found.iter().take(limit).map(|row| rows::key(row.get(0)));
-        Ok(Listing {
-            keys: keys.collect::<Result<_, _>>()?,
-            more: found.len() > limit,
-        })
+        // Materialized, so that the few busy vacancies are not searched among all of the type's keys.
+        let statement = "WITH busy AS MATERIALIZED (SELECT kind, key FROM granary.grains WHERE state = 2 AND due_ms = 0) \
+            SELECT *, false FROM granary.list($1, $2, $3, $4) \
+            UNION ALL SELECT key, true FROM busy WHERE kind = $1 AND key >= $2 AND key < $3 ORDER BY 1";
+        let mut listing = Listing::default();
+        for row in self.block_on(self.query(statement, arguments))? {
+            match row.get(1) {
+                true => listing.busy_vacancies.push(rows::key(row.get(0))?),
+                false if listing.keys.len() < limit => listing.keys.push(rows::key(row.get(0))?),
+                false => listing.more = true,
+            }
+        }
+        Ok(listing)
     }
 
     fn vacancies(&self, limit: usize) -> Result<Vec<(GrainName, CommitHash)>, StorageError> {

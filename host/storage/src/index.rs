@@ -135,6 +135,7 @@ pub(crate) struct Found {
     pub(crate) key: GrainKey,
     /// Whether the grain has state after its last commit.
     pub(crate) exists: bool,
+    pub(crate) is_busy_vacancy: bool,
 }
 
 const UNPOISONED: &str = "no thread panics while it holds a lock of the index";
@@ -259,7 +260,7 @@ impl Index {
             .collect()
     }
 
-    /// A type's grains, each with the module of its last commit if that has left it a state.
+    /// A type's grains, each with the module of its last commit if it needs that.
     pub(crate) fn modules(&self, kind: &GrainType) -> HashMap<GrainName, Option<ModuleHash>> {
         let mut modules = HashMap::new();
         let first = GrainKey::new("\0").expect("a key of one byte is one");
@@ -269,7 +270,7 @@ impl Index {
             let grains = shard
                 .range(Bound::Included(&first))
                 .take_while(|(grain, _)| grain.kind == *kind);
-            let module = |chain: &Chain| chain.head().exists().then_some(chain.last.module);
+            let module = |chain: &Chain| chain.head().needs_module().then_some(chain.last.module);
             modules.extend(grains.map(|(grain, chain)| (grain.clone(), module(chain))));
         }
         modules
@@ -334,6 +335,7 @@ impl Index {
             found.extend(grains.take(share).map(|(grain, chain)| Found {
                 key: grain.key.clone(),
                 exists: chain.entries.last().is_none_or(Entry::exists),
+                is_busy_vacancy: chain.head().is_busy_vacancy(),
             }));
             // The shard may have more behind its last one.
             if let Some(last) = found.last().filter(|_| found.len() == before + share)

@@ -37,7 +37,7 @@ use std::sync::Arc;
 
 use granary_core::commit::{Commit, CommitChange, Delta, Head, NOTHING};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
-use granary_core::system::{Agenda, SystemState};
+use granary_core::system::{Agenda, Intent, SystemState};
 use granary_protocol::replication::body::Body;
 use granary_protocol::stall::Pending;
 
@@ -97,6 +97,11 @@ impl Stored {
         matches!(self.parts.as_slice(), [only] if only.is_vacancy())
     }
 
+    /// The changes that the grain has prepared for a transaction. They are not in `parts`.
+    pub fn intent(&self) -> Option<&Intent> {
+        self.system.effects.as_ref()?.intent.as_deref()
+    }
+
     /// Whether the state is or lies over a [placeholder](Delta::placeholder), which must never be served.
     pub fn is_placeholder(&self) -> bool {
         matches!(self.parts.as_slice(), [first, ..] if first.patches.is_empty() && *first == Delta::placeholder())
@@ -154,6 +159,15 @@ impl StoredHead {
     /// Whether the grain has state.
     pub fn exists(&self) -> bool {
         !self.deleted && !self.vacant
+    }
+
+    /// Whether this is a vacancy that may have an intent, and in that the memory of a new grain.
+    pub(crate) fn is_busy_vacancy(&self) -> bool {
+        self.vacant && self.agenda.is_some_and(|agenda| agenda.is_sending)
+    }
+
+    pub(crate) fn needs_module(&self) -> bool {
+        self.exists() || self.is_busy_vacancy()
     }
 }
 
@@ -248,6 +262,8 @@ pub struct Listing {
     pub keys: Vec<GrainKey>,
     /// Whether more keys follow.
     pub more: bool,
+    /// The page's vacancies that have messages to send or a transaction to settle, and perhaps those of later pages.
+    pub busy_vacancies: Vec<GrainKey>,
 }
 
 /// Figures for `/metrics` and `/v1/cluster`.

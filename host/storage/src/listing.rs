@@ -33,20 +33,32 @@ pub(crate) fn list(
     };
     // One key more tells whether there are more.
     let limit_and_one = limit.saturating_add(1);
-    let mut keys = Vec::new();
+    let (mut keys, mut busy_vacancies) = (Vec::new(), Vec::new());
     while keys.len() < limit_and_one {
         let most = limit_and_one - keys.len();
         // The index is read first: a grain that a checkpoint moves meanwhile is in the snapshot store by the time the
         // store is read.
         let (indexed, upto) = index.list(kind, from.as_ref(), prefix, most);
         let window = (from.as_ref(), upto.as_ref());
-        keys.extend(merge(indexed, heads, (kind, prefix), window, most, with_deleted)?);
+        keys.extend(merge(
+            indexed,
+            heads,
+            (kind, prefix),
+            window,
+            most,
+            with_deleted,
+            &mut busy_vacancies,
+        )?);
         let Some(upto) = upto else { break };
         from = Bound::Excluded(upto);
     }
     let more = keys.len() > limit;
     keys.truncate(limit);
-    Ok(Listing { keys, more })
+    Ok(Listing {
+        keys,
+        more,
+        busy_vacancies,
+    })
 }
 
 /// Returns the first existing grains of a window, `most` of them. Where the index and the snapshot store have the same
@@ -58,7 +70,9 @@ fn merge(
     (from, upto): (Bound<&GrainKey>, Option<&GrainKey>),
     most: usize,
     with_deleted: bool,
+    busy_vacancies: &mut Vec<GrainKey>,
 ) -> Result<impl Iterator<Item = GrainKey> + use<>, StorageError> {
+    busy_vacancies.extend(indexed.iter().filter(|it| it.is_busy_vacancy).map(|it| it.key.clone()));
     let mut exists: BTreeMap<GrainKey, bool> = indexed
         .into_iter()
         .map(|found| (found.key, found.exists || with_deleted))
@@ -75,8 +89,11 @@ fn merge(
         if upto.is_some_and(|upto| grain.key > *upto) {
             return false;
         }
-        exists.entry(grain.key).or_insert_with(|| {
+        exists.entry(grain.key).or_insert_with_key(|key| {
             let alive = with_deleted || HeadValue::exists(value);
+            if !alive && HeadValue::decode(value).is_ok_and(|value| value.stored_head().is_busy_vacancy()) {
+                busy_vacancies.push(key.clone());
+            }
             found += usize::from(alive);
             alive
         });

@@ -236,12 +236,20 @@ impl Storage for MemoryStorage {
         let state = self.shared.lock();
         let names = state.grains.range((from, Bound::Unbounded));
         let names = names.take_while(|(name, _)| name.kind == *kind && name.key.as_str().starts_with(prefix));
+        let busy = names
+            .clone()
+            .filter(|(_, stored)| stored.stored_head().is_busy_vacancy());
+        let busy_vacancies = busy.map(|(name, _)| name.key.clone()).collect();
         let mut keys = names
             .filter(|(_, stored)| stored.exists())
             .map(|(name, _)| name.key.clone());
         let page: Vec<_> = keys.by_ref().take(limit).collect();
         let more = keys.next().is_some();
-        Ok(Listing { keys: page, more })
+        Ok(Listing {
+            keys: page,
+            more,
+            busy_vacancies,
+        })
     }
 
     fn list_stored(&self, kind: &GrainType, after: Option<&GrainKey>, limit: usize) -> Result<Listing, StorageError> {
@@ -253,7 +261,11 @@ impl Storage for MemoryStorage {
         let mut keys = names.map(|name| name.key.clone());
         let page: Vec<_> = keys.by_ref().take(limit).collect();
         let more = keys.next().is_some();
-        Ok(Listing { keys: page, more })
+        Ok(Listing {
+            keys: page,
+            more,
+            ..Listing::default()
+        })
     }
 
     fn each(&self, visit: &mut dyn FnMut(GrainName, StoredHead)) -> Result<(), StorageError> {

@@ -167,7 +167,7 @@ impl SledStorage {
             }
             let is_indexed = grain_in_key(key).is_some_and(|grain| indexed.contains_key(&grain));
             match HeadValue::decode(value) {
-                Ok(value) => !is_indexed && value.stored_head().exists() && used.insert(value.head.module),
+                Ok(value) => !is_indexed && value.stored_head().needs_module() && used.insert(value.head.module),
                 Err(_) => std::mem::replace(&mut damaged, true),
             };
             !damaged

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::{CallFailure, Durability};
-use granary_core::id::{GrainKey, GrainType, HostId};
+use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_storage::StoredGrains;
 use serde::{Deserialize, Serialize};
 
@@ -90,11 +90,27 @@ impl InspectService {
         // Storage's page has nothing of the keys behind its last one.
         let last = listing.keys.last().filter(|_| listing.more).cloned();
         let mut keys: BTreeSet<GrainKey> = listing.keys.into_iter().collect();
+        // A prepared transaction may have committed already, so the grains that it creates must not be missed.
+        for key in listing.busy_vacancies {
+            let grain = GrainName::new(kind.clone(), key);
+            if last.as_ref().is_none_or(|last| grain.key <= *last) && self.may_exist(&grain).await {
+                keys.insert(grain.key);
+            }
+        }
         keys.extend(in_memory.into_iter().filter(|key| {
             let is_behind = after.is_none_or(|after| key > after);
             is_behind && key.as_str().starts_with(prefix) && last.as_ref().is_none_or(|last| key <= last)
         }));
         Ok(KeyPage::new(keys, limit, last.is_some()))
+    }
+
+    async fn may_exist(&self, vacancy: &GrainName) -> bool {
+        match self.store.load(vacancy).await {
+            Ok(Some(stored)) => stored.exists() || stored.intent().is_some_and(|intent| !intent.delta.is_empty()),
+            Ok(None) => false,
+            // The failure is logged. A damaged grain is listed, so that it can be found and repaired.
+            Err(_) => true,
+        }
     }
 }
 

@@ -78,3 +78,19 @@ fn every_kind_of_append_updates_the_due_index() {
         assert_eq!(sleeping(), 0);
     });
 }
+
+#[test]
+fn a_listing_names_the_vacancies_that_may_have_an_intent() {
+    each(|bench| {
+        for (key, is_sending) in [("a", false), ("b", true)] {
+            let mut vacancy = due_at(7, commit(&grain(key), None, CommitChange::Delta(Delta::vacancy())));
+            vacancy.system.effects.as_mut().unwrap().header.agenda.is_sending = is_sending;
+            wait_durable(bench.storage(), append(bench.storage(), &vacancy).1);
+        }
+        for _ in 0..2 {
+            let listing = bench.storage().list(&grain("a").kind, "", None, 10).unwrap();
+            assert_eq!((listing.keys, listing.busy_vacancies), (vec![], vec![grain("b").key]));
+            bench.reopen();
+        }
+    });
+}

@@ -127,7 +127,7 @@ pub async fn read_copy(parts: &Parts, revisions: &TypeRevisions, read: CopyRead<
 }
 
 /// Runs the read on the stored state if that gives what a call would give in the state after the commit `hash`. It does
-/// not when another state is stored, the state needs an upgrade, or the method calls other grains.
+/// not when another state is stored, the state needs an upgrade or has an intent, or the method calls other grains.
 #[boxed]
 pub async fn read_commit(
     parts: &Parts,
@@ -138,7 +138,8 @@ pub async fn read_commit(
     let copy = stored_copy(parts, revisions, read.grain, read.restores, false).await;
     let copy = copy
         .ok()
-        .filter(|copy| copy.hash == Some(hash) && copy.deployment.module == revisions.current().module)?;
+        .filter(|copy| copy.hash == Some(hash) && copy.deployment.module == revisions.current().module)
+        .filter(|copy| copy.effects.as_ref().is_none_or(|effects| effects.intent.is_none()))?;
     let host = host_of(parts, &read, &copy);
     let reply = run(parts, revisions, read, copy, host.clone()).await;
     (!host.has_called.load(Ordering::Relaxed)).then(|| reply.and_then(|reply| reply.result))
