@@ -3,6 +3,7 @@
 
 mod changes;
 mod images;
+mod intents;
 mod rehearsal;
 mod restore_duplicates;
 mod restore_live;
@@ -179,7 +180,11 @@ impl HistoryService {
         if let At::Time(time_ms) = at {
             check_covered(&archive, time_ms)?;
         }
-        match (archive.rebuild(grain, at).await.map_err(failure)?, at) {
+        let mut rebuilt = archive.rebuild(grain, at).await.map_err(failure)?;
+        if let Some(rebuilt) = &mut rebuilt {
+            intents::apply_decided(&archive, rebuilt, at).await?;
+        }
+        match (rebuilt, at) {
             (Some(rebuilt), _) if rebuilt.stored.is_placeholder() => Err(CallFailure::before(
                 Code::NotFound,
                 format!(

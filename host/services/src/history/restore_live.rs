@@ -16,7 +16,7 @@ use granary_runtime::activation::GrainImage;
 use tokio::task::JoinSet;
 
 use super::rehearsal::{Rehearsal, TakenValues};
-use super::{HistoryService, check_covered, failure};
+use super::{HistoryService, check_covered, failure, intents};
 
 /// A page ends after this many archived or live grains, or after this time.
 const PAGE: usize = 256;
@@ -123,12 +123,13 @@ impl HistoryService {
         let mut steps = Steps::new(self, options, taken);
         // The page covers the keys up to `end`, or all that remain.
         let (mut end, mut count, began) = (listed.next, 0, Instant::now());
-        while let Some(rebuilt) = archived.next().await.map_err(failure)? {
+        while let Some(mut rebuilt) = archived.next().await.map_err(failure)? {
             let grain = rebuilt.grain.clone();
             if end.as_ref().is_some_and(|end| grain.key > *end) {
                 break;
             }
             let key = grain.key.clone();
+            intents::apply_decided(&archive, &mut rebuilt, At::Point(point.number)).await?;
             if rebuilt.stored.exists() {
                 let (then, exists) = (Some(self.image_of(rebuilt).await?), live.remove(&key));
                 steps.start(Step { grain, then, exists }).await;
