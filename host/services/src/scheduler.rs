@@ -7,6 +7,7 @@
 mod dead_letters;
 mod deliveries;
 mod polling;
+mod stored_work;
 mod wake_ups;
 
 use std::sync::Arc;
@@ -28,6 +29,7 @@ pub(crate) use self::dead_letters::ListDeadLetterGrains;
 pub use self::dead_letters::{BulkPage, DeadLetterFilter, DeadLetterPage};
 pub(crate) use self::deliveries::ListBacklogs;
 pub use self::deliveries::{Backlog, StuckWork, Waiting};
+pub(crate) use self::stored_work::due_grains;
 use self::wake_ups::WakeUps;
 use crate::fetch::FetchService;
 use crate::local_host::LocalHost;

@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
 use super::DeployService;
-use crate::local_host::{RPC_TIMEOUT, unreadable};
+use crate::local_host::RPC_TIMEOUT;
+use crate::scheduler::due_grains;
 use crate::upgrade::{Division, Share};
 
 /// How many grains are read at a time. Their states are not charged to the memory budget.
@@ -79,7 +80,9 @@ impl DeployService {
     async fn count_share(&self, request: &CountMisfits, share: &Share) -> Misfits {
         let (mut misfits, deadline) = (Misfits::default(), Instant::now() + request.timeout);
         let count = async {
-            let mut grains = self.grains_with_work(share).await?;
+            let share = share.clone();
+            // Paused grains count, because they are due for a sweep.
+            let mut grains = due_grains(&self.store, i64::MAX as u64, move |grain| share.has(grain)).await?;
             // Most misfits are a type's own schedules, which a count that is cut short should still find.
             grains.sort_by_key(|grain| !request.narrowings.contains_key(&grain.kind));
             let load = |grain: GrainName| async move { self.store.load(&grain).await };
@@ -97,37 +100,6 @@ impl DeployService {
         };
         misfits.skipped.extend(skipped);
         misfits
-    }
-
-    /// The grains whose last commit has left work to do. Paused ones count, because they are due for a sweep.
-    async fn grains_with_work(&self, share: &Share) -> Result<Vec<GrainName>, CallFailure> {
-        let mut grains = Vec::new();
-        let Some(store) = self.store.shared_store() else {
-            let share = share.clone();
-            let listed = self.store.read(move |storage| {
-                let visited = storage.each(&mut |grain, head| {
-                    let has_work = head.agenda.is_some_and(|it| it.is_sending || it.next_due_ms.is_some());
-                    if has_work && share.has(&grain) {
-                        grains.push(grain);
-                    }
-                });
-                visited.map(|()| grains)
-            });
-            return listed.await.map_err(|error| unreadable(&error));
-        };
-        let mut after = None;
-        loop {
-            let page = store.due(i64::MAX as u64, Vec::new(), after).await;
-            let page = page.map_err(|error| unreadable(&error))?;
-            after = page.last().map(|last| last.position);
-            grains.extend(page.into_iter().map(|due| due.name));
-            if after.is_none() {
-                // A grain that has been rescheduled meanwhile is on two pages.
-                grains.sort_unstable();
-                grains.dedup();
-                return Ok(grains);
-            }
-        }
     }
 }
 
