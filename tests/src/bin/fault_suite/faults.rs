@@ -275,8 +275,8 @@ fn stop_drained(testbed: &mut Testbed<'_>) {
 
 /// Deploys revisions that every host has to compile, and then rolls them back through another host.
 fn deploy(testbed: &mut Testbed<'_>) -> Reach {
-    // An upgrade of the second type also renews its row and its unique values.
-    let guests = [GUEST, "member"];
+    // An upgrade of the second type also renews its row and its unique values. The third has transactions.
+    let guests = [GUEST, "member", "teller"];
     let client = |position: usize| testbed.cluster.hosts[testbed.order[position]].client();
     for guest in guests {
         // An empty custom section named `x` changes the module's hash and nothing else.

@@ -6,6 +6,7 @@ mod counters;
 mod names;
 mod streams;
 mod tasks;
+mod transfers;
 
 use granary_tests::Host;
 use granary_tests::linearizable::Verdict;
@@ -36,6 +37,7 @@ pub(crate) fn all() -> Vec<Box<dyn Workload>> {
         Box::<streams::Streams>::default(),
         Box::<tasks::Tasks>::default(),
         Box::<names::Names>::default(),
+        Box::<transfers::Transfers>::default(),
     ]
 }
 
