@@ -30,6 +30,8 @@ pub struct HostConfig {
     /// The CPU time of each `save`, `load` and `check`, for every 4 MiB of the grain's memory. Stops an endless loop from
     /// keeping the grain's callers waiting.
     pub upgrade_timeout: Duration,
+    /// Whether a read of edition 3 fails if it changes the saved state. Each such read then copies and saves its grain twice.
+    pub checks_reads: bool,
     /// How changed pages are found.
     pub snapshot: SnapshotConfig,
     /// Mailboxes and pipelines.
@@ -106,6 +108,7 @@ impl HostConfig {
             idle_timeout: Duration::from_secs(300),
             scrub_interval: Duration::from_secs(24 * 60 * 60),
             upgrade_timeout: WasmConfig::default().turn_cpu,
+            checks_reads: false,
             snapshot: SnapshotConfig::default(),
             limits: Limits::default(),
             http: HttpConfig::default(),

@@ -461,6 +461,7 @@ async fn open_parts(
         upgrades: std::thread::available_parallelism().map_or(1, usize::from),
         limits: config.limits,
         upgrade_timeout: config.upgrade_timeout,
+        checks_reads: config.checks_reads,
     });
     let watched = (parts.stalls.clone(), parts.holdups.clone(), storage, clock);
     parts.metrics.watch(&BACKLOG_FIGURES, move || watched.clone());

@@ -67,6 +67,7 @@ pub async fn in_memory(clock: Clock) -> (Arc<Calls>, Arc<MemoryStorage>) {
         upgrades: 2,
         limits: Limits::default(),
         upgrade_timeout: wasm.turn_cpu,
+        checks_reads: false,
     }));
     tokio::spawn(release.run());
     catalog.parts.engine.set_gate(Arc::new(GrowthGate::new(&catalog)));

@@ -71,6 +71,7 @@ impl Dev {
                 .serving_app(app_listen)
                 .settings_with(config_text)?;
             settings.log = Form::Short;
+            settings.config.checks_reads = true;
             let api = settings.config.listen;
             settings.config.http.app.listen.get_or_insert_with(|| app_address(api));
             // Never from a configured key, which a host in production may have too.

@@ -24,6 +24,8 @@ pub(crate) struct Grain {
     pub(crate) parts: Arc<Parts>,
     /// Whether the running job has a new row that it is going to commit without looking at the type's indexes again.
     pub(super) has_admitted_row: AtomicBool,
+    /// Set from an undo that lacked the earlier content of a page until the load that follows it.
+    pub(super) wants_page_copies: AtomicBool,
     /// `None` for a call of a type without state.
     pub(super) claimant: Option<Weak<dyn Claimant>>,
 }
@@ -38,6 +40,7 @@ impl Grain {
         Grain {
             claimant: Some(claimant),
             has_admitted_row: AtomicBool::new(false),
+            wants_page_copies: AtomicBool::new(false),
             id: name.id(),
             revisions,
             commits: CommitPath::new(&parts, &name),
@@ -62,6 +65,7 @@ impl Grain {
             id,
             claimant: None,
             has_admitted_row: AtomicBool::new(false),
+            wants_page_copies: AtomicBool::new(false),
             revisions,
             // It commits nothing.
             commits: CommitPath::Log,

@@ -12,10 +12,12 @@ pub(super) mod copy_read;
 pub(super) mod image;
 pub(super) mod load;
 mod log_only;
+mod read_check;
 pub(super) mod row_trial;
 mod stall;
 pub(super) mod stateless;
 pub(super) mod turn;
+mod undo;
 pub(super) mod unrepresentable;
 pub(super) mod upgrade;
 

@@ -8,7 +8,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::GrainName;
 use granary_wasm::snapshot::Tracker;
-use granary_wasm::{Instance, KeptMemory, Occupant, Parked, StartError, Vacant};
+use granary_wasm::{Instance, KeptMemory, Occupant, Parked, StartError, Undo, Vacant};
 
 use super::Parts;
 use super::memory::budget::ParkedBytes;
@@ -85,6 +85,21 @@ impl ResidentInstance {
     /// The memory's changes since the last call, or since the start. After an error the instance must be dropped.
     pub(super) fn take_delta(&mut self) -> std::io::Result<Delta> {
         self.occupant.take_delta(&mut self.instance)
+    }
+
+    /// See [`Occupant::undo`].
+    pub(super) fn undo(&mut self) -> std::io::Result<Undo> {
+        self.occupant.undo(&mut self.instance)
+    }
+
+    /// See [`Occupant::keep_all_pages`].
+    pub(super) fn keep_all_pages(&mut self) -> std::io::Result<()> {
+        self.occupant.keep_all_pages(&mut self.instance)
+    }
+
+    /// See [`Occupant::forgotten_bytes`].
+    pub(super) fn forgotten_bytes(&self) -> u64 {
+        self.occupant.forgotten_bytes()
     }
 
     /// The whole memory, over the module's base image.

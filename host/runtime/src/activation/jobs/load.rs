@@ -1,7 +1,7 @@
 //! A grain that isn't in memory gets there.
 //!
-//! Loading is the same for a grain's first call, after an eviction, and after a turn that failed. The module's base
-//! image comes first, then the stored image, then later deltas.
+//! Loading is the same for a grain's first call, after an eviction, and after a turn that cannot be undone in place.
+//! The module's base image comes first, then the stored image, then later deltas.
 //!
 //! A grain comes back under the module whose memory it has, whether that is current or not: an upgrade is another job.
 //!
@@ -22,6 +22,7 @@ use granary_protocol::format_level::FormatLevel;
 use granary_storage::Stored;
 use tokio::time::Instant;
 
+use super::undo::prepare_undo;
 use crate::activation::commit_path::{LastCommit, Recovered};
 use crate::activation::grain::Grain;
 use crate::activation::handed_over::{Left, LeftMemory};
@@ -45,7 +46,7 @@ pub(in crate::activation) struct Restored {
     pub(in crate::activation) commit_context: CommitContext,
 }
 
-/// Changes of a `volatile` grain that no commit holds yet, with the module whose memory they belong to.
+/// Changes of a `volatile` or held grain that no commit holds yet, with the module whose memory they belong to.
 pub(in crate::activation) type Unsaved = (Arc<Deployment>, Delta);
 
 /// The last commit and the unsaved changes of an activation that has lost its instance.
@@ -175,7 +176,8 @@ async fn restore<B: Before + 'static>(
     charge(reservation, &deltas, loaded.system.replies.bytes())?;
     // More restores at a time would take more memory than was charged.
     let _one_of_few = parts.restores.acquire().await;
-    let resident = ResidentInstance::start(parts, &grain.name, deployment.clone(), &deltas)?;
+    let mut resident = ResidentInstance::start(parts, &grain.name, deployment.clone(), &deltas)?;
+    prepare_undo(grain, &mut resident);
     Ok(Restored {
         resident,
         loaded,
@@ -219,7 +221,12 @@ async fn deployment(
     if let Some((deployment, _)) = unsaved {
         return Ok(deployment.clone());
     }
-    match stored.filter(|stored| stored.exists()).map(|stored| &stored.head) {
+    // An intent that creates the grain has the memory of the revision that has prepared it.
+    let has_intent = |stored: &Stored| stored.system.effects.as_ref().is_some_and(|it| it.intent.is_some());
+    match stored
+        .filter(|stored| stored.exists() || has_intent(stored))
+        .map(|stored| &stored.head)
+    {
         Some(head) => {
             let modules = &grain.parts.modules;
             modules.revision(&grain.revisions, head.revision, head.module).await

@@ -1,4 +1,4 @@
-//! Runs a turn on a wasmtime instance, and captures what it has changed.
+//! Runs a turn on a wasmtime instance, and captures or undoes what it has changed.
 //!
 //! **Not here:** what happens in the turn (`granary_grain::turn`).
 
@@ -17,6 +17,8 @@ use granary_grain::turn::{self, Ended, Start, TurnEnd};
 use granary_wasm::Instance;
 
 use super::admission::admit_soon;
+use super::read_check;
+use super::undo::undo_in_place;
 use crate::activation::grain::Grain;
 use crate::activation::memory::near_limit;
 use crate::activation::resident_instance::ResidentInstance;
@@ -40,8 +42,16 @@ pub(in crate::activation) async fn run(
         memory_before: resident.memory_bytes(),
         resident,
         changes: None,
+        has_captured: false,
+        undone_in_place: None,
     };
     let ended = turn::run(&env, &running, &mut guest, start, request).await;
+    let undone = &grain.parts.metrics.undone_turns;
+    match (guest.undone_in_place, &ended.end) {
+        (Some(true), _) => undone.in_place.inc(),
+        (Some(false), _) | (None, TurnEnd::Failed(_)) => undone.reloaded.inc(),
+        (None, _) => {}
+    }
     (ended, guest.changes)
 }
 
@@ -51,6 +61,10 @@ struct Tracked<'a> {
     resident: &'a mut ResidentInstance,
     memory_before: u64,
     changes: Option<Delta>,
+    /// Once changes are captured, the tracker no longer has the earlier content of their pages.
+    has_captured: bool,
+    /// Set once an undo has been tried.
+    undone_in_place: Option<bool>,
 }
 
 impl Guest for Tracked<'_> {
@@ -69,8 +83,13 @@ impl Guest for Tracked<'_> {
         Untracked(&mut self.resident.instance).step(host, key, id, step).await
     }
 
+    fn take_changes(&mut self) -> Option<Delta> {
+        self.changes.take()
+    }
+
     fn keep_changes(&mut self, may_commit: bool) -> Result<(), CallFailure> {
         near_limit::note_growth(self.grain, self.memory_before, self.resident.memory_bytes());
+        self.has_captured |= may_commit;
         self.changes = may_commit
             .then(|| self.resident.take_delta())
             .transpose()
@@ -79,6 +98,19 @@ impl Guest for Tracked<'_> {
                 CallFailure::before(Code::Internal, "the turn could not be committed")
             })?;
         Ok(())
+    }
+
+    fn undo_changes(&mut self) -> bool {
+        let is_undone = !self.has_captured && undo_in_place(self.grain, self.resident);
+        self.undone_in_place = Some(is_undone);
+        is_undone
+    }
+
+    async fn saved_state(&mut self) -> Result<Option<Vec<u8>>, CallFailure> {
+        Ok(match self.grain.parts.checks_reads {
+            true => read_check::saved_state(self.grain, self.resident).await,
+            false => None,
+        })
     }
 }
 
