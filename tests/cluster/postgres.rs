@@ -56,6 +56,8 @@ fn one_host_behind_pgbouncer_keeps_nothing_that_matters_on_its_disk() {
         .expect(204);
     client.call("probe/large/fill", "[3000000, 7]").expect(200);
     client.call("probe/large/trap_after_write", "[5]").expect(500);
+    // This reloads the grain from the database.
+    client.call("probe/large/exit", "[1]").expect(500);
     let checksum = client.fetch("/v1/grains/probe/large/checksum").value();
     cli::granary(&host, &["config", "set", "counter", "colour", "red"]).ok();
     let chunks = "SELECT count(*) < 150 FROM granary.chunks JOIN granary.grains USING (id) WHERE key = 'a'";

@@ -47,6 +47,7 @@ mod portal;
 mod private;
 mod queries;
 mod query_results;
+mod read_checks;
 mod repeats;
 mod residency;
 mod restart;

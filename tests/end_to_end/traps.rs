@@ -27,7 +27,7 @@ fn end_users_get_a_request_id_in_place_of_a_traps_details() {
     let keys = Keys::generate();
     let host = Host::start_with(&user_flags("--users-public-key", &keys.path("public.pem")));
     host.deploy("courier");
-    // Each trap makes its grain back off for longer, so every request gets a grain of its own.
+    // A trap that reloads its grain makes it back off, so every request gets a grain of its own.
     let mut count = 0;
     let mut broken = || {
         count += 1;

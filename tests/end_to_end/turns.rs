@@ -70,6 +70,9 @@ fn many_traps_between_many_adds_leave_exactly_the_adds() {
                     client.call("probe/a/add", "[1]").expect(200);
                     if number % 4 == 0 {
                         client.call("probe/a/trap_after_write", "[1000]").problem(500, "trap");
+                    } else if number % 8 == 1 {
+                        // This reloads the grain while commits are in flight.
+                        client.call("probe/a/exit", "[1]").problem(500, "trap");
                     }
                 }
             })

@@ -237,7 +237,7 @@ fn evaluate(client: &mut Client, code: &str) -> Value {
 }
 
 /// `granary dev` after its first deploy, its URL, and a client of it.
-fn serve(project: &Path) -> (Dev, String, Client) {
+pub(crate) fn serve(project: &Path) -> (Dev, String, Client) {
     let mut dev = Dev::start(project);
     let url = dev.says("granary ready ");
     dev.says("deployed in");

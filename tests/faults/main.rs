@@ -15,4 +15,5 @@ mod hostile_guests;
 mod hostile_modules;
 mod memory;
 mod newer_formats;
+mod undo;
 mod upgrades;

@@ -200,7 +200,7 @@ fn thousands_of_small_grains_beyond_the_budget_keep_their_state() {
 }
 
 #[test]
-fn a_grain_that_traps_in_a_loop_is_not_rebuilt_as_fast_as_it_is_called() {
+fn a_grain_that_exits_in_a_loop_is_not_rebuilt_as_fast_as_it_is_called() {
     let host = Host::start();
     host.deploy("probe");
     let address = host.address();
@@ -213,7 +213,8 @@ fn a_grain_that_traps_in_a_loop_is_not_rebuilt_as_fast_as_it_is_called() {
             std::thread::spawn(move || {
                 let mut client = Client::new(address);
                 for _ in 0..4 {
-                    let request = Request::new("POST", "/v1/grains/probe/bad/trap_after_write")
+                    // Unlike a trap, an exit is never undone in place.
+                    let request = Request::new("POST", "/v1/grains/probe/bad/exit")
                         .header("granary-timeout", "500ms")
                         .body("[1]");
                     let reply = client.send(&request);
@@ -243,7 +244,7 @@ fn a_grain_that_traps_in_a_loop_is_not_rebuilt_as_fast_as_it_is_called() {
         (reply.status == 200).then(|| reply.integer())
     });
     assert_eq!(value, 6);
-    client.call("probe/bad/trap_now", "").problem(500, "trap");
+    client.call("probe/bad/exit", "[1]").problem(500, "trap");
     assert_eq!(client.call("probe/bad/add", "[1]").integer(), 7);
 }
 

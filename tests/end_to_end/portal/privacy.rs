@@ -47,14 +47,14 @@ fn bodies(host: &Host) {
         ],
         [200, 200]
     );
-    let backoffs = host.metric("granary_backoffs_total");
+    let traps = host.metric("granary_failed_turns_total");
     for _ in 0..10 {
         check("", "application/json", &json).problem(400, "guest_error");
         check("", "multipart/form-data; boundary=b", &form).problem(400, "guest_error");
         let refusal = check("?json=1", FORM, &form).problem(400, "guest_error");
         assert!(!refusal.to_string().contains(SECRET));
     }
-    assert_eq!(host.metric("granary_backoffs_total"), backoffs);
+    assert_eq!(host.metric("granary_failed_turns_total"), traps);
     assert_eq!(read(host, "p", "log"), json!(["20", "20"]));
     secrets::assert_not_stored(host);
 }
