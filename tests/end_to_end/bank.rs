@@ -1,4 +1,4 @@
-//! The bank example: its total under concurrent transfers and kills.
+//! The bank that transfers by messages: its total under concurrent transfers and kills.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;

@@ -7,7 +7,7 @@ use std::process::Command;
 use granary_tests::{built, cli, tool};
 use tempfile::TempDir;
 
-use crate::own_crate::new;
+use crate::own_crate::new_script_of_edition_2;
 use crate::typescript::{self, link_packages};
 
 #[test]
@@ -38,7 +38,7 @@ fn users_stay_apart_in_shared_queues_and_behind_a_cache() {
         return;
     }
     let directory = TempDir::new().unwrap();
-    let project = new(directory.path(), &["desks", "--lang", "typescript"]);
+    let project = new_script_of_edition_2(directory.path(), "desks");
     link_packages(&project, "project", &["package.json"]);
     let script = built::repository().join("guest-sdk/typescript/test/guests/desk.ts");
     fs::copy(script, project.join("src/index.ts")).unwrap();

@@ -45,6 +45,19 @@ pub(crate) fn new(folder: &Path, words: &[&str]) -> PathBuf {
     folder.join(words[0])
 }
 
+/// Makes a TypeScript project for a test guest that is written for edition 2.
+pub(crate) fn new_script_of_edition_2(folder: &Path, name: &str) -> PathBuf {
+    let project = new(folder, &[name, "--lang", "typescript"]);
+    let settings = fs::read_to_string(project.join("grain.toml")).unwrap();
+    assert!(settings.contains("edition = 3"), "{settings}");
+    fs::write(
+        project.join("grain.toml"),
+        settings.replace("edition = 3", "edition = 2"),
+    )
+    .unwrap();
+    project
+}
+
 /// `granary dev` in a crate.
 pub(crate) struct Dev {
     child: Child,
@@ -194,6 +207,11 @@ fn call(host: &Host, words: &[&str]) -> String {
 fn the_bank_template_deploys() {
     let host = deployed_template("bank", &["shop"]);
     assert_eq!(call(&host, &["shop/alice", "deposit", "amount=5"]), "5");
+    call(&host, &["shop/alice", "transfer", "to=bob", "amount=2"]);
+    let refused = host.client().call("shop/alice/transfer", r#"["alice", 1]"#);
+    assert_eq!(refused.problem(508, "deadlock")["committed"], "no");
+    assert_eq!(call(&host, &["shop/bob", "balance"]), "2");
+    assert_eq!(call(&host, &["shop/alice", "audit", r#"others=["bob"]"#]), "5");
 }
 
 #[test]
@@ -228,12 +246,13 @@ fn types_of_one_crate_call_each_other_and_get_revisions_separately() {
     assert_eq!(deploy().ok().matches("revision 1 deployed").count(), 2);
 
     let mut client = host.client();
-    client
-        .call("store-order/1/place", r#"["tea", 2]"#)
-        .problem(409, "guest_error");
+    assert!(client.call("store-order/1/place", r#"["tea", 2]"#).value().is_null());
     assert_eq!(client.call("store-stock/tea/restock", "[5]").integer(), 5);
-    let status = client.call("store-order/1/status", "[]").value();
-    assert_eq!(status["BackInStock"]["product"], "tea");
+    wait::until_equal(
+        "the order is notified",
+        json!({"BackInStock": {"product": "tea"}}),
+        || client.call("store-order/1/status", "[]").value(),
+    );
     client.call("store-order/1/place", r#"["tea", 2]"#).expect(200);
     let overflow = client.call("store-stock/tea/restock", &format!("[{}]", u32::MAX));
     assert!(
@@ -312,9 +331,7 @@ fn dev_builds_all_types_at_once_and_deploy_reuses_its_dependencies() {
     let url = dev.says("granary ready http://");
     dev.says("deployed in");
     let mut client = Client::new(url.parse().unwrap());
-    client
-        .call("market-order/1/place", r#"["tea", 2]"#)
-        .problem(409, "guest_error");
+    assert!(client.call("market-order/1/place", r#"["tea", 2]"#).value().is_null());
     assert_eq!(client.call("market-stock/tea/restock", "[5]").integer(), 5);
     assert_eq!(client.call("tariff/a/rate", "[]").integer(), 7);
     let compiled = fs::read_dir(market.join("target/granary/compiled")).unwrap();
@@ -360,6 +377,8 @@ pub struct Login {
 
 #[grain]
 impl Login {
+    // So that a rejected call commits.
+    #[non_atomic]
     pub fn login(&mut self, password: String) -> Result<(), String> {
         self.count += 1;
         if password.len() == 3 { Ok(()) } else { Err("no".into()) }

@@ -12,7 +12,7 @@ use granary_tests::{Cluster, Host, built, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::own_crate::new;
+use crate::own_crate::new_script_of_edition_2;
 use crate::typescript::{has_tools, link_packages};
 
 /// Larger than a response that a callback may get.
@@ -115,7 +115,7 @@ fn a_task_reads_responses_in_parts() {
         return;
     }
     let (key, directory, server) = (Key::of("a"), TempDir::new().unwrap(), WebServer::start(respond));
-    let project = new(directory.path(), &["scripted", "--lang", "typescript"]);
+    let project = new_script_of_edition_2(directory.path(), "scripted");
     link_packages(&project, "project", &["package.json"]);
     let script = built::repository().join("guest-sdk/typescript/test/guests/scripted.ts");
     fs::copy(script, project.join("src/index.ts")).unwrap();

@@ -16,7 +16,7 @@ use granary_tests::{Client, Cluster, Host, Reply, Request, built, postgres, reco
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::own_crate::new;
+use crate::own_crate::new_script_of_edition_2;
 use crate::typescript::{has_tools, link_packages};
 
 const HOUR: &str = "[3600000]";
@@ -456,7 +456,7 @@ fn typescript_tasks_do_the_same() {
         return;
     }
     let (mut host, directory) = (Host::start(), TempDir::new().unwrap());
-    let project = new(directory.path(), &["workers", "--lang", "typescript"]);
+    let project = new_script_of_edition_2(directory.path(), "workers");
     link_packages(&project, "project", &["package.json"]);
     let script = fs::read_to_string(built::repository().join("guest-sdk/typescript/test/guests/worker.ts")).unwrap();
     fs::write(project.join("src/index.ts"), &script).unwrap();

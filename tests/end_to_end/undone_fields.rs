@@ -10,7 +10,7 @@ use granary_tests::{Host, Request, built};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::own_crate::new;
+use crate::own_crate::new_script_of_edition_2;
 use crate::typescript::{has_tools, link_packages};
 
 const GRAIN: &str = "rows/a";
@@ -144,7 +144,7 @@ fn typescript_grains_are_rolled_back_and_export_only_what_imports() {
         return;
     }
     let (host, directory) = (Host::start(), TempDir::new().unwrap());
-    let project = new(directory.path(), &["tally", "--lang", "typescript"]);
+    let project = new_script_of_edition_2(directory.path(), "tally");
     link_packages(&project, "project", &["package.json"]);
     for entry in fs::read_dir(project.join("src")).unwrap() {
         fs::remove_file(entry.unwrap().path()).unwrap();

@@ -1,8 +1,8 @@
-//! Accounts that transfer money to one another by messages. Amounts are in cents.
+//! Accounts that transfer money to one another. Amounts are in cents.
 //!
-//! A message is part of its sender's commit and takes effect exactly once. So no crash can lose or create money, and
-//! opposing transfers cannot deadlock.
+//! A method and everything that it calls commit together, or not at all. So no error or crash can lose or create money.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use granary_sdk::prelude::*;
@@ -11,8 +11,6 @@ use granary_sdk::prelude::*;
 #[derive(Default, Serialize, Deserialize)]
 pub struct Account {
     balance: u64,
-    /// Sent, but not yet confirmed by the recipients.
-    in_doubt: u64,
 }
 
 /// The errors of an account's methods.
@@ -21,31 +19,26 @@ pub enum BankError {
     /// Insufficient funds.
     #[status(409)]
     InsufficientFunds { balance: u64 },
-    /// The amount must be positive and must not overflow the balance.
-    InvalidAmount,
-    /// Cannot transfer to the same account.
-    SameAccount,
-    /// The host refused a message or a schedule.
+    /// The sum is too large.
+    Overflow,
+    /// A call has failed, or the host refused a schedule.
     #[from]
     Call(CallError),
 }
 
-#[grain(name = "bank", edition = 2)]
+#[grain(name = "bank", edition = 3)]
 impl Account {
     /// Deposits an amount and returns the new balance.
     pub fn deposit(&mut self, amount: u64) -> Result<u64, BankError> {
-        // Leave room for refunds of pending transfers.
-        let room = (u64::MAX - self.balance).saturating_sub(self.in_doubt);
-        if amount == 0 || amount > room {
-            return Err(BankError::InvalidAmount);
-        }
-        self.balance += amount;
+        self.balance = self.balance.checked_add(amount).ok_or(BankError::Overflow)?;
         Ok(self.balance)
     }
 
     /// Withdraws an amount and returns the new balance.
     pub fn withdraw(&mut self, amount: u64) -> Result<u64, BankError> {
-        self.check_funds(amount)?;
+        if amount > self.balance {
+            return Err(BankError::InsufficientFunds { balance: self.balance });
+        }
         self.balance -= amount;
         Ok(self.balance)
     }
@@ -56,23 +49,23 @@ impl Account {
         self.balance
     }
 
-    /// Returns the total of this account's transfers that their recipients have not yet confirmed.
-    #[read]
-    pub fn in_doubt(&self) -> u64 {
-        self.in_doubt
+    /// Moves money to another account. If the deposit fails, the withdrawal is undone.
+    pub fn transfer(&mut self, ctx: &Context, to: String, amount: u64) -> Result<(), BankError> {
+        self.withdraw(amount)?;
+        ctx.grain::<Account>(to).deposit(amount)?;
+        Ok(())
     }
 
-    /// Sends money to another account and returns the remaining balance.
-    pub fn transfer(&mut self, ctx: &Context, to: String, amount: u64) -> Result<u64, BankError> {
-        if to == ctx.key() {
-            return Err(BankError::SameAccount);
+    /// Returns the total of this account and the others at one moment, even while they transfer money.
+    #[read]
+    #[serializable]
+    pub fn audit(&self, ctx: &Context, others: BTreeSet<String>) -> Result<u64, BankError> {
+        let mut total = self.balance;
+        for key in others {
+            let balance = ctx.grain::<Account>(key).balance()?;
+            total = total.checked_add(balance).ok_or(BankError::Overflow)?;
         }
-        // Returning `Err` keeps earlier changes, so the steps that can fail come first.
-        self.check_funds(amount)?;
-        ctx.send::<Account>(to).receive(ctx.key().into(), amount)?;
-        self.balance -= amount;
-        self.in_doubt += amount;
-        Ok(self.balance)
+        Ok(total)
     }
 
     /// Repeats a transfer at an interval, replacing any standing order to that account. A transfer that is refused is
@@ -85,33 +78,6 @@ impl Account {
     /// Cancels the standing order to an account and returns whether there was one.
     pub fn cancel_standing_order(&mut self, ctx: &Context, to: String) -> Result<bool, BankError> {
         Ok(ctx.cancel_schedule(&to)?)
-    }
-
-    /// Credits a transfer, unless the balance would overflow, and notifies the sender.
-    #[internal]
-    pub fn receive(&mut self, ctx: &Context, from: String, amount: u64) {
-        let accepted = self.deposit(amount).is_ok();
-        // If the outbox is full, the panic undoes the deposit and the host retries. So would `?`.
-        let sent = ctx.send::<Account>(from).confirm(amount, accepted);
-        sent.expect("the confirmation fits into the outbox");
-    }
-
-    /// Completes a transfer, and refunds the money if it was not accepted.
-    #[internal]
-    pub fn confirm(&mut self, amount: u64, accepted: bool) {
-        // An account that was deleted meanwhile has nothing in doubt.
-        self.in_doubt = self.in_doubt.saturating_sub(amount);
-        if !accepted {
-            self.balance = self.balance.saturating_add(amount);
-        }
-    }
-
-    fn check_funds(&self, amount: u64) -> Result<(), BankError> {
-        match self.balance {
-            _ if amount == 0 => Err(BankError::InvalidAmount),
-            balance if amount > balance => Err(BankError::InsufficientFunds { balance }),
-            _ => Ok(()),
-        }
     }
 }
 

@@ -30,7 +30,7 @@ pub struct Chat {
     online: BTreeSet<String>,
 }
 
-#[grain(edition = 2)]
+#[grain(edition = 3)]
 #[topic("messages", event = Message, users)]
 impl Chat {
     /// Posts a message under the caller's name.

@@ -109,7 +109,7 @@ struct SlowStock {
     reserved: u32,
 }
 
-#[grain(name = "checkout-stock", edition = 2)]
+#[grain(name = "checkout-stock", edition = 3)]
 #[allow(unreachable_pub, reason = "a grain's methods are `pub`")]
 impl SlowStock {
     #[task]

@@ -91,11 +91,9 @@ struct Document(Doc);
 impl Document {
     fn apply(&self, update: &[u8]) -> Result<(), String> {
         let update = Update::decode_v1(update).map_err(|error| format!("not a Yjs update: {error}"))?;
-        // A panic rolls the turn back, whereas an error would commit half of the update.
-        if let Err(error) = self.0.transact_mut().apply_update(update) {
-            panic!("the update does not fit the document: {error}");
-        }
-        Ok(())
+        // An error undoes the part of the update that has been applied.
+        let applied = self.0.transact_mut().apply_update(update);
+        applied.map_err(|error| format!("the update does not fit the document: {error}"))
     }
 }
 

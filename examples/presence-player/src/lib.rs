@@ -24,7 +24,7 @@ pub struct Presence {
     name = "presence-player",
     durability = "relaxed",
     placement = "prefer-local",
-    edition = 2
+    edition = 3
 )]
 impl Player {
     /// Records a heartbeat from a session.

@@ -28,9 +28,11 @@ pub enum SessionError {
     Call(CallError),
 }
 
-#[grain(name = "presence-session", durability = "relaxed", edition = 2)]
+#[grain(name = "presence-session", durability = "relaxed", edition = 3)]
 impl Session {
     /// Records that a player is in the session with this score, and returns the number of players.
+    // A transaction would wait for the disk, and the next heartbeat repairs whatever a crash leaves half done.
+    #[non_atomic]
     pub fn heartbeat(&mut self, ctx: &Context, player: String, score: u64) -> Result<u64, SessionError> {
         if !self.scores.contains_key(&player) && self.scores.len() == PLAYERS_MOST {
             return Err(SessionError::Full);
@@ -43,14 +45,9 @@ impl Session {
 
     /// Ends the session for all its players.
     pub fn end(&mut self, ctx: &Context) -> Result<(), CallError> {
-        let calls = self
-            .scores
-            .keys()
-            .map(|player| ctx.prepare::<Player>(player).left(ctx.key().to_owned()));
-        // Notify all players concurrently. If a call fails, return its error and keep the scores for a retry.
-        ctx.all(calls.collect::<Vec<_>>())
-            .into_iter()
-            .collect::<Result<Vec<()>, _>>()?;
+        for player in self.scores.keys() {
+            ctx.grain::<Player>(player).left(ctx.key().to_owned())?;
+        }
         self.scores.clear();
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A shop of two grain types that call each other: an order reserves stock, and stock notifies the orders waiting for it.
+//! A shop of two grain types that use each other: an order reserves stock, and stock notifies the orders waiting for it.
 //!
 //! `granary build`, `dev` and `deploy` make one module for each exported type.
 
@@ -8,6 +8,6 @@ mod stock;
 mod tests;
 
 pub use order::{Order, OrderError, Status};
-pub use stock::{Stock, StockError};
+pub use stock::Stock;
 
 granary_sdk::export!(Order, Stock);

@@ -30,26 +30,27 @@ pub enum OrderError {
     /// The order has already been placed.
     #[status(409)]
     AlreadyPlaced,
-    /// The call to the stock failed or returned an error.
+    /// The call to the stock failed.
     #[from]
     Call(CallError),
 }
 
-#[grain(name = "shop-order", edition = 2)]
+#[grain(name = "shop-order", edition = 3)]
 impl Order {
-    /// Reserves the pieces and returns the reservation's ID.
-    pub fn place(&mut self, ctx: &Context, product: String, pieces: u32) -> Result<String, OrderError> {
+    /// Reserves the pieces and returns the reservation's ID, or `null` if the product is sold out.
+    pub fn place(&mut self, ctx: &Context, product: String, pieces: u32) -> Result<Option<String>, OrderError> {
         if matches!(self.status, Status::Placed { .. }) {
             return Err(OrderError::AlreadyPlaced);
         }
-        // A retry with the same idempotency key gets the same ID, so the stock recognizes the call and reserves once.
-        let reservation = ctx.new_id();
-        ctx.grain::<Stock>(product)
-            .reserve(ctx.key().to_owned(), reservation.clone(), pieces)?;
+        let (stock, reservation) = (ctx.grain::<Stock>(product), ctx.new_id());
+        if !stock.reserve(ctx.key().to_owned(), reservation.clone(), pieces)? {
+            // An error would undo the call, and so take the order off the waiting list.
+            return Ok(None);
+        }
         self.status = Status::Placed {
             reservation: reservation.clone(),
         };
-        Ok(reservation)
+        Ok(Some(reservation))
     }
 
     /// Records that a sold-out product is available again.

@@ -6,7 +6,7 @@ use granary_sdk::prelude::*;
 
 use crate::Order;
 
-/// A turn can make this many calls concurrently.
+/// Bounds the messages that one delivery sends.
 const MAX_WAITING: usize = 256;
 
 /// The stock of one product for each key.
@@ -19,38 +19,30 @@ pub struct Stock {
     waiting: BTreeSet<String>,
 }
 
-/// The errors of a reservation.
-#[derive(Debug, PartialEq, Serialize, Deserialize, JsonSchema, GrainError)]
-pub enum StockError {
-    /// There are not enough pieces in stock.
-    #[status(409)]
-    SoldOut { free: u32 },
-}
-
-#[grain(name = "shop-stock", edition = 2)]
+#[grain(name = "shop-stock", edition = 3)]
 impl Stock {
-    /// Reserves pieces for an order. If there are too few, the order is notified of the next delivery.
-    pub fn reserve(&mut self, order: String, reservation: String, pieces: u32) -> Result<(), StockError> {
+    /// Reserves pieces for an order. If there are too few, returns `false` and notifies the order of the next delivery.
+    pub fn reserve(&mut self, order: String, reservation: String, pieces: u32) -> bool {
         if pieces > self.free {
             if self.waiting.len() < MAX_WAITING {
                 self.waiting.insert(order);
             }
-            return Err(StockError::SoldOut { free: self.free });
+            // Not an error, which would undo the entry in the waiting list.
+            return false;
         }
         self.free -= pieces;
         self.reserved.insert(reservation, pieces);
-        Ok(())
+        true
     }
 
     /// Adds pieces, notifies the waiting orders and returns how many pieces are free.
-    pub fn restock(&mut self, ctx: &Context, pieces: u32) -> u32 {
+    pub fn restock(&mut self, ctx: &Context, pieces: u32) -> Result<u32, CallError> {
         self.free += pieces;
-        let notify = |order| ctx.prepare::<Order>(order).back_in_stock(ctx.key().to_owned());
-        let mut replies = ctx.all(self.waiting.iter().map(notify).collect::<Vec<_>>()).into_iter();
-        // An order that could not be notified keeps waiting.
-        self.waiting
-            .retain(|_| replies.next().is_some_and(|reply| reply.is_err()));
-        self.free
+        // Calls would hold all these orders, and keep the stock waiting for each.
+        for order in std::mem::take(&mut self.waiting) {
+            ctx.send::<Order>(order).back_in_stock(ctx.key().to_owned())?;
+        }
+        Ok(self.free)
     }
 
     /// Returns how many pieces can be reserved.

@@ -35,7 +35,7 @@ pub struct Agent {
     failure: Option<String>,
 }
 
-#[grain(edition = 2)]
+#[grain(edition = 3)]
 #[topic("reply", event = Chunk, users(key = "sub"))]
 impl Agent {
     /// Asks a question. The reply streams to the topic `reply`, and then joins the conversation.

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::privacy::set_secret;
 use super::{rust_host, start};
-use crate::own_crate::new;
+use crate::own_crate::new_script_of_edition_2;
 use crate::typescript::{has_tools, link_packages};
 
 const AWS_SDK: &str = "3.1200.0";
@@ -71,7 +71,7 @@ fn the_aws_sdk_signs_requests_to_s3() {
         return;
     }
     let ((host, _key), bucket, directory) = (start(&[]), Bucket::garage(), TempDir::new().unwrap());
-    let project = new(directory.path(), &["invoices", "--lang", "typescript"]);
+    let project = new_script_of_edition_2(directory.path(), "invoices");
     let mut manifest: Value = serde_json::from_slice(&fs::read(project.join("package.json")).unwrap()).unwrap();
     manifest["dependencies"]["@aws-sdk/client-s3"] = AWS_SDK.into();
     fs::write(project.join("package.json"), manifest.to_string()).unwrap();

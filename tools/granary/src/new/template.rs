@@ -11,7 +11,7 @@ pub(super) enum Template {
     /// One counter per key
     #[default]
     Counter,
-    /// Accounts that transfer money by messages and return custom errors
+    /// Accounts that transfer money in transactions and return custom errors
     Bank,
     /// A chat room with events, presence and end users (TypeScript only)
     Chat,
@@ -19,7 +19,7 @@ pub(super) enum Template {
     Checkout,
     /// Two types in one workspace: players, and sessions that call them
     Presence,
-    /// Two types in one crate that call each other: orders and stock
+    /// Two types in one crate that use each other: orders and stock
     Shop,
     /// A durable task that waits for a signal, with one grain per run
     Workflow,
@@ -39,7 +39,7 @@ pub(super) struct File {
 /// Words of an example and what a new crate has instead.
 type Names = Vec<(&'static str, String)>;
 
-const EDITION: &str = "features = [\"edition-2\"]";
+const EDITION: &str = "features = [\"edition-3\"]";
 /// With `rlib`, a backend can depend on the crate for its types.
 const MODULE: &str = "[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n";
 const PROFILE: &str = "[profile.dev.package.\"*\"]\n\
@@ -184,8 +184,8 @@ fn crate_of(at: &str, example: &str, names: &Names, manifest: String) -> Vec<Fil
     let strict = |text: String| {
         text.replace("\n#[grain(name", "\n#[grain(deny_drops, name")
             .replace("\n#[grain(\n", "\n#[grain(\n    deny_drops,\n")
-            .replace(", edition = 2", "")
-            .replace(",\n    edition = 2\n)]", "\n)]")
+            .replace(", edition = 3", "")
+            .replace(",\n    edition = 3\n)]", "\n)]")
     };
     let sources = embedded::below(example).map(|(path, text)| File::new(format!("{at}{path}"), strict(renamed(text))));
     let mut files = vec![File::new(format!("{at}Cargo.toml"), manifest)];
@@ -203,7 +203,8 @@ mod tests {
         for files in templates.filter_map(|template| template.files("shop", &Source::Registry)) {
             assert!(files[0].text.contains(EDITION), "{}", files[0].text);
             for file in files {
-                assert!(!file.text.contains("edition = 2"), "{}", file.text);
+                let has_edition = (1..=3).any(|edition| file.text.contains(&format!("edition = {edition}")));
+                assert!(!has_edition, "{}", file.text);
                 let count = |part| file.text.matches(part).count();
                 assert!(count("\n#[grain") <= count("deny_drops"), "{}", file.text);
             }

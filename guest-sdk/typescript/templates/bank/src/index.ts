@@ -1,9 +1,8 @@
-// Accounts that transfer money to one another by messages. Amounts are in cents.
+// Accounts that transfer money to one another. Amounts are in cents.
 //
-// A message is part of its sender's commit and takes effect exactly once. So no crash can lose or create money, and
-// opposing transfers cannot deadlock.
+// A method and everything that it calls commit together, or not at all. So no error or crash can lose or create money.
 
-import { ctx, GrainError, grain, internal, read, type Uint } from 'granary-sdk';
+import { ctx, GrainError, grain, read, serializable, type Uint } from 'granary-sdk';
 
 export class InsufficientFunds extends GrainError {
   constructor(readonly balance: Uint) {
@@ -11,31 +10,24 @@ export class InsufficientFunds extends GrainError {
   }
 }
 
-export class InvalidAmount extends GrainError {
-  override message = 'The amount must be positive and must not overflow the balance.';
-}
-
-export class SameAccount extends GrainError {
-  override message = 'Cannot transfer to the same account.';
+export class Overflow extends GrainError {
+  override message = 'The sum is too large.';
 }
 
 /** One account for each key. */
 @grain({ name: 'bank' })
 export class Account {
   #cents = 0;
-  /** Sent, but not yet confirmed by the recipients. */
-  #inDoubt = 0;
 
   /** Deposits an amount and returns the new balance. */
   deposit(amount: Uint): Uint {
-    if (!this.#hasRoom(amount)) throw new InvalidAmount();
-    this.#cents += amount;
+    this.#cents = add(this.#cents, amount);
     return this.#cents;
   }
 
   /** Withdraws an amount and returns the new balance. */
   withdraw(amount: Uint): Uint {
-    this.#checkFunds(amount);
+    if (amount > this.#cents) throw new InsufficientFunds(this.#cents);
     this.#cents -= amount;
     return this.#cents;
   }
@@ -46,20 +38,19 @@ export class Account {
     return this.#cents;
   }
 
-  /** Returns the total of this account's transfers that their recipients have not yet confirmed. */
-  @read
-  inDoubt(): Uint {
-    return this.#inDoubt;
+  /** Moves money to another account. If the deposit fails, the withdrawal is undone. */
+  async transfer(to: string, amount: Uint): Promise<void> {
+    this.withdraw(amount);
+    await ctx.grain(Account, to).deposit(amount);
   }
 
-  /** Sends money to another account and returns the remaining balance. */
-  transfer(to: string, amount: Uint): Uint {
-    if (to === ctx.key) throw new SameAccount();
-    // A `GrainError` or a refused message keeps earlier changes, so the steps that can fail come first.
-    this.#checkFunds(amount);
-    ctx.send(Account, to).receive(ctx.key, amount);
-    this.#inDoubt += amount;
-    return this.withdraw(amount);
+  /** Returns the total of this account and the others at one moment, even while they transfer money. */
+  @read
+  @serializable
+  async audit(others: string[]): Promise<Uint> {
+    let total = this.#cents;
+    for (const key of new Set(others)) total = add(total, await ctx.grain(Account, key).balance());
+    return total;
   }
 
   /** Repeats a transfer at an interval, and returns the balance. A transfer that is refused is skipped. */
@@ -72,36 +63,9 @@ export class Account {
   cancelStandingOrder(to: string): boolean {
     return ctx.cancelSchedule(to);
   }
+}
 
-  /** Credits a transfer, unless it would overflow, and notifies the sender. Returns the balance. */
-  @internal
-  receive(from: string, amount: Uint): Uint {
-    const accepted = this.#hasRoom(amount);
-    try {
-      ctx.send(Account, from).confirm(amount, accepted);
-    } catch (cause) {
-      // Any other exception undoes the turn, and the host delivers the message again.
-      throw new Error('the confirmation was refused', { cause });
-    }
-    return accepted ? this.deposit(amount) : this.#cents;
-  }
-
-  /** Completes a transfer, and refunds the money if it was not accepted. Returns the balance. */
-  @internal
-  confirm(amount: Uint, accepted: boolean): Uint {
-    // An account that was deleted meanwhile has nothing in doubt.
-    this.#inDoubt = Math.max(this.#inDoubt - amount, 0);
-    if (!accepted) this.#cents += amount;
-    return this.#cents;
-  }
-
-  /** Leaves room for refunds of pending transfers. */
-  #hasRoom(amount: number): boolean {
-    return amount > 0 && amount <= Number.MAX_SAFE_INTEGER - this.#cents - this.#inDoubt;
-  }
-
-  #checkFunds(amount: number): void {
-    if (amount === 0) throw new InvalidAmount();
-    if (amount > this.#cents) throw new InsufficientFunds(this.#cents);
-  }
+function add(a: number, b: number): number {
+  if (!Number.isSafeInteger(a + b)) throw new Overflow();
+  return a + b;
 }
