@@ -140,13 +140,16 @@ test('each call of a task is a transaction', async () => {
   assert.deepEqual(await balances('a', 'b', 'closed'), [7, 3, 0]);
 });
 
-test("a socket's hook that fails is undone, and its client gets the error", async () => {
+test("a socket's hook that fails is undone, and only its own error reaches the client", async () => {
   const { host, balances } = await start();
   const socket = await host.connect(Account, 'a').join();
   socket.send('b');
   socket.send('closed');
   assert.deepEqual([socket.receiveAll(), await balances('a', 'b', 'closed')], [['paid b'], [9, 1, 0]]);
-  assert.deepEqual(socket.closed, { code: 1011, reason: 'closed' });
+  assert.deepEqual(socket.closed, { code: 1011, reason: 'guest_error' });
+  const poor = await host.connect(Account, 'c').join();
+  poor.send('b');
+  assert.deepEqual([poor.closed, await balances('c')], [{ code: 1011, reason: 'overdrawn' }, [0]]);
 });
 
 test('a saved state and an upgrade have what a transaction has just committed', async () => {
