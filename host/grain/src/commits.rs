@@ -82,6 +82,14 @@ pub(crate) fn accept_awaited(ledger: &mut Ledger, turn: TurnEffects, caller: &mu
     turn.deletes
 }
 
+/// Takes over an intent's effects. Its HTTP requests get the same idempotency keys wherever it is applied, also after a restore.
+pub(crate) fn accept_prepared(ledger: &mut Ledger, turn: TurnEffects) -> bool {
+    let own = std::mem::replace(&mut ledger.nonce, turn.nonce);
+    let deletes = accept(ledger, turn);
+    ledger.nonce = own;
+    deletes
+}
+
 /// Closes all open sockets. Their hooks run when their holders have noticed.
 pub(crate) fn close_sockets(ledger: &mut Ledger, code: u16, reason: &str) {
     let mut turn = begin_turn(ledger, None);
@@ -122,6 +130,8 @@ pub(crate) fn wants_commit(ledger: &Ledger, is_busy: bool, exists: bool) -> bool
     ledger.lanes.wants_commit(is_busy, exists)
         || committed::has_wanted(ledger)
         || (!exists && !ledger.applied.is_empty())
+        // Otherwise roots that are evicted at once, as in a stop, would activate each other forever.
+        || ledger.recovered.iter().any(|id| ledger.applied.contains(id))
 }
 
 /// The change for the next commit. `is_vacant` says that the grain has no memory after it.

@@ -49,6 +49,8 @@ pub(crate) struct Ledger {
     pub(crate) releases: Releases,
     /// Decisions that all participants have applied, and that the next commit drops.
     pub(crate) applied: Vec<CallId>,
+    /// The decisions that an earlier activation has left.
+    pub(crate) recovered: Vec<CallId>,
     /// HTTP requests up to this number have been listed in the reply to a wake-up.
     pub(crate) listed: u64,
     /// The position of the last commit with edits.
@@ -76,6 +78,7 @@ impl Ledger {
             held: BTreeMap::new(),
             releases: Releases::default(),
             applied: Vec::new(),
+            recovered: state.iter().flat_map(|state| state.decisions.keys().copied()).collect(),
             state,
             edits: Vec::new(),
             released: 0,

@@ -6,6 +6,7 @@ mod departing;
 mod exactly_once;
 mod fairness;
 mod memory;
+mod moving_transactions;
 mod ousting;
 mod parts;
 mod repeats;
@@ -13,9 +14,11 @@ mod resting;
 mod retries;
 mod upgrade;
 
+use std::sync::Arc;
+
 use granary_core::api::Code;
 use granary_core::id::{CallId, RequestId};
-use granary_core::reply_table::Outcome;
+use granary_core::reply_table::{Outcome, StoredReply};
 
 use super::*;
 

@@ -140,8 +140,19 @@ impl BalanceService {
             .calls
             .envelope(request, grain, Work::Upgrade, None, TAKE_TIMEOUT);
         while Instant::now() < limit {
-            match self.host.calls.serve_here(cluster, &envelope, None).await.result {
-                Err(failure) if failure.code == Code::Moved => tokio::time::sleep(TAKE_PAUSE).await,
+            // A grain with an intent replies only after its root's decision, which may be waiting for this migration.
+            let held = async {
+                while !self.host.catalog.find(id).is_some_and(|driver| driver.is_held()) {
+                    tokio::time::sleep(TAKE_PAUSE).await;
+                }
+            };
+            let failure = tokio::select! {
+                biased;
+                reply = self.host.calls.serve_here(cluster, &envelope, None) => reply.result.err(),
+                () = held => None,
+            };
+            match failure {
+                Some(failure) if failure.code == Code::Moved => tokio::time::sleep(TAKE_PAUSE).await,
                 _ => {
                     self.host.calls.note_migration(id, self.host.id);
                     self.tell(Input::Arrived(id));
