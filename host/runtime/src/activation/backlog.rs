@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use granary_base::telemetry::Metrics;
 use granary_core::api::{CallFailure, Code};
 use granary_core::message::Request;
+use granary_grain::transactions::messages::frees_held_grain;
 
 /// Requests are counted in the upper bits of one number, bytes in the lower: one addition for both.
 const ONE: u64 = 1 << 40;
@@ -60,6 +61,9 @@ impl Backlog {
         };
         // As in a mailbox: a single large request gets in when nothing else waits.
         if requests < self.limits.requests && (requests == 0 || bytes + cost % ONE <= self.limits.bytes) {
+            return Ok(waiting);
+        }
+        if frees_held_grain(&request.work, request.branch.as_deref()) {
             return Ok(waiting);
         }
         self.metrics.backlog_refusals.inc();
@@ -135,6 +139,30 @@ mod tests {
         assert!(backlog.admit(&request(1)).is_ok());
         assert_eq!(backlog.waiting().0, 1);
         assert_eq!(backlog.metrics.backlog_refusals.get(), 1);
+    }
+
+    #[test]
+    fn a_full_backlog_takes_the_steps_of_a_commit() {
+        use granary_core::id::CallId;
+        use granary_core::system::{SystemWork, TransactionRequest, TransactionVerb};
+
+        let backlog = backlog(1, 1 << 30);
+        let _waiting = backlog.admit(&request(1)).unwrap();
+        let admits = |work| {
+            backlog
+                .admit(&Request {
+                    work: Work::System(Arc::new(work)),
+                    ..request(0)
+                })
+                .is_ok()
+        };
+        let (id, verb) = (CallId([1; 16]), TransactionVerb::Commit);
+        assert!(admits(SystemWork::Transaction(TransactionRequest {
+            id,
+            verb,
+            calls: 0
+        })));
+        assert!(!admits(SystemWork::Wake));
     }
 
     #[test]

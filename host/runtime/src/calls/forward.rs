@@ -12,6 +12,7 @@ use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{Ballot, GrainId, GrainType, HostId, Revision};
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Principal, Reply, RestsOn, Work};
+use granary_grain::transactions::messages::frees_held_grain;
 use granary_grain::turn::rerun::is_misfit;
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::placement::Policy;
@@ -280,6 +281,7 @@ impl Calls {
         envelope: &Envelope,
     ) -> Result<Option<ForwardPermit>, CallFailure> {
         let limit = match envelope.principal() {
+            _ if frees_held_grain(&envelope.work, envelope.branch.as_deref()) => return Ok(None),
             Principal::Grain => &self.admission_control.forwarding_for_turns,
             _ if is_from_outside(envelope) => &self.admission_control.forwarding,
             _ => return Ok(None),
