@@ -279,6 +279,8 @@ mod tests {
             params,
             result: serde_json::Value::Null,
             error: None,
+            non_atomic: false,
+            serializable: false,
         }
     }
 

@@ -138,6 +138,8 @@ mod tests {
             params,
             result: Value::Null,
             error: None,
+            non_atomic: false,
+            serializable: false,
         }
     }
 
