@@ -44,6 +44,8 @@ metrics! {
     turns: IntCounter = "granary_turns_total";
     /// Turns that trapped or exceeded a limit.
     failed_turns: IntCounter = "granary_failed_turns_total";
+    /// Turns whose changes were undone, in their instance or by loading the grain again.
+    undone_turns: UndoneTurns = "granary_undone_turns_total";
     /// Grains that moved to another revision of their type.
     upgrades: IntCounter = "granary_upgrades_total";
     /// Moves to another revision that failed; the grain stays where it was.
@@ -63,7 +65,7 @@ metrics! {
     /// Times that a grain whose turns fail again and again was made to rest before it was rebuilt, while requests
     /// waited.
     backoffs: IntCounter = "granary_backoffs_total";
-    /// Grains brought into memory from storage, also after a turn that failed.
+    /// Grains brought into memory from storage, also after a turn that could not be undone in place.
     loads: IntCounter = "granary_loads_total";
     /// Grains that went on with their memory after a planned restart.
     resumed: IntCounter = "granary_resumed_total";
@@ -123,6 +125,10 @@ metrics! {
     slow_stream_clients: IntCounter = "granary_stream_slow_clients_total";
     /// Calls that would have closed a circle of waits.
     deadlocks: IntCounter = "granary_deadlocks_total";
+    /// Transactions with participants that roots on this host have committed.
+    transactions: IntCounter = "granary_transactions_committed_total";
+    /// Runs of atomic methods that were undone to run again, by the reason.
+    reruns: Reruns = "granary_transaction_reruns_total";
     /// Calls that reached their grain on this host in a cluster, by how often they were passed on.
     arrivals: Arrivals = "granary_cluster_arrivals_total";
     /// Grains that left this host for the sake of balance, by the reason.
@@ -187,6 +193,18 @@ labeled! {
         once: "1",
         twice: "2",
         thrice: "3",
+    }
+    /// Undone turns, by how their grain got its state back.
+    UndoneTurns by "how" {
+        in_place: "in_place",
+        reloaded: "reloaded",
+    }
+    /// Further runs of atomic methods, by what has ended the run before.
+    Reruns by "reason" {
+        conflict: "conflict",
+        concurrent: "concurrent",
+        blocked: "blocked",
+        unavailable: "unavailable",
     }
     /// Evictions by their reason.
     Evictions by "reason" {

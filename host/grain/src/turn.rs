@@ -64,6 +64,13 @@ pub struct Ended {
 }
 
 impl Ended {
+    /// Whether its transaction was aborted and runs again, so that no caller sees how this turn has ended.
+    pub fn is_aborted_run(&self) -> bool {
+        self.conclusion
+            .as_ref()
+            .is_some_and(|it| matches!(it.next, Next::Rerun(_)))
+    }
+
     /// What the caller of a stateless type gets.
     pub fn into_result(self, may_commit: bool) -> Result<Vec<u8>, CallFailure> {
         match self.conclusion.map(|conclusion| conclusion.next) {

@@ -9,6 +9,7 @@
 
 mod claims;
 mod effects;
+mod holds;
 mod parking;
 mod record;
 mod replace;
@@ -135,7 +136,10 @@ impl Driver {
 
     /// Ends the activation if the grain is idle.
     pub fn evict(self: &Arc<Self>) {
-        self.step(self.lock(), Input::Evict);
+        let state = self.lock();
+        if state.outgoing == 0 {
+            self.step(state, Input::Evict);
+        }
     }
 
     /// Ends the activation once its running work is done. The next one begins on the host `to`, or wherever the grain
@@ -160,6 +164,11 @@ impl Driver {
     /// The activation's ballot, once the grain has been loaded.
     pub fn ballot(&self) -> Option<Ballot> {
         self.lock().ballot()
+    }
+
+    /// Whether a transaction holds the grain as a participant.
+    pub fn is_held(&self) -> bool {
+        self.lock().machine.holder().is_some()
     }
 
     /// Whether the grain has state, and that state is in memory.
@@ -234,6 +243,7 @@ impl Driver {
             self.output(&mut state, output, &mut out, &mut after);
             at += 1;
         }
+        state.observe_holder(&self.grain);
         if let Some(place) = state.machine.waits_for()
             && state.registered.is_none()
         {
@@ -271,7 +281,10 @@ impl Driver {
             Output::Held(held) => after.held.push(held),
             Output::Publish(publication) => self.grain.notify(&Notice::Published(publication)),
             Output::Apply(delta) => state.changes = Some(delta),
-            Output::Transaction(outgoing) => after.outgoing.push(outgoing),
+            Output::Transaction(outgoing) => {
+                state.outgoing += 1;
+                after.outgoing.push(outgoing);
+            }
             Output::Keep => state.keep_changes(&self.grain),
             Output::Answer { token, reply, horizon } => {
                 if let Err(failure) = &reply.result
@@ -313,8 +326,11 @@ impl Driver {
         for outgoing in after.outgoing {
             let driver = self.clone();
             parts.runtime.spawn(async move {
-                if let Some(event) = outgoing.send(&*driver.grain).await {
-                    driver.step(driver.lock(), Input::Transaction(event));
+                let event = outgoing.send(&*driver.grain).await;
+                let mut state = driver.lock();
+                state.outgoing -= 1;
+                if let Some(event) = event {
+                    driver.step(state, Input::Transaction(event));
                 }
             });
         }
@@ -420,6 +436,7 @@ impl Driver {
     async fn turn(self: &Arc<Self>, request: Request) {
         let (resident, start) = {
             let mut state = self.lock();
+            state.observe_turn_start(&self.grain, &request);
             (state.resident.take(), state.machine.start_of_turn())
         };
         let mut resident = resident.expect("a turn runs on an instance that was loaded");
@@ -429,11 +446,12 @@ impl Driver {
         let now = self.grain.parts.clock.time();
         let mut state = self.lock();
         state.work.count(now, time.running_nanos);
-        if let Some(asked) = asked {
+        if let Some(asked) = asked.filter(|_| !ended.is_aborted_run()) {
             state.history.note(now, asked, time.whole, &ended.end);
         }
         state.put_back(resident);
         state.changes = changes;
+        state.observe_turn_end();
         let input = state.machine.end_of_turn(ended);
         self.step(state, input);
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use granary_base::clock::wall_millis;
 use granary_base::telemetry::Figure;
 use granary_wasm::snapshot::Tracking;
 
@@ -68,6 +69,19 @@ const BACKLOG: [Figure<(u64, u64)>; 2] = [
         "granary_backlog_bytes",
         "Bytes of queued and running requests.",
         |waiting| waiting.1,
+    ),
+];
+
+const OLD_INTENTS: [Figure<(u64, u64)>; 2] = [
+    (
+        "granary_old_intents",
+        "Grains that have waited over 10 s for the outcome of a prepared transaction.",
+        |(count, _)| *count,
+    ),
+    (
+        "granary_oldest_intent_seconds",
+        "Age of the oldest of those intents.",
+        |(_, age_ms)| age_ms / 1000,
     ),
 ];
 
@@ -150,6 +164,10 @@ impl Catalog {
         parts.metrics.watch(&HEAP, Heap::now);
         parts.metrics.watch_each("arena", &ARENAS, Heap::by_arena);
         parts.metrics.watch(&BACKLOG, move || backlog.waiting());
+        let warnings = parts.hold_warnings.clone();
+        parts
+            .metrics
+            .watch(&OLD_INTENTS, move || warnings.old_intents(wall_millis()));
         let (engine, slab, tracking) = (
             parts.engine.clone(),
             parts.engine.slab().clone(),

@@ -22,6 +22,7 @@ use granary_wasm::{Engine, Pool};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use super::hold_warnings::HoldWarnings;
 use super::{
     Backlog, Budget, CallRouter, CommitWaiters, GrainStore, HandedOver, Holdups, Hub, Records, ResidentLimit, Stalls,
     WriteStall,
@@ -64,6 +65,8 @@ pub struct Parts {
     pub clock: Clock,
     pub(crate) limits: Limits,
     pub(crate) upgrade_timeout: Duration,
+    /// Whether the state is saved around each read of edition 3, to find reads that change it.
+    pub(crate) checks_reads: bool,
     /// The cluster, once this host is in one.
     pub cluster: Arc<OnceLock<cluster::Handle>>,
     /// Takes turns' calls to other grains, once the host has begun.
@@ -84,6 +87,7 @@ pub struct Parts {
     pub stalls: Stalls,
     /// Grains that are paused, or are retrying a schedule or callback.
     pub holdups: Holdups,
+    pub(super) hold_warnings: HoldWarnings,
     /// What traced requests have led to here.
     pub spans: Arc<Spans>,
     pub metrics: Arc<Metrics>,
@@ -112,6 +116,7 @@ pub struct PartsConfig {
     pub upgrades: usize,
     pub limits: Limits,
     pub upgrade_timeout: Duration,
+    pub checks_reads: bool,
 }
 
 impl Parts {
@@ -139,6 +144,7 @@ impl Parts {
             clock: config.clock,
             limits: config.limits,
             upgrade_timeout: config.upgrade_timeout,
+            checks_reads: config.checks_reads,
             cluster: config.cluster,
             call_router: OnceLock::new(),
             row_finder: OnceLock::new(),
@@ -149,6 +155,7 @@ impl Parts {
             hub: Arc::default(),
             stalls: Stalls::default(),
             holdups: Holdups::default(),
+            hold_warnings: HoldWarnings::default(),
             spans: config.spans,
             metrics: config.metrics,
             tokens: AtomicU64::new(1),

@@ -4,6 +4,7 @@ use granary_core::api::Code;
 use granary_core::id::RequestId;
 use granary_core::identity::Identity;
 use granary_core::reply_table::Outcome;
+use granary_core::system::Abort;
 use granary_grain::report::Report;
 use granary_grain::turn::TurnEnd;
 
@@ -41,12 +42,19 @@ pub(super) fn observe(grain: &Grain, request: RequestId, report: Report<'_>) {
             }
         }
         Report::HookFailed { .. } | Report::HookUndone { .. } => metrics.delivery_errors.inc(),
+        Report::Reverted { method, failure } => {
+            let (kind, key) = (grain.name.kind.as_str(), grain.name.key.as_str());
+            tracing::debug!(target: "granary::turn", kind, key, method, "failed, so its calls and effects were undone: {failure}");
+        }
+        Report::Decided { .. } => metrics.transactions.inc(),
+        Report::Rerun(Abort::Conflict) => metrics.reruns.conflict.inc(),
+        Report::Rerun(Abort::Concurrent) => metrics.reruns.concurrent.inc(),
+        Report::Rerun(Abort::Blocked) => metrics.reruns.blocked.inc(),
+        Report::Rerun(Abort::Unavailable) => metrics.reruns.unavailable.inc(),
         Report::RowRefused(_)
         | Report::Interrupted { .. }
         | Report::SocketUnanswered
-        | Report::Reverted { .. }
-        | Report::Rerun(_)
-        | Report::Decided { .. } => {}
+        | Report::Rerun(Abort::Refused) => {}
     }
     if let Some((level, message)) = report.record() {
         grain.parts.records.note(&grain.name, request, level, message);

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use granary_base::clock::Clock;
 use granary_base::spans::{OpenSpan, SpanKind};
-use granary_core::api::CallFailure;
+use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainId, Lsn};
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Reply, Request, Token, Work};
+use granary_core::system::{Abort, BranchReply, Encoding};
 use granary_core::time::Time;
 use granary_grain::routing;
 use tokio::sync::oneshot;
@@ -26,6 +27,8 @@ pub(super) struct Pending {
     deadline: Time,
     answer: oneshot::Receiver<(Reply, Lsn)>,
     span: Option<OpenSpan>,
+    /// Whether the value of its reply is a [`BranchReply`].
+    is_in_transaction: bool,
 }
 
 impl Calls {
@@ -48,6 +51,7 @@ impl Calls {
             Err(deadlock) => return Err(deadlock),
         };
         let span = self.begin_call(&mut envelope);
+        let is_in_transaction = envelope.branch.is_some();
         let (grain, request) = envelope.open(token, caller);
         let waiting = parts.backlog.admit(&request)?;
         let (waiter, answer) = Waiter::new(edge, waiting);
@@ -66,6 +70,7 @@ impl Calls {
             deadline,
             answer,
             span,
+            is_in_transaction,
         })
     }
 
@@ -123,6 +128,7 @@ impl Calls {
             deadline,
             answer,
             span: None,
+            is_in_transaction: false,
         }))
     }
 
@@ -167,8 +173,27 @@ impl Pending {
         let answer = answer.unwrap_or_else(|_| (Reply::refused(CallFailure::stopped()), Lsn(0)));
         if let Some(span) = &mut self.span {
             span.set_attribute("granary.seq", answer.0.seq.0);
-            span.fail_with(answer.0.result.as_ref().err().map(|failure| failure.code));
+            match &answer.0.result {
+                Ok(value) if self.is_in_transaction => note_branch_reply(span, value),
+                result => span.fail_with(result.as_ref().err().map(|failure| failure.code)),
+            }
         }
         answer
+    }
+}
+
+/// A call within a transaction replies with a value even if its method has failed.
+fn note_branch_reply(span: &mut OpenSpan, value: &[u8]) {
+    let Ok(reply) = BranchReply::from_bytes(value) else {
+        return span.fail_with(Some(Code::Internal));
+    };
+    match reply.abort {
+        Some(Abort::Conflict) => span.fail("conflict"),
+        Some(Abort::Concurrent) => span.fail("concurrent"),
+        Some(Abort::Blocked) => span.fail("blocked"),
+        Some(Abort::Unavailable | Abort::Refused) | None => {
+            let error = reply.result.err();
+            span.fail_with(error.map(|error| Code::from_word(&error.code).unwrap_or(Code::Internal)));
+        }
     }
 }

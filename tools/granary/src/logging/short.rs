@@ -15,7 +15,7 @@ use crate::escape::{plain, quoted};
 
 /// The target of the host's record of each request.
 const OF_REQUESTS: &str = "granary_host::http::exchange";
-/// The target of its records of deliveries, and of calls on WebSockets.
+/// The target of its records of deliveries, of errors that undo calls or effects, and of calls on WebSockets.
 const OF_TURNS: &str = "granary::turn";
 
 /// Levels that show calls and guests' words, and of the host only what goes wrong.
@@ -41,10 +41,8 @@ pub(super) fn line(record: &Record<'_>) -> Option<String> {
         }
         OF_TURNS => {
             let path: Vec<&str> = ["kind", "key", "method"].into_iter().map_while(word).collect();
-            plain(
-                &format!("{} by {}: {}", path.join("/"), word("by")?, record.message),
-                &mut line,
-            );
+            let by = word("by").map(|by| format!(" by {by}")).unwrap_or_default();
+            plain(&format!("{}{by}: {}", path.join("/"), record.message), &mut line);
         }
         OF_GUESTS => {
             let grain = format!(
@@ -85,6 +83,13 @@ mod tests {
             .map(|(name, value)| (*name, Value::Text((*value).to_owned())));
         record.fields = fields.collect();
         line(&record)
+    }
+
+    #[test]
+    fn an_error_that_undoes_calls_has_a_line() {
+        let fields = [("kind", "login"), ("key", "ann"), ("method", "check")];
+        let line = shown(OF_TURNS, Level::DEBUG, "failed", &fields);
+        assert_eq!(line.as_deref(), Some("12:00:00.007 login/ann/check: failed"));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use granary_grain::events::stream::Notice;
 use granary_protocol::balance::WorkWindow;
 use granary_protocol::query::plan::Head;
 
+use super::holds::Holds;
 use super::{Job, effects, tasks};
 use crate::activation::commit_path::LastCommit;
 use crate::activation::grain::Grain;
@@ -42,6 +43,7 @@ pub(super) struct DriverState {
     /// What the grain's turns take.
     pub(super) work: WorkWindow,
     pub(super) history: TurnHistory,
+    pub(super) holds: Option<Box<Holds>>,
     /// Changes of the last turn, on their way into a commit.
     pub(super) changes: Option<Delta>,
     /// The whole memory, to be stored after the next commit in place of a damaged state.
@@ -54,6 +56,9 @@ pub(super) struct DriverState {
     pub(super) registered: Option<Lsn>,
     /// When a timer wakes the machine.
     pub(super) alarm: Option<Time>,
+    /// Messages of the commit protocol that are on their way. They may activate other grains, so a host that empties its
+    /// catalog has to wait for them.
+    pub(super) outgoing: u32,
     pub(super) last_error: Option<String>,
     /// Bytes of the instance's memory, also while the task has the instance.
     pub(super) memory_bytes: u64,
@@ -79,17 +84,19 @@ impl DriverState {
             commit_context: None,
             registered: None,
             alarm: None,
+            outgoing: 0,
             last_error: None,
             memory_bytes: 0,
             work: WorkWindow::new(now),
             history: TurnHistory::default(),
+            holds: None,
             is_handed_over: false,
         }
     }
 
     /// Whether nothing is going on, and the instance is here if there is one.
     pub(super) fn is_at_rest(&self) -> bool {
-        self.machine.is_idle() && !self.is_running
+        self.machine.is_idle() && !self.is_running && self.outgoing == 0
     }
 
     /// Whether there is work that isn't a query's, running or waiting.
