@@ -36,5 +36,16 @@ responses! {
         pub memory_bytes: u64,
         pub slowest_us: u64,
         pub failed: u64,
+        /// Absent unless transactions have held the grain lately.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub held: Option<Held>,
+    }
+
+    pub struct Held {
+        pub us_per_s: u64,
+        pub holds_per_s: f64,
+        /// With `method`, the root method that has held the grain for longest.
+        pub r#type: String,
+        pub method: String,
     }
 }

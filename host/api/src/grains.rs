@@ -4,6 +4,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::modules::UpgradeFailure;
+use crate::transactions::{Decisions, Holder, Intent};
 
 responses! {
     /// A new field also goes into [`status_schema`], which a test checks. `granary inspect` prints it without a change.
@@ -25,6 +26,12 @@ responses! {
         pub durability: String,
         pub last_error: Option<String>,
         pub upgrade_failure: Option<UpgradeFailure>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub holder: Option<Holder>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub intent: Option<Intent>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub decisions: Option<Decisions>,
         /// This field and the following ones are present only if the query string asks for them.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub digest: Option<Option<String>>,
@@ -81,6 +88,9 @@ pub fn status_schema() -> Value {
             "durability": { "type": "string", "enum": ["committed", "relaxed", "volatile"] },
             "last_error": { "type": ["string", "null"] },
             "upgrade_failure": { "type": ["object", "null"] },
+            "holder": { "type": "object", "description": "The transaction that holds the grain" },
+            "intent": { "type": "object", "description": "The holder's stored changes, once it has prepared" },
+            "decisions": { "type": "object", "description": "The committed transactions that the grain keeps as their root" },
             "digest": { "type": ["string", "null"] },
             "turns": { "type": "array", "items": { "type": "object" } },
             "state": { "description": "The last committed state, as serialized by the grain" },

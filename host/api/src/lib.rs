@@ -48,6 +48,7 @@ pub mod queries;
 pub mod rows;
 pub mod states;
 pub mod tasks;
+pub mod transactions;
 
 /// Encodes a body of this crate without spare capacity, which would count against the host's memory for responses.
 pub fn encode(body: &impl serde::Serialize) -> String {

@@ -13,6 +13,7 @@ const KINDS = [
   ['memory', 'Memory'],
   ['slowest', 'Slowest turn'],
   ['failed', 'Failed turns'],
+  ['held', 'Time held'],
 ];
 
 export const title = () => 'Busiest grains';
@@ -37,10 +38,13 @@ export function render(place, signal) {
         format.bytes(grain.memory_bytes),
         grain.slowest_us > 0 ? format.micros(grain.slowest_us) : null,
         grain.failed > 0 ? grain.failed : null,
+        grain.held ? format.permille(grain.held.us_per_s / 1000) : null,
+        grain.held ? element('code', {}, `${grain.held.type}.${grain.held.method}`) : null,
       ]);
-      const titles = ['Grain', 'Host', '#Calls/s', '#CPU', '#Memory', '#Slowest', '#Failed'];
+      const titles = ['Grain', 'Host', '#Calls/s', '#CPU', '#Memory', '#Slowest', '#Failed', '#Held', 'Mostly by'];
       show(list, table('Grains in memory', titles, rows, 'No matching grains in memory.'),
-        element('p', { class: 'hint' }, 'Slowest and Failed cover each grain’s last eight turns that changed state, failed or were slow.'));
+        element('p', { class: 'hint' }, 'Slowest and Failed cover each grain’s last eight turns that changed state, failed or were slow.',
+          ' Held is the share of time for which other grains’ transactions hold it.'));
     });
   };
   begin();

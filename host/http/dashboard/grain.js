@@ -1,7 +1,7 @@
 // One grain: what is known of it, its state, pending work and history, its last turns, its logs, and a form for each of its methods.
 
 import { ask, askExactly, call, Refusal } from './api.js';
-import { element, facts, section, show, table } from './dom.js';
+import { element, facts, grainLink, section, show, table } from './dom.js';
 import { effects } from './effects.js';
 import * as format from './format.js';
 import { history } from './history.js';
@@ -61,6 +61,7 @@ export function render(place, signal, type, key) {
 
 function known(found) {
   const failure = found.upgrade_failure;
+  const { holder, intent, decisions } = found;
   return facts([
     ['Exists', found.exists ? 'yes' : 'no (created on the first call)'],
     ['Host', element('code', {}, format.host(found.host))],
@@ -70,6 +71,9 @@ function known(found) {
     ['Commits', format.count(found.seq)],
     ['Revision', found.revision === found.current_revision ? found.revision : `${found.revision} (current: ${found.current_revision})`],
     ['Queued calls', found.queued > 0 ? format.count(found.queued) : null],
+    ['Held by', holder ? element('span', {}, element('code', {}, holder.method), ' of ', grainLink(holder.root.type, holder.root.key)) : null],
+    ['Intent', intent ? `transaction ${holder.transaction}, prepared at ${format.time(intent.since_ms)} UTC` : null],
+    ['Decisions kept', decisions ? format.count(decisions.count) : null],
     ['Durability', found.durability],
     ['Last error', found.last_error],
     ['Upgrade failure', failure && `${failure.code}: ${failure.reason}`],

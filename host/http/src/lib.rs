@@ -19,6 +19,7 @@
 //! | `/v1/visitors`, `/v1/resume/...`, on the application's listener | POST | `app` |
 //! | `/v1/mounts`, `/v1/mounts/{path}` | GET, PUT, DELETE | `mounts` |
 //! | `/v1/cluster/backup`, `/v1/cluster/resume` | POST | `backup` |
+//! | `/v1/cluster/settle` | POST | `settle` |
 //! | `/healthz`, `/readyz`, `/metrics` | GET | `admin` |
 //! | `/v1/logs`, `/v1/activity` | GET | `logs`, `activity` |
 //! | `/v1/openapi.json`, `/v1/modules/{type}/openapi.json` | GET | `openapi` |

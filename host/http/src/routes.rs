@@ -34,6 +34,7 @@ mod restore;
 pub(super) mod rows;
 mod send;
 mod sessions;
+mod settle;
 mod states;
 mod tasks;
 mod type_config;
@@ -72,18 +73,7 @@ pub(super) fn table(api: Arc<Api>) -> Router {
         )
         .route("/v1/mounts", get(mounts::list))
         .route("/v1/mounts/{path}", put(mounts::put).delete(mounts::delete))
-        .route("/v1/cluster", get(cluster::view))
-        .route("/v1/cluster/token", post(cluster::token))
-        .route("/v1/cluster/rotate", post(cluster::rotate))
-        .route("/v1/cluster/drain", post(members::drain).delete(members::cancel_drain))
-        .route("/v1/cluster/recover", post(members::recover))
-        .route("/v1/cluster/backup", post(backup::batch))
-        .route("/v1/cluster/resume", post(backup::resume))
-        .route("/v1/cluster/migrate", post(cluster::migrate))
-        .route("/v1/cluster/balance", get(cluster::balance))
-        .route("/v1/cluster/hosts/{host}", get(cluster::host).delete(members::remove))
-        .route("/v1/cluster/restart", post(cluster::restart))
-        .route("/v1/cluster/move", post(cluster::migrate))
+        .merge(of_cluster())
         .route("/healthz", get(admin::healthz))
         .route("/readyz", get(admin::readyz))
         .route("/metrics", get(admin::metrics))
@@ -118,6 +108,24 @@ pub(super) fn table(api: Arc<Api>) -> Router {
         .fallback(admin::not_found)
         .method_not_allowed_fallback(admin::wrong_verb)
         .with_state(api)
+}
+
+/// Routes for operators.
+fn of_cluster() -> Router<Arc<Api>> {
+    Router::new()
+        .route("/v1/cluster", get(cluster::view))
+        .route("/v1/cluster/settle", post(settle::post))
+        .route("/v1/cluster/token", post(cluster::token))
+        .route("/v1/cluster/rotate", post(cluster::rotate))
+        .route("/v1/cluster/drain", post(members::drain).delete(members::cancel_drain))
+        .route("/v1/cluster/recover", post(members::recover))
+        .route("/v1/cluster/backup", post(backup::batch))
+        .route("/v1/cluster/resume", post(backup::resume))
+        .route("/v1/cluster/migrate", post(cluster::migrate))
+        .route("/v1/cluster/balance", get(cluster::balance))
+        .route("/v1/cluster/hosts/{host}", get(cluster::host).delete(members::remove))
+        .route("/v1/cluster/restart", post(cluster::restart))
+        .route("/v1/cluster/move", post(cluster::migrate))
 }
 
 /// Routes that issue credentials, or end them.

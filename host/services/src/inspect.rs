@@ -1,4 +1,6 @@
-//! Shows grains and hosts to operators: status, state, keys, logs and activity. Nothing here changes a grain.
+//! Shows grains and hosts to operators: status, state, keys, logs and activity.
+//!
+//! Nothing here changes a grain, except for settling an intent by hand.
 
 mod activity;
 mod list;
@@ -6,6 +8,7 @@ mod logs;
 mod memory;
 mod state;
 mod status;
+mod transactions;
 
 use std::sync::Arc;
 
@@ -14,6 +17,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_runtime::activation::{Budget, Copies, GrainStore, Records};
 use granary_runtime::modules::Modules;
 
+pub(crate) use self::activity::ListHeld;
 pub use self::activity::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
 pub use self::list::KeyPage;
 pub(crate) use self::list::ListKeys;
@@ -61,6 +65,7 @@ impl InspectService {
         router.add::<GetState>(self);
         router.add::<GetStatus>(self);
         router.add::<GetUnfilteredLogs>(self);
+        router.add::<ListHeld>(self);
         router.add::<ListKeys>(self);
     }
 }

@@ -72,6 +72,7 @@ async fn golden_the_service_rpcs_have_their_released_formats() {
             inspect::GetState,
             inspect::GetStatus,
             inspect::GetUnfilteredLogs,
+            inspect::ListHeld,
             inspect::ListKeys,
             query::Batch,
             query::ListHeads,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use granary_api::effects::Effects;
-use granary_api::grains::GrainStatus;
+use granary_api::grains::{GrainAddress, GrainStatus};
 use granary_host::clock;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -159,8 +159,37 @@ fn lines(status: &Document<GrainStatus>) -> String {
         (Value::String(key), _) if name == "key" => format!("{name:<24} {}", escape::key(key)),
         (Value::String(text), _) => format!("{name:<24} {}", escape::indented(text)),
         (Value::Null, _) => format!("{name:<24} -"),
-        (other, _) => format!("{name:<24} {other}"),
+        (other, _) => {
+            let text = transaction_field(status, name).unwrap_or_else(|| other.to_string());
+            format!("{name:<24} {text}")
+        }
     };
     let lines: Vec<String> = status.json.as_object().into_iter().flatten().map(line).collect();
     lines.join("\n")
+}
+
+/// The text of the field `name`, if that is about transactions.
+fn transaction_field(status: &GrainStatus, name: &str) -> Option<String> {
+    let address = |grain: &GrainAddress| dead_letters::address(&grain.r#type, &grain.key);
+    let span = |ms| units::span(Duration::from_millis(ms));
+    match name {
+        "holder" => status.holder.as_ref().map(|holder| {
+            let (method, root, held) = (json!(holder.method), address(&holder.root), span(holder.held_ms));
+            format!("{method} of {root} for {held}, transaction {}", holder.transaction)
+        }),
+        "intent" => status.intent.as_ref().map(|intent| {
+            let age = span(clock::wall_millis().saturating_sub(intent.since_ms));
+            format!("{}, prepared {age} ago", units::size(intent.bytes))
+        }),
+        "decisions" => status.decisions.as_ref().map(|decisions| {
+            let mut text = decisions.count.to_string();
+            for decision in &decisions.first {
+                let count = counted(decision.participant_count, "participant");
+                let first = Vec::from_iter(decision.participants.iter().map(address)).join(", ");
+                text += &format!("\n  {} committed with {count}: {first}", decision.transaction);
+            }
+            text
+        }),
+        _ => None,
+    }
 }

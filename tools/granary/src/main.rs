@@ -83,6 +83,7 @@ mod secret;
 mod send;
 #[allow(clippy::print_stdout, reason = "a host says once that it is ready")]
 mod serving;
+mod settle;
 mod signals;
 mod sources;
 mod static_dir;
@@ -213,6 +214,8 @@ enum Verb {
     Restore(restore::Restore),
     /// Resume the schedules and outgoing HTTP of a restored cluster
     Resume(resume::Resume),
+    /// Commit or abort the intent of a grain whose transaction has lost its root
+    Settle(settle::Settle),
     /// Show or verify a backup or archive
     #[command(subcommand)]
     Archive(archive::Archive),
@@ -400,6 +403,7 @@ fn main() -> ExitCode {
         Verb::Backup(backup) => backup.run(),
         Verb::Restore(restore) => restore.run(),
         Verb::Resume(resume) => resume.run(),
+        Verb::Settle(settle) => settle.run(),
         Verb::Archive(archive) => archive.run(),
         Verb::Restart(restart) => restart.run(),
         Verb::Rollout(rollout) => rollout.run(),

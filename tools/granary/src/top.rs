@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use granary_api::activity::{Activity, BusyGrain};
+use granary_api::activity::{Activity, BusyGrain, Held};
 
 use crate::address::segment;
 use crate::client::Client;
@@ -17,7 +17,7 @@ pub(crate) struct Top {
     /// Show only grains of this type
     #[arg(value_name = "TYPE")]
     kind: Option<String>,
-    /// Sort by cpu, turns, memory, slowest (recent turn) or failed (recent turns)
+    /// Sort by cpu, turns, memory, slowest (recent turn), failed (recent turns) or held (by transactions)
     #[arg(long, value_name = "METRIC", default_value = "cpu")]
     by: String,
     /// Number of grains to show
@@ -40,22 +40,45 @@ impl Top {
         for host in &found.silent {
             note!("host {host} did not respond: its grains are not shown");
         }
+        let width = found
+            .grains
+            .iter()
+            .filter_map(|grain| Some(holder(grain.held.as_ref()?).len()))
+            .max();
         if !self.format.is_json() {
-            out!("CALLS/S     CPU  LINEAR MEM     SLOWEST  FAILED  GRAIN");
+            let held = held_columns("HELD", "BY", width);
+            out!("CALLS/S     CPU  LINEAR MEM     SLOWEST  FAILED  {held}GRAIN");
         }
         for grain in &found.grains {
-            self.format.print(grain, || line(grain));
+            self.format.print(grain, || line(grain, width));
         }
         Ok(())
     }
 }
 
-fn line(grain: &BusyGrain) -> String {
+fn holder(held: &Held) -> String {
+    format!("{}.{}", held.r#type, escape::line(&held.method))
+}
+
+/// `width` is that of the longest holder. Without one, these columns are left out.
+fn held_columns(share: &str, holder: &str, width: Option<usize>) -> String {
+    width.map_or_else(String::new, |width| format!("{share:>7}  {holder:width$}  "))
+}
+
+fn line(grain: &BusyGrain, width: Option<usize>) -> String {
     let (calls, cpu) = (grain.turns_per_s, grain.running_us_per_s as f64 / 10_000.0);
     let memory = units::size(grain.memory_bytes);
     let slowest = format!("{:.1?}", Duration::from_micros(grain.slowest_us));
     let (failed, kind, key) = (grain.failed, &grain.r#type, escape::key(&grain.key));
-    format!("{calls:7.1}  {cpu:4.1} %  {memory:>10}  {slowest:>10}  {failed:6}  {kind}/{key}")
+    let held = match &grain.held {
+        Some(held) => held_columns(
+            &format!("{:.1} %", held.us_per_s as f64 / 10_000.0),
+            &holder(held),
+            width,
+        ),
+        None => held_columns("-", "-", width),
+    };
+    format!("{calls:7.1}  {cpu:4.1} %  {memory:>10}  {slowest:>10}  {failed:6}  {held}{kind}/{key}")
 }
 
 #[cfg(test)]
@@ -66,13 +89,20 @@ mod tests {
     use crate::document::parsed;
 
     #[test]
+    fn a_held_grain_shows_its_share_and_its_holder() {
+        let held = json!({ "us_per_s": 625_000, "type": "cart", "method": "buy" });
+        let line = line(&parsed(json!({ "type": "stock", "key": "a", "held": held })), Some(9));
+        assert!(line.ends_with("0   62.5 %  cart.buy   stock/a"), "{line}");
+    }
+
+    #[test]
     fn a_grain_has_a_line() {
         let grain = json!({
             "type": "room", "key": "a b", "turns_per_s": 17.44, "running_us_per_s": 21_000, "memory_bytes": 131_072,
             "slowest_us": 3_230, "failed": 1,
         });
         assert_eq!(
-            line(&parsed(grain)),
+            line(&parsed(grain), None),
             "   17.4   2.1 %   128.0 KiB       3.2ms       1  room/a b"
         );
     }

@@ -253,6 +253,9 @@ mod tests {
             durability: "committed".into(),
             last_error: Some("trap".into()),
             upgrade_failure: Some(Default::default()),
+            holder: Some(Default::default()),
+            intent: Some(Default::default()),
+            decisions: Some(Default::default()),
             digest: Some(Some("ab".into())),
             turns: Some(vec![]),
             // The document does not describe the option `effects`.

@@ -19,12 +19,13 @@ const GRAINS_DEFAULT: usize = 20;
 /// Grains in an answer at most.
 const GRAINS_LIMIT: usize = 100;
 /// The kinds of work by which grains are compared, as the query names them.
-const ORDERS: [(&str, WorkOrder); 5] = [
+const ORDERS: [(&str, WorkOrder); 6] = [
     ("cpu", WorkOrder::Cpu),
     ("turns", WorkOrder::Turns),
     ("memory", WorkOrder::Memory),
     ("slowest", WorkOrder::Slowest),
     ("failed", WorkOrder::Failed),
+    ("held", WorkOrder::Held),
 ];
 
 /// `GET /v1/activity`.
@@ -95,6 +96,12 @@ fn grain((host, grain): (HostId, &BusyGrain)) -> body::BusyGrain {
         memory_bytes: activity.memory_bytes,
         slowest_us: activity.slowest_us,
         failed: activity.failed,
+        held: grain.held.0.as_ref().map(|held| body::Held {
+            us_per_s: held.us_per_s,
+            holds_per_s: held.holds_per_s,
+            r#type: held.kind.to_string(),
+            method: held.method.clone(),
+        }),
     }
 }
 

@@ -109,6 +109,7 @@ const ROWS: &[(&str, &str)] = &[
     ("POST /v1/cluster/drain", ADMIN),
     ("POST /v1/cluster/backup", ADMIN),
     ("POST /v1/cluster/resume", ADMIN),
+    ("POST /v1/cluster/settle", ADMIN),
     ("POST /v1/cluster/migrate", ADMIN),
     ("POST /v1/cluster/move", ADMIN),
     ("POST /v1/cluster/restart", ADMIN),

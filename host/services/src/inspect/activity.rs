@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_base::boxed;
-use granary_cluster::{Handler, RpcResult, rpc};
+use granary_cluster::{Handler, RpcResult, Since, rpc};
 use granary_core::id::{GrainType, HostId};
-use granary_runtime::activation::{Catalog, Driver, GrainActivity};
+use granary_protocol::format_level::FormatLevel;
+use granary_runtime::activation::{Catalog, Driver, GrainActivity, HoldActivity};
 use granary_runtime::calls::{CallCounts, Wait};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,9 @@ pub enum WorkOrder {
     Slowest,
     /// How many of its last turns have failed.
     Failed,
+    /// The time for which transactions hold it. Older hosts could not decode this, so it has a request of its own.
+    #[serde(skip)]
+    Held,
 }
 
 /// Which grains somebody wants among those with the most work.
@@ -47,6 +51,11 @@ pub struct ActivityFilter {
     pub most: usize,
 }
 rpc!(ActivityFilter => HostActivity, Services(15, 15), since V4);
+
+/// An [`ActivityFilter`] with [`WorkOrder::Held`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ListHeld(Option<GrainType>, usize);
+rpc!(ListHeld => HostActivity, Services(41, 42), since V8);
 
 /// What all hosts do now.
 #[derive(Clone, Debug, Default)]
@@ -77,13 +86,23 @@ pub struct BusyGrain {
     pub key: String,
     /// What it does.
     pub activity: GrainActivity,
+    /// How much transactions hold it.
+    pub held: Since<8, HoldActivity>,
 }
 
 impl InspectService {
     /// Returns what all hosts do now, with the `filter.most` grains that have the most work of a kind.
     #[boxed]
     pub async fn activity(self: &Arc<Self>, filter: &ActivityFilter) -> Activity {
-        let (hosts, silent) = self.host.gather(self, |_| filter.clone(), TIMEOUT).await;
+        let (hosts, silent) = match filter.order {
+            WorkOrder::Held if self.host.format_level() >= FormatLevel::TRANSACTIONS => {
+                let request = |_| ListHeld(filter.kind.clone(), filter.most);
+                self.host.gather(self, request, TIMEOUT).await
+            }
+            // No grain can be held yet, and the default asks for none.
+            WorkOrder::Held => self.host.gather(self, |_| ActivityFilter::default(), TIMEOUT).await,
+            _ => self.host.gather(self, |_| filter.clone(), TIMEOUT).await,
+        };
         Activity { hosts, silent }
     }
 }
@@ -107,38 +126,50 @@ impl Handler<ActivityFilter> for InspectService {
     }
 }
 
+impl Handler<ListHeld> for InspectService {
+    async fn handle(self: &Arc<Self>, from: HostId, ListHeld(kind, most): ListHeld) -> RpcResult<ListHeld> {
+        let order = WorkOrder::Held;
+        Handler::<ActivityFilter>::handle(self, from, ActivityFilter { kind, order, most }).await
+    }
+}
+
 /// The grains of this host with the most work, the busiest first.
 async fn busiest(catalog: &Catalog, filter: &ActivityFilter) -> Vec<BusyGrain> {
-    let mut busiest: Vec<(Arc<Driver>, GrainActivity)> = Vec::new();
+    let mut busiest: Vec<(u64, Arc<Driver>, GrainActivity)> = Vec::new();
     for shard in 0..catalog.shard_count() {
         let drivers = catalog.shard_activations(shard).into_iter();
         let asked = drivers.filter(|driver| filter.kind.as_ref().is_none_or(|kind| driver.name().kind == *kind));
         busiest.extend(asked.map(|driver| {
             let activity = driver.activity();
-            (driver, activity)
+            let held = (filter.order == WorkOrder::Held)
+                .then(|| driver.hold_activity())
+                .flatten();
+            (filter.order.amount(&activity, held.as_ref()), driver, activity)
         }));
-        busiest.retain(|(_, activity)| filter.order.amount(activity) > 0);
-        busiest.sort_unstable_by_key(|(_, activity)| Reverse(filter.order.amount(activity)));
+        busiest.retain(|(amount, ..)| *amount > 0);
+        busiest.sort_unstable_by_key(|(amount, ..)| Reverse(*amount));
         busiest.truncate(filter.most);
         tokio::task::yield_now().await;
     }
-    let named = |(driver, activity): (Arc<Driver>, GrainActivity)| BusyGrain {
+    let named = |(_, driver, activity): (u64, Arc<Driver>, GrainActivity)| BusyGrain {
         kind: driver.name().kind.as_str().to_owned(),
         key: driver.name().key.as_str().to_owned(),
         activity,
+        held: Since(driver.hold_activity()),
     };
     busiest.into_iter().map(named).collect()
 }
 
 impl WorkOrder {
     /// Returns how much of this kind of work a grain has.
-    fn amount(self, activity: &GrainActivity) -> u64 {
+    fn amount(self, activity: &GrainActivity, held: Option<&HoldActivity>) -> u64 {
         match self {
             WorkOrder::Cpu => activity.running_us_per_s,
             WorkOrder::Turns => (activity.turns_per_s * 1000.0) as u64,
             WorkOrder::Memory => activity.memory_bytes,
             WorkOrder::Slowest => activity.slowest_us,
             WorkOrder::Failed => activity.failed,
+            WorkOrder::Held => held.map_or(0, |held| held.us_per_s),
         }
     }
 }
@@ -150,7 +181,7 @@ impl Activity {
         for (host, activity) in &self.hosts {
             grains.extend(activity.grains.iter().map(|grain| (*host, grain)));
         }
-        grains.sort_by_key(|(_, grain)| Reverse(order.amount(&grain.activity)));
+        grains.sort_by_key(|(_, grain)| Reverse(order.amount(&grain.activity, grain.held.0.as_ref())));
         grains.truncate(most);
         grains
     }
@@ -165,6 +196,7 @@ mod tests {
         let busy = |key: &str, turns_per_s: f64, memory_bytes| BusyGrain {
             kind: "a".into(),
             key: key.into(),
+            held: Since(None),
             activity: GrainActivity {
                 turns_per_s,
                 memory_bytes,

@@ -4,18 +4,19 @@ use std::sync::Arc;
 
 use granary_api::grains::GrainStatus;
 use granary_base::boxed;
-use granary_cluster::{Handler, RpcResult, rpc};
+use granary_cluster::{Handler, RpcResult, Since, rpc};
 use granary_core::api::{CallFailure, Durability};
 use granary_core::id::{GrainId, GrainName, HostId, Revision, Seq};
 use granary_runtime::modules::UpgradeFailure;
 use granary_storage::StoredHead;
 use serde::{Deserialize, Serialize};
 
+use super::transactions::TransactionStatus;
 use super::{InspectService, owner_failed};
 use crate::local_host::{RPC_TIMEOUT, unreadable};
 use crate::upgrade::upgrade_failure;
 
-/// A grain's status on its owner, in its wire format: a new field is a [`Since`](granary_cluster::Since). The fields
+/// A grain's status on its owner, in its wire format: a new field is a [`Since`]. The fields
 /// are those of [`GrainStatus`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Status {
@@ -33,6 +34,7 @@ pub(crate) struct Status {
     last_error: Option<String>,
     queued: usize,
     upgrade_failure: Option<UpgradeFailure>,
+    pub(super) transactions: Since<8, TransactionStatus>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,6 +53,7 @@ impl InspectService {
         let status = self.owner_status(grain).await?;
         let current = self.modules.current(&grain.kind);
         let replicas = self.host.cluster().map(|cluster| cluster.replica_hosts(grain.id()));
+        let transactions = status.transactions.0.unwrap_or_default();
         Ok(GrainStatus {
             r#type: grain.kind.to_string(),
             key: grain.key.to_string(),
@@ -69,6 +72,9 @@ impl InspectService {
             durability: status.durability.as_str().into(),
             last_error: status.last_error,
             upgrade_failure: status.upgrade_failure.as_ref().map(upgrade_failure),
+            holder: transactions.holder,
+            intent: transactions.intent,
+            decisions: transactions.decisions,
             ..GrainStatus::default()
         })
     }
@@ -93,6 +99,7 @@ impl InspectService {
         if let Some(driver) = self.host.catalog.find(grain.id()) {
             let status = driver.status();
             if status.is_loaded {
+                let transactions = TransactionStatus::new(driver.held_by(), driver.unsettled_effects().as_deref());
                 return Ok(Status {
                     host: self.host.id,
                     exists: status.exists,
@@ -107,6 +114,7 @@ impl InspectService {
                     last_error: status.last_error,
                     queued: status.queued,
                     upgrade_failure,
+                    transactions: Since(Some(transactions)),
                 });
             }
         }
@@ -115,6 +123,7 @@ impl InspectService {
         let stored = stored.map_err(|error| unreadable(&error))?;
         let head = stored.as_ref().map(|stored| &stored.head);
         let durability = current.contract.durability;
+        let transactions = self.stored_transactions(grain, stored.as_ref()).await;
         Ok(Status {
             host: self.host.id,
             exists: stored.as_ref().is_some_and(StoredHead::exists),
@@ -126,7 +135,9 @@ impl InspectService {
             parked_bytes: None,
             idle_ms: None,
             durability,
-            last_error: None,
+            // A damaged grain still has a status.
+            last_error: transactions.as_ref().err().map(CallFailure::to_string),
+            transactions: Since(transactions.ok()),
             queued: 0,
             upgrade_failure,
         })

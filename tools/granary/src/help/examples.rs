@@ -68,6 +68,7 @@ const EXAMPLES: &[&str] = &[
     "secret set checkout payment-token --origin https://api.payments.example < token.txt",
     "secret rm checkout payment-token",
     "send counter/alice add n=1 --delay 10m",
+    "settle account/bob 5f0c1e7a9b3d4c68a2e41f07d9b6c35e abort",
     "status",
     "subscribe room/lobby messages",
     "sync ticket postgres://app@db/reports",
