@@ -233,6 +233,15 @@ groups:
           description: >-
             `granary status` names the grains, and `granary inspect TYPE/KEY --effects` shows what the receiver is retrying and why.
 
+      - alert: GranaryIntentStuck
+        expr: granary_oldest_intent_seconds > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "A transaction has held a grain on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
+          description: >-
+            The grain serves no calls until the transaction's root answers. The host's log names both, and so does `granary inspect TYPE/KEY`.
+
       # Cluster
       - alert: GranaryNoQuorum
         expr: increase(granary_http_requests_total{code="no_quorum"}[2m]) > 0

@@ -440,6 +440,18 @@ tests:
           - labels: 'ALERTS{alertname="GranaryArchiveGap", alertstate="firing", instance="a", job="granary", severity="warning"}'
             value: 1
 
+  - name: GranaryIntentStuck fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_oldest_intent_seconds{job="granary", instance="a"}', values: "0x10 30+30x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryIntentStuck", alertstate="firing", instance="a", job="granary", severity="critical"}'
+            value: 1
+
   - name: GranaryHostStalled fires
     interval: 30s
     input_series:
