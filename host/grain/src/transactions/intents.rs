@@ -14,7 +14,8 @@ use crate::sockets::StagedSockets;
 use crate::staged::TurnEffects;
 use crate::tasks::StagedTasks;
 
-pub(crate) fn encode(transaction: Arc<Transaction>, since_ms: u64, changes: Option<(Delta, &TurnEffects)>) -> Intent {
+/// The intent to make these changes to the memory and the effects.
+pub fn encode(transaction: Arc<Transaction>, since_ms: u64, changes: Option<(Delta, &TurnEffects)>) -> Intent {
     let (mut delta, mut effects) = (Vec::new(), Vec::new());
     if let Some(changes) = changes {
         changes.0.encode(&mut delta);
@@ -55,7 +56,7 @@ fn put_effects(effects: &TurnEffects, out: &mut Vec<u8>) {
         is_awaited: _,
         has_exact_expiries: _,
         salt: _,
-        nonce: _,
+        nonce,
         bytes: _,
         schedule_count: _,
     } = effects;
@@ -64,6 +65,7 @@ fn put_effects(effects: &TurnEffects, out: &mut Vec<u8>) {
     webhooks.put(out);
     row.as_deref().cloned().put(out);
     deletes.put(out);
+    nonce.put(out);
     fetches.numbers.put(out);
     fetches.added.put(out);
     fetches.removed.put(out);
@@ -83,6 +85,7 @@ fn take_effects(reader: &mut Reader<'_>) -> Result<TurnEffects, DecodeError> {
         webhooks: Encoding::take(reader)?,
         row: <Option<Row> as Encoding>::take(reader)?.map(Box::new),
         deletes: Encoding::take(reader)?,
+        nonce: Encoding::take(reader)?,
         ..TurnEffects::default()
     };
     effects.fetches.numbers = Encoding::take(reader)?;

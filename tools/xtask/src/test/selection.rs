@@ -11,7 +11,7 @@ const SIMULATOR: &str = "granary-sim";
 /// Has no tests, and enables additional features of shared dependencies.
 const BINDINGS: &str = "bindings";
 /// The packages whose tests start hosts.
-const WITH_HOSTS: [&str; 2] = ["granary-tests", "granary-scenarios"];
+const WITH_HOSTS: [&str; 3] = ["granary-tests", "granary-scenarios", "granary-stored-states"];
 /// The packages that are built together.
 pub(crate) const TOGETHER: [&str; 5] = ["--workspace", "--exclude", SIMULATOR, "--exclude", BINDINGS];
 /// Cargo resolves features over the selected packages, so testing one crate alone would recompile its dependencies with
