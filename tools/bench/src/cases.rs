@@ -22,6 +22,7 @@ mod three_hosts;
 pub(crate) mod throughput;
 mod turn;
 mod typescript;
+mod undo;
 mod upgrade;
 
 use std::time::Duration;
@@ -85,6 +86,7 @@ pub(crate) type Case = (&'static str, fn(Effort) -> Outcome<Found>);
 pub(crate) const ALL: &[Case] = &[
     ("w1", throughput::committed),
     ("w1-cpu", call_cost::measure),
+    ("w1-cpu-atomic", call_cost::measure_atomic),
     ("volatile", throughput::volatile),
     ("w2", throughput::hot_key),
     ("w3", throughput::first_touch),
@@ -93,6 +95,7 @@ pub(crate) const ALL: &[Case] = &[
     ("w5", crash::measure),
     ("turn", turn::measure),
     ("state", state::measure),
+    ("undo", undo::measure),
     ("typescript", typescript::measure),
     ("typescript-input", typescript::input::measure),
     ("upgrade", upgrade::measure),

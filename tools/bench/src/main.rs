@@ -84,6 +84,7 @@ fn main() -> ExitCode {
     let own_child = match args.as_slice() {
         ["reference"] => Some(reference::serve()),
         ["postgres-reference", url] => Some(postgres::serve_reference(url)),
+        ["postgres-accounts", url] => Some(peers::postgres_accounts::serve(url)),
         ["redis-counter", redis, replicas] => Some(peers::redis_counter::serve(redis, replicas)),
         ["peer", name, "quick"] => Some(peers::compare(name, Effort { is_quick: true })),
         ["peer", name, "full"] => Some(peers::compare(name, Effort { is_quick: false })),

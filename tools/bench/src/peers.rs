@@ -1,4 +1,4 @@
-//! `bench --peers`: the same durable counter on Granary and on other systems, in one table.
+//! `bench --peers`: the same durable workloads on Granary and on other systems, in one table.
 //!
 //! Each peer is compared with the setup of Granary that is closest to it. A comparison runs in a child process with
 //! namespaces of its own (`sandbox`), and hands its part of the table back as JSON.
@@ -6,16 +6,19 @@
 mod daemon;
 mod install;
 mod postgres;
+pub(crate) mod postgres_accounts;
 mod redis;
 pub(crate) mod redis_counter;
 mod restate;
 mod sandbox;
+mod transfers;
 mod workerd;
 mod workloads;
 
 use std::time::Duration;
 
 use self::install::Package;
+use self::transfers::Setup;
 use self::workloads::{HEADS, Report};
 use crate::cases::Effort;
 use crate::{Outcome, table};
@@ -52,6 +55,21 @@ pub(crate) const ALL: &[Peer] = &[
         name: "postgres",
         packages: &[postgres::SERVER],
         compare: postgres::compare,
+    },
+    Peer {
+        name: "transfers",
+        packages: &[postgres::SERVER],
+        compare: |effort| transfers::compare(effort, Setup::OneHost),
+    },
+    Peer {
+        name: "transfers-three",
+        packages: &[postgres::SERVER],
+        compare: |effort| transfers::compare(effort, Setup::ThreeHosts),
+    },
+    Peer {
+        name: "transfers-postgres",
+        packages: &[postgres::SERVER],
+        compare: |effort| transfers::compare(effort, Setup::Postgres),
     },
     Peer {
         name: "workerd",
@@ -94,7 +112,7 @@ pub(crate) fn measure(effort: Effort, only: &[String]) -> Outcome<()> {
     }
     if !rows.is_empty() {
         println!("{}", table::columns(&[&["peer"], HEADS].concat(), rows));
-        println!("The ratios are Granary's value divided by the peer's. Every counter equalled its acknowledged adds.");
+        println!("The ratios are Granary's value divided by the peer's. Every state matched its acknowledged calls.");
         println!("{}", notes.join("\n"));
     }
     if failed.is_empty() {

@@ -12,8 +12,10 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::serve::ListenerExt;
+use futures_util::future::try_join_all;
 use tokio::sync::Semaphore;
-use tokio_postgres::{Client, NoTls, SimpleQueryMessage, Statement};
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{Client, NoTls, Row, SimpleQueryMessage, Statement};
 
 use crate::Outcome;
 use crate::cases::Effort;
@@ -34,8 +36,8 @@ struct Database {
     name: String,
 }
 
-/// The idle connections of the hand-written counter.
-struct Pool(Semaphore, std::sync::Mutex<Vec<(Client, Statement)>>);
+/// The idle connections of a hand-written server.
+pub(crate) struct Pool(Semaphore, std::sync::Mutex<Vec<(Client, Vec<Statement>)>>);
 
 pub(crate) fn measure_rates(is_quick: bool) -> Outcome<()> {
     let (effort, database) = (Effort { is_quick }, Database::create()?);
@@ -116,6 +118,15 @@ pub(crate) fn measure_memory(is_quick: bool) -> Outcome<()> {
 
 /// Serves counters that are rows of a table, until it is killed.
 pub(crate) fn serve_reference(url: &str) -> Outcome<()> {
+    serve(
+        url,
+        &[ADD],
+        Router::new().route("/v1/grains/counter/{key}/add", post(add)),
+    )
+}
+
+/// Serves `routes` on connections that have prepared `statements`, until it is killed.
+pub(crate) fn serve(url: &str, statements: &[&str], routes: Router<Arc<Pool>>) -> Outcome<()> {
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?
@@ -123,12 +134,11 @@ pub(crate) fn serve_reference(url: &str) -> Outcome<()> {
             let mut connections = Vec::new();
             for _ in 0..POOL {
                 let client = connect(url).await?;
-                let statement = client.prepare(ADD).await?;
-                connections.push((client, statement));
+                let prepared = try_join_all(statements.iter().map(|statement| client.prepare(statement))).await?;
+                connections.push((client, prepared));
             }
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
             writeln!(std::io::stdout(), "granary ready http://{}", listener.local_addr()?)?;
-            let routes = Router::new().route("/v1/grains/counter/{key}/add", post(add));
             let routes = routes.with_state(Arc::new(Pool(Semaphore::new(POOL), connections.into())));
             Ok(axum::serve(listener.tap_io(|stream| drop(stream.set_nodelay(true))), routes).await?)
         })
@@ -136,15 +146,28 @@ pub(crate) fn serve_reference(url: &str) -> Outcome<()> {
 
 async fn add(State(pool): State<Arc<Pool>>, Path(key): Path<String>, body: String) -> Result<String, StatusCode> {
     let [n]: [i64; 1] = serde_json::from_str(&body).map_err(|_| StatusCode::BAD_REQUEST)?;
-    // In a task, so that a client that disconnects does not take a connection with it.
-    let added = tokio::spawn(async move {
-        let _permit = pool.0.acquire().await;
-        let (client, statement) = pool.1.lock().ok()?.pop()?;
-        let row = client.query_one(&statement, &[&key, &n]).await;
-        pool.1.lock().ok()?.push((client, statement));
-        Some(row.ok()?.get::<_, i64>(0).to_string())
-    });
-    added.await.ok().flatten().ok_or(StatusCode::INTERNAL_SERVER_ERROR)
+    let row = pool.query(0, [Box::new(key), Box::new(n)]).await?;
+    Ok(row.get::<_, i64>(0).to_string())
+}
+
+impl Pool {
+    /// Runs the statement at `index`, which returns one row.
+    pub(crate) async fn query<const N: usize>(
+        self: Arc<Self>,
+        index: usize,
+        values: [Box<dyn ToSql + Send + Sync>; N],
+    ) -> Result<Row, StatusCode> {
+        // In a task, so that a client that disconnects does not take a connection with it.
+        let row = tokio::spawn(async move {
+            let _permit = self.0.acquire().await;
+            let (client, statements) = self.1.lock().ok()?.pop()?;
+            let values = values.each_ref().map(|value| &**value as &(dyn ToSql + Sync));
+            let row = client.query_one(&statements[index], &values).await;
+            self.1.lock().ok()?.push((client, statements));
+            row.inspect_err(|error| eprintln!("PostgreSQL: {error:?}")).ok()
+        });
+        row.await.ok().flatten().ok_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
 }
 
 impl Database {

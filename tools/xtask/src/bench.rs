@@ -66,7 +66,9 @@ fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
     let target = workspace.shipped().with_file_name("guests");
     let of_bench = workspace.root.join("tools/bench/guests");
     let of_root = GUESTS.into_iter().map(|guest| (guest, &workspace.root));
-    for (guest, directory) in of_root.chain([("lounge", &of_bench)]) {
+    for (guest, directory) in
+        of_root.chain(["atomic-account", "atomic-counter", "lounge"].map(|guest| (guest, &of_bench)))
+    {
         build_guest(workspace, guest, directory)?;
     }
     Ok(target.join(GUEST_TARGET).join("release"))

@@ -9,14 +9,15 @@ use crate::Outcome;
 use crate::cases::Effort;
 use crate::postgres::{sql, start_counters};
 
-const VERSION: &str = "18.6";
+pub(super) const VERSION: &str = "18.6";
 pub(super) const SERVER: Package = Package::Conda {
     name: "postgresql",
     version: VERSION,
 };
 const NEW_KEYS: usize = 10_000;
 
-pub(super) fn compare(effort: Effort) -> Outcome<Report> {
+/// Starts an empty server, and also returns its URL.
+pub(super) fn start() -> Outcome<(Daemon, String)> {
     let data = daemon::directory("postgres")?.join("data");
     let flags = ["--username=bench", "--auth=trust", "--locale=C", "--encoding=UTF8"];
     output_of(unprivileged("initdb")?.args(flags).arg("-D").arg(&data))?;
@@ -29,6 +30,11 @@ pub(super) fn compare(effort: Effort) -> Outcome<Report> {
     let mut server = Daemon::start("postgres", &mut command)?;
     let url = format!("postgres://bench@{address}/postgres?sslmode=disable");
     server.wait_for(|| sql(&url, "SELECT 1"))?;
+    Ok((server, url))
+}
+
+pub(super) fn compare(effort: Effort) -> Outcome<Report> {
+    let (server, url) = start()?;
     let (host, counter) = start_counters(&url)?;
     let mut ours = System::granary("Granary on PostgreSQL", std::slice::from_ref(&host), "counter");
     ours.pids.push(server.pid());

@@ -32,7 +32,7 @@ const EXISTING_KEYS: [(&str, usize, usize); 3] = [
     ("one key, 16 connections", 16, 1),
     ("1,000 keys, one connection", 1, 1000),
 ];
-const CONNECTIONS: usize = 64;
+pub(super) const CONNECTIONS: usize = 64;
 
 /// The results of one comparison.
 #[derive(Debug)]
@@ -151,7 +151,7 @@ pub(super) fn rooms(effort: Effort, subscribers: usize, ours: Rooms, theirs: Roo
     ])
 }
 
-fn compare<'a>(
+pub(super) fn compare<'a>(
     effort: Effort,
     workload: &str,
     [mut ours, mut theirs]: [Side<'a>; 2],
@@ -183,20 +183,23 @@ fn compare<'a>(
 }
 
 /// What one system has done during a workload.
-struct Side<'a> {
-    system: &'a System,
-    call: Call,
+pub(super) struct Side<'a> {
+    pub(super) system: &'a System,
+    pub(super) call: Call,
+    /// The keys to draw from, if they are not all equally likely.
+    pub(super) weighted_keys: Option<&'a [usize]>,
     /// The acknowledged adds of each key, by the keys' prefix.
-    acknowledged: BTreeMap<String, Vec<u32>>,
+    pub(super) acknowledged: BTreeMap<String, Vec<u32>>,
     cpu_us: f64,
     calls: f64,
 }
 
 impl Side<'_> {
-    fn new(system: &System) -> Side<'_> {
+    pub(super) fn new(system: &System) -> Side<'_> {
         Side {
             system,
             call: system.add.clone(),
+            weighted_keys: None,
             acknowledged: BTreeMap::new(),
             cpu_us: 0.0,
             calls: 0.0,
@@ -214,7 +217,8 @@ impl Side<'_> {
             keys,
             until,
         };
-        let measured = load::run(&load).map_err(|error| format!("{}: {error}", self.system.name))?;
+        let measured =
+            load::run_on(&load, self.weighted_keys).map_err(|error| format!("{}: {error}", self.system.name))?;
         let totals = self.acknowledged.entry(prefix.to_owned()).or_insert(vec![0; keys]);
         for (total, adds) in totals.iter_mut().zip(&measured.acked) {
             *total += adds;
@@ -223,7 +227,7 @@ impl Side<'_> {
     }
 
     /// Like `run`, and counts towards the CPU time per call.
-    fn measure(&mut self, prefix: &str, connections: usize, keys: usize, until: Until) -> Outcome<Measured> {
+    pub(super) fn measure(&mut self, prefix: &str, connections: usize, keys: usize, until: Until) -> Outcome<Measured> {
         let before = cpu_time::total_us(&self.system.pids)?;
         let measured = self.run(prefix, connections, keys, until)?;
         self.cpu_us += cpu_time::total_us(&self.system.pids)? - before;
