@@ -2,17 +2,20 @@
 //!
 //! **Not here:** when one runs (`attempts`), each host's part (`fences`), and the scan (`duplicates`).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainType, HostId};
+use granary_core::id::{GrainKey, GrainType, HostId};
 use granary_grain::deployed::Deployed;
 use granary_macros::boxed;
 use granary_protocol::rows::check::{CheckUpdate, Checks};
 use granary_protocol::rows::layout::{Index, IndexId};
-use granary_protocol::rows::page::{Page, Range};
-use granary_protocol::rows::quorums::Quorums;
+use granary_protocol::rows::page::{HostPage, Page, Range};
+use granary_protocol::rows::quorums::{Quorums, Standing, Topology};
+use granary_protocol::rows::reads::IndexState;
+use granary_protocol::rows::record::INTENT_VALUES;
 use granary_protocol::rows::rules::Rule;
 
 use crate::coordinator::{Coordinator, ROUND_TIMEOUT};
@@ -57,6 +60,9 @@ impl Coordinator {
         check
             .ask_members(|to| update(to, CheckUpdate::Begin { number, fence }))
             .await?;
+        if check.needs_fence && Rule::AwaitIntents.holds() {
+            check.await_intents().await?;
+        }
         if check.needs_fence && self.host.backend() == Backend::Replicas && Rule::SealDisputed.holds() {
             check.seal_disputed().await?;
         }
@@ -148,13 +154,47 @@ impl Check<'_> {
         behind.map_or(Ok(newest), |(host, _)| Err(Doubt::Awaits(*host)))
     }
 
+    /// Seals each grain that any replica lists with an intent. A seal waits in the mailbox of a held grain.
+    async fn await_intents(&self) -> Result<(), Doubt> {
+        let (host, topology) = (&self.coordinator.host, self.coordinator.topology()?);
+        let holders = match host.backend() {
+            Backend::Replicas => self.holders(&topology),
+            Backend::Standalone | Backend::SharedStore => BTreeSet::from([host.id()]),
+        };
+        let lists = Vec::from_iter(holders.into_iter().map(|holder| self.list_intents(&topology, holder)));
+        let keys = BTreeSet::from_iter(try_join_all(lists).await?.into_iter().flatten());
+        self.seal_all(&Vec::from_iter(keys)).await
+    }
+
+    async fn list_intents(&self, topology: &Topology, host: HostId) -> Result<Vec<GrainKey>, Doubt> {
+        // A database has an entry for every wanted value, while a replica has entries only in its type's indexes.
+        let (index, mut range) = match self.coordinator.host.backend() {
+            Backend::SharedStore => (IndexId::INTENTS, Range::prefix(&[])),
+            Backend::Standalone | Backend::Replicas => (self.index, Range::prefix(INTENT_VALUES)),
+        };
+        let mut keys = Vec::new();
+        loop {
+            let (_, page) = self.list(topology, host, index, &range).await?;
+            keys.extend(page.found.iter().filter_map(|it| it.entry.key()));
+            match page.found.last().filter(|_| page.has_more) {
+                Some(last) => range = range.after(&last.entry.bytes),
+                None => return Ok(keys),
+            }
+        }
+    }
+
+    async fn seal_all(&self, keys: &[GrainKey]) -> Result<(), Doubt> {
+        for some in keys.chunks(GRAINS_AT_ONCE) {
+            try_join_all(some.iter().map(|key| self.coordinator.seal(self.kind, key))).await?;
+        }
+        Ok(())
+    }
+
     async fn seal_disputed(&self) -> Result<(), Doubt> {
         let mut range = Range::prefix(&[]);
         loop {
             let page = self.list_all_replicas(&range).await?;
-            for keys in page.disputed.chunks(GRAINS_AT_ONCE) {
-                try_join_all(keys.iter().map(|key| self.coordinator.seal(self.kind, key))).await?;
-            }
+            self.seal_all(&page.disputed).await?;
             let Some(bound) = page.bound else { return Ok(()) };
             range = range.after(&bound);
         }
@@ -162,27 +202,42 @@ impl Check<'_> {
 
     async fn list_all_replicas(&self, range: &Range) -> Result<Page, Doubt> {
         let topology = &self.coordinator.topology()?;
-        let list = |host: HostId| async move {
-            match self
-                .coordinator
-                .scan_without_rows(host, self.kind, self.index, range.clone(), PAGE)
-                .await
-            {
-                Ok((standing, it)) if it.index.is_built && !topology.is_outdated(&standing) => Ok((standing, it.page)),
-                Ok(_) => Err(Doubt::Unchecked),
-                Err(error) => {
-                    tracing::debug!(%host, %error, "cannot read a host's rows");
-                    Err(Doubt::Awaits(host))
-                }
-            }
-        };
-        let mut holders = topology.holders.clone();
-        if !Rule::AllMembers.holds() {
-            holders = &holders - &self.coordinator.peers().1;
-        }
+        let (holders, list) = (self.holders(topology), |host| {
+            self.list(topology, host, self.index, range)
+        });
         let lists = try_join_all(Vec::from_iter(holders.iter().copied().map(list))).await?;
         let (standings, pages): (Vec<_>, Vec<_>) = lists.into_iter().unzip();
         let quorums = Quorums::new(topology, holders.into_iter().zip(&standings).collect());
         Ok(Page::merge(self.kind, range, &quorums, pages))
+    }
+
+    fn holders(&self, topology: &Topology) -> BTreeSet<HostId> {
+        match Rule::AllMembers.holds() {
+            true => topology.holders.clone(),
+            false => &topology.holders - &self.coordinator.peers().1,
+        }
+    }
+
+    /// One host's first entries in a range.
+    async fn list(
+        &self,
+        topology: &Topology,
+        host: HostId,
+        index: IndexId,
+        range: &Range,
+    ) -> Result<(Standing, HostPage), Doubt> {
+        let scan = self
+            .coordinator
+            .scan_without_rows(host, self.kind, index, range.clone(), PAGE);
+        // No row is ever entered into the list of intents, so that never counts as built.
+        let is_whole = |it: &IndexState| it.is_built || (index == IndexId::INTENTS && it.is_defined);
+        match scan.await {
+            Ok((standing, it)) if is_whole(&it.index) && !topology.is_outdated(&standing) => Ok((standing, it.page)),
+            Ok(_) => Err(Doubt::Unchecked),
+            Err(error) => {
+                tracing::debug!(%host, %error, "cannot read a host's rows");
+                Err(Doubt::Awaits(host))
+            }
+        }
     }
 }

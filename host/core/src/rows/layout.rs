@@ -34,6 +34,8 @@ pub struct IndexId(pub u64);
 impl IndexId {
     /// The index without fields, which has every row under its grain's key.
     pub const PRIMARY: IndexId = IndexId(0);
+    /// No type's index. A grain wants its empty value for as long as it has an intent that changes its row.
+    pub const INTENTS: IndexId = IndexId(u64::MAX);
 
     /// Names these encoded values of this index among those of all indexes.
     pub fn unique_value(self, values: &[u8]) -> UniqueValue {

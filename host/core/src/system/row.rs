@@ -25,10 +25,10 @@ pub struct Row {
     pub chosen: u64,
     /// `None` if the row method has returned `null`, or has not run yet.
     pub json: Option<Arc<str>>,
-    /// The values that a turn has announced.
+    /// The values that a turn has announced, and that of [`INTENTS`](crate::rows::layout::IndexId::INTENTS).
     pub wanted: Vec<UniqueValue>,
-    /// If the commit changes `json`, the version of the table of revisions whose unique indexes its host has respected.
-    /// It is a fencing token: replicas refuse the commit if a unique index may be newer.
+    /// If the commit or its intent changes `json`, the version of the table of revisions whose unique indexes its host has
+    /// respected. It is a fencing token: replicas refuse the commit if a unique index may be newer.
     pub table_version: Option<u64>,
 }
 fields!(Row: id, shape, chosen, json, wanted, table_version);

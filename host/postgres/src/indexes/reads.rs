@@ -58,7 +58,9 @@ impl RowSource for Postgres {
 
     fn scan(&self, scan: &Scan) -> Result<Scanned, StorageError> {
         let layout = self.indexes.layout(&scan.kind);
-        if layout.is_none_or(|layout| layout.index(scan.index).is_none()) {
+        // The entries of intents are wanted values, which need neither a definition nor a build.
+        let is_of_intents = scan.index == IndexId::INTENTS;
+        if layout.is_none_or(|layout| layout.index(scan.index).is_none() && !is_of_intents) {
             return Ok(Scanned::default());
         }
         let more = vec![
@@ -80,7 +82,7 @@ impl RowSource for Postgres {
             };
             scanned.index = index_state(last)?;
         }
-        if !scanned.index.is_built {
+        if !scanned.index.is_built && !is_of_intents {
             self.indexes.hurry(&scan.kind);
         }
         Ok(scanned)

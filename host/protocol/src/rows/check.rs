@@ -10,7 +10,9 @@
 //!    have been removed. Later replicas need no fence, because a host that learns of them stops its own old rows
 //!    (`cluster/protocols/absence.rs`). From here on an upgrade claims its values too.
 //! 3. **Seal.** A row that only a minority has accepted could still win. So all replicas list their entries, and each
-//!    grain with a [disputed](super::page::Page::disputed) one makes a commit.
+//!    grain with a [disputed](super::page::Page::disputed) one makes a commit. Before that, so does each grain with an
+//!    [intent](super::layout::IndexId::INTENTS) that changes its row, which it can only once that is settled. The fence
+//!    stops the commit of an intent, but never the one that applies it.
 //! 4. **Scan** the index for duplicates. A claim may have passed before another grain took the value without one, so the
 //!    scan waits for the turn of each grain that wants a taken value. Then tell the hosts if the check has passed.
 //!

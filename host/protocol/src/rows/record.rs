@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::layout::{Index, IndexId, Layout, Members};
 use super::rules::Rule;
 
+/// The values under which each unique index lists the grains whose intents change their rows. Lookups end before them.
+pub const INTENT_VALUES: &[u8] = &[granary_core::rows::key::END];
+
 /// Names a version of a row, and the ballot under which a replica has accepted it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
@@ -185,11 +188,17 @@ impl Record {
     pub fn entries<'a>(&self, indexes: impl IntoIterator<Item = &'a Index>) -> Vec<Entries> {
         let row = self.content.json().and_then(|json| Members::of(json));
         let formers: Vec<_> = self.formers.iter().filter_map(|(_, json)| Members::of(json)).collect();
+        let has_intent = self
+            .wanted
+            .iter()
+            .filter_map(|value| IndexId::of(value))
+            .any(|(id, _)| id == IndexId::INTENTS);
         let entries = |index: &Index| {
             let wanted = self.wanted.iter().filter_map(|value| IndexId::of(value));
             let wanted = wanted.filter(|(id, _)| *id == index.id).map(|(_, it)| it.to_vec());
             let replaced = formers.iter().flat_map(|row| index.values(row)).flatten();
-            let candidates = replaced.map(|values| values.bytes).chain(wanted);
+            let intent = (has_intent && index.is_unique).then(|| INTENT_VALUES.to_vec());
+            let candidates = replaced.map(|values| values.bytes).chain(wanted).chain(intent);
             let own = row.as_ref().and_then(|row| index.values(row).ok());
             let is_lacking = own.is_none() && self.content != Content::None;
             let own = own.into_iter().flatten().map(|values| (values.bytes, true));

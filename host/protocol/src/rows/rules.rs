@@ -39,6 +39,8 @@ pub enum Rule {
     MarkUnclaimed,
     /// A check waits for the turns that have claimed a value which another grain has taken since.
     AwaitClaimants,
+    /// A check waits for the stored intents that change rows.
+    AwaitIntents,
     /// A page that shows a duplicate is not complete.
     DoubledPage,
     /// A proposer ends if one replica refuses it and the others form no quorum.

@@ -2,7 +2,8 @@
 
 use granary_core::commit::Delta;
 use granary_protocol::rows::check::CheckUpdate;
-use granary_protocol::rows::layout::Members;
+use granary_protocol::rows::layout::{IndexId, Members};
+use granary_protocol::rows::record::INTENT_VALUES;
 
 use super::*;
 
@@ -117,4 +118,40 @@ fn a_row_that_comes_back_needs_a_check_but_a_new_replica_does_not() {
     let world = world.restart(dir.path(), || ());
     world.define_unique();
     assert!(world.is_marked());
+}
+
+#[test]
+fn a_new_unique_index_lists_an_earlier_intent_apart_from_its_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut world = World::new(dir.path());
+    world.define(&[]);
+    let row = Row {
+        shape: 1,
+        wanted: vec![IndexId::INTENTS.unique_value(&[])],
+        ..Row::default()
+    };
+    let mut commit = write(&grain("a"), None, 0, 1);
+    commit.system.effects = Some(Box::new(EffectsChange {
+        edits: vec![Edit::Row(Some(Arc::new(row)))],
+        ..EffectsChange::default()
+    }));
+    world.append("a", &commit);
+    world.work();
+    world.define_unique();
+    let counts = |world: &World| {
+        world.work();
+        [INTENT_VALUES, &[]].map(|prefix| {
+            let scan = Scan {
+                kind: kind(),
+                index: unique().id,
+                range: Range::prefix(prefix),
+                limit: 10,
+                with_rows: false,
+            };
+            world.storage.rows().scan(&scan).unwrap().page.found.len()
+        })
+    };
+    assert_eq!(counts(&world), [1, 0]);
+    world.hold("a", ("1", "null"), None);
+    assert_eq!(counts(&world), [0, 1]);
 }
