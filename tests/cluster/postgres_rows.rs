@@ -369,6 +369,41 @@ fn a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value() {
 }
 
 #[test]
+fn an_intent_that_changes_a_row_is_fenced_and_listed_for_checks() {
+    if !postgres::is_there("an_intent_that_changes_a_row_is_fenced_and_listed_for_checks") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let sql = |statements: &str| postgres.sql(&database, statements);
+    let hosts = [start(&postgres.url(&database))];
+    hosts[0].deploy("teller");
+    let members = Members::deployed(&hosts, "member");
+    members.deploy_second();
+    members.until_complete();
+    members.set("ann", Some("ann"), "red", 1);
+    let script = json!([[{"raw": ["member", "ann", "add", "[1]"]}]]).to_string();
+    let add = Request::new("POST", "/v1/grains/teller/root/run").body(script);
+
+    // Keeps the intent's entry, as if the grain were still waiting for its root.
+    sql(
+        "CREATE RULE keep AS ON DELETE TO granary.row_entries WHERE substr(old.entry, 9, 8) = int8send(-1) DO INSTEAD NOTHING",
+    );
+    hosts[0].client().send(&add).expect(200);
+    sql("DROP RULE keep ON granary.row_entries");
+    let last_commit = || sql("SELECT seq FROM granary.grains WHERE key = 'ann'");
+    let before = last_commit();
+    sql("SELECT granary.mark_unclaimed(tab, ARRAY[id]) FROM granary.row_indexes WHERE begun > 0");
+    members.until_complete();
+    assert_ne!(last_commit(), before, "the check has sealed the grain");
+
+    sql("UPDATE granary.row_tables SET fence = fence + 1");
+    let refused = hosts[0].client().send(&add.header("granary-timeout", "1s"));
+    assert!(refused.status >= 500, "{}", refused.text());
+    assert_eq!(members.state("ann")["profile"]["score"], 2);
+}
+
+#[test]
 fn an_append_before_the_row_tables_exist_gives_up_its_wait_for_a_lock() {
     if !postgres::is_there("an_append_before_the_row_tables_exist_gives_up_its_wait_for_a_lock") {
         return;

@@ -70,6 +70,7 @@ use self::holding::Transactions;
 use self::mailbox::Mailbox;
 use self::pipeline::Pipeline;
 use self::upgrade::{FailedUpgrade, PendingUpgrade};
+use crate::rules::Rule;
 pub use crate::turn::TurnEnd;
 
 #[derive(Debug)]
@@ -221,6 +222,8 @@ impl Activation {
             return;
         }
         if self.departing {
+            // Calls wait for a migration outside the mailbox, where an older one could not make the turn give way.
+            self.transactions.iter().for_each(|it| it.lock.preempt());
             return self.evict(now, out);
         }
         self.ship(now, out);
@@ -417,7 +420,8 @@ impl Activation {
 
     /// Starts the next turn, or loads the instance for it.
     fn start_next(&mut self, now: Now, out: &mut Vec<Output>) {
-        while !self.pipeline.is_full(&self.limits) && !self.is_prepared() {
+        let ignores_holder = !Rule::ReadsWait.holds() && self.mailbox.has_only_reads();
+        while !self.pipeline.is_full(&self.limits) && (!self.is_prepared() || ignores_holder) {
             if self.holder().is_none() && self.commit_acknowledged(now, out) {
                 return;
             }
@@ -428,7 +432,7 @@ impl Activation {
                 }
                 return;
             }
-            let request = match self.holder().map(|holder| holder.id) {
+            let request = match self.holder().filter(|_| !ignores_holder).map(|holder| holder.id) {
                 Some(id) => self.mailbox.take_branch(|branch| branch.transaction.id == id),
                 None => self.mailbox.next(now.time),
             };

@@ -65,6 +65,58 @@ pub enum Rule {
     ClaimOnUpgrade,
     /// A seal makes a commit, which outranks those that only a minority has.
     SealCommits,
+    /// A participant votes only when its intent is durable.
+    DurableVote,
+    /// A decision leaves only when it is durable.
+    DurableDecision,
+    /// A participant acknowledges a decision only when it has durably applied it.
+    DurableApplication,
+    /// A grain without the intent acknowledges a decision only once a quorum has confirmed its state.
+    ConfirmApplication,
+    /// A prepared grain never gives up.
+    KeepIntent,
+    /// A root keeps a decision until all participants have applied it.
+    KeepDecision,
+    /// A root says "aborted" only after a commit of its own.
+    SealAbort,
+    /// A participant that was only read prepares too.
+    PrepareReaders,
+    /// Each run of a request has its own ID.
+    FreshRunIds,
+    /// A participant that has lost calls refuses further ones, and does not prepare.
+    CountCalls,
+    /// A root that commits nothing runs again if it has lost a participant.
+    ConfirmRelease,
+    /// A method's error undoes the calls below it.
+    UndoNestedCalls,
+    /// It leaves earlier calls of the same grains.
+    KeepEarlierCalls,
+    /// Calls that hold a grain are made one at a time.
+    SerialWrites,
+    /// A run whose concurrent calls have met is followed by one that makes them one at a time.
+    SerialRerun,
+    /// A read waits for the grain's holder.
+    ReadsWait,
+    /// A run is aborted if a grain has changed between its read and its write.
+    ValidateReads,
+    /// Calls enter a mailbox in the order of their requests' ages.
+    AgeOrder,
+    /// They keep that order among themselves even if their hosts' clocks differ.
+    SkewedAges,
+    /// A holder gives way to an older call.
+    GiveWay,
+    /// So does a read method that waits for its calls.
+    ReadsGiveWay,
+    /// A call that waits too long for something that cannot give way aborts its run.
+    ObstacleTimeout,
+    /// So does a claim on a value that another turn wants.
+    ClaimTimeout,
+    /// Such a run lets others go first: it pauses, and gives up its age.
+    Pause,
+    /// The pause alone is not enough.
+    RenewAge,
+    /// A grain that loads with an intent keeps its claims.
+    RecoverClaims,
 }
 
 #[cfg(any(test, feature = "mutations"))]

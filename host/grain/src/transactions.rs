@@ -10,6 +10,7 @@
 //! 1. Calls enter a mailbox in the order of their requests' ages, which further runs keep.
 //! 2. While an older call waits for a grain, a holder that has not prepared gives way. Its root runs again.
 //! 3. A call that waits too long for something that cannot give way aborts its own run, which pauses while holding nothing.
+//!    Its request counts as new from then on, because the obstacle may be a turn that waits for a younger transaction.
 //! 4. Calls that hold a grain are made one at a time. So the list of participants can travel with them, and undoing a
 //!    failed call means restoring that list's counts. Each participant learns its count with the next request.
 //! 5. A grain that is only read is not held. If it joins later with another version, the next run holds it from the read on.

@@ -18,6 +18,7 @@ use super::departing::departing;
 use super::{Activation, Now, Output, Phase, Running, TurnEnd};
 use crate::deliveries::failures::skip_run;
 use crate::events::topics;
+use crate::rules::Rule;
 use crate::staged::TurnEffects;
 use crate::transactions::conclusion::{Conclusion, Next};
 use crate::transactions::decisions::Decisions;
@@ -100,6 +101,9 @@ impl Activation {
         let Some(callee) = request.branch.as_ref().and_then(|branch| branch.callee) else {
             return Some(request);
         };
+        if self.hold().is_none() && !Rule::CountCalls.holds() {
+            return Some(request);
+        }
         let must_upgrade = self.must_upgrade(now, &request);
         let Some(hold) = self.transactions().lock.hold.as_mut().filter(|_| !must_upgrade) else {
             self.end_hold(out);
@@ -238,7 +242,7 @@ impl Activation {
             self.mailbox.end_slice();
         }
         match running.token {
-            Some(_) if !self.departing => self.mailbox.push(request),
+            Some(_) if !self.departing => self.mailbox.push_rerun(request),
             token => {
                 self.forget_call(running.once);
                 token.into_iter().for_each(|token| self.fail(token, departing(), out));
@@ -299,6 +303,8 @@ impl Activation {
                 return;
             } else if matches!(self.phase, Phase::Cold | Phase::Idle) {
                 self.end_hold(out);
+            } else if !Rule::ReadsGiveWay.holds() && matches!(&self.phase, Phase::Running(it) if !it.may_commit) {
+                return;
             } else {
                 return lock.preempt();
             }

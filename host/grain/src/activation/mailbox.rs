@@ -13,6 +13,7 @@ use granary_core::system::{Branch, Priority, SystemWork};
 use granary_core::time::Time;
 
 use super::Limits;
+use crate::rules::Rule;
 
 /// How long deliveries may keep starting turns before the requests behind them get theirs.
 pub(super) const SLICE_NANOS: u64 = 5_000_000;
@@ -56,17 +57,35 @@ impl Mailbox {
         match &request.work {
             // A turn ahead of it might claim the same value as the grain that asks, and wait for that one.
             Work::System(work) if matches!(**work, SystemWork::ReadRow(_)) => self.push_front(request),
-            _ if request.branch.is_some() || request.next_run.is_some() => {
+            _ if (request.branch.is_some() || request.next_run.is_some()) && Rule::AgeOrder.holds() => {
                 // From the back, so that it follows every older request even if the clock has been set back.
                 let (own, queue) = (priority(&request), self.queue_for(&request));
                 let at = queue
                     .iter()
                     .rposition(|other| priority(other) <= own)
                     .map_or(0, |at| at + 1);
-                queue.insert(at, request);
+                // A call from a host whose clock is ahead may precede older requests of clients. The holder is compared only with
+                // the first call, so an older one behind that would wait for a younger holder.
+                let is_younger_call = |other: &Request| other.branch.is_some() && priority(other) > own;
+                let may_overtake = request.branch.is_some() && Rule::SkewedAges.holds();
+                let younger = queue.range(..at).position(is_younger_call).filter(|_| may_overtake);
+                queue.insert(younger.unwrap_or(at), request);
             }
             _ => self.queue_for(&request).push_back(request),
         }
+    }
+
+    /// Puts an aborted root back. If it is a client's and has given up its age, so do the clients' requests behind it.
+    pub(super) fn push_rerun(&mut self, mut request: Request) {
+        let (age, ..) = priority(&request);
+        let mut behind = VecDeque::new();
+        if age > request.arrived_ms && !may_pass(&request) {
+            (self.calls.requests, behind) = std::mem::take(&mut self.calls.requests).into_iter().partition(may_pass);
+            behind.iter_mut().for_each(|it| it.arrived_ms = it.arrived_ms.max(age));
+            request.arrived_ms = age;
+        }
+        self.push(request);
+        self.calls.requests.append(&mut behind);
     }
 
     /// Puts a request back that was popped last.
@@ -151,6 +170,12 @@ impl Mailbox {
         self.len() > calls.len() || calls.iter().any(|request| request.caller != Caller::Query)
     }
 
+    /// Whether all that waits is reads from outside of transactions.
+    pub(super) fn has_only_reads(&self) -> bool {
+        let is_read = |it: &&Request| it.branch.is_none() && matches!(it.work, Work::Call { read: true, .. });
+        self.calls.requests.iter().filter(is_read).count() == self.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -188,12 +213,11 @@ impl Queue {
         self.take(self.first_ready(now)?)
     }
 
-    /// Other grains and the host may pass a request that pauses. Clients may not, because pipelined calls keep their order.
     fn first_ready(&self, now: Time) -> Option<usize> {
-        self.requests.iter().enumerate().position(|(at, request)| {
-            let may_pass = || !request.chain.is_empty() || matches!(request.work, Work::System(_));
-            paused_until(request, now).is_none() && (at == 0 || may_pass())
-        })
+        self.requests
+            .iter()
+            .enumerate()
+            .position(|(at, request)| paused_until(request, now).is_none() && (at == 0 || may_pass(request)))
     }
 
     fn take(&mut self, at: usize) -> Option<Request> {
@@ -217,6 +241,11 @@ fn priority(request: &Request) -> Priority {
         Some(history) => history.priority(),
         None => (request.arrived_ms, u64::MAX, Reverse(0)),
     }
+}
+
+/// Other grains and the host may pass a request that pauses. Clients may not, because pipelined calls keep their order.
+fn may_pass(request: &Request) -> bool {
+    !request.chain.is_empty() || matches!(request.work, Work::System(_))
 }
 
 fn paused_until(request: &Request, now: Time) -> Option<Time> {

@@ -14,6 +14,7 @@ use super::pipeline::Pending;
 use super::{Activation, CommitOrder, Now, Output, Phase, Running};
 use crate::commits;
 use crate::rows::committed;
+use crate::rules::Rule;
 use crate::transactions::intents;
 use crate::transactions::lock::Hold;
 use crate::transactions::messages::TransactionEvent;
@@ -33,7 +34,8 @@ impl Activation {
         transactions.lock.hold = Some(Hold::recovered(intent, now.time));
         self.drop_instance(out);
         let claims = &mut self.active().claims;
-        claims.pass(claims.round(), effects.row.as_ref().map_or(&[], |row| &row.wanted));
+        let row = effects.row.as_ref().filter(|_| Rule::RecoverClaims.holds());
+        claims.pass(claims.round(), row.map_or(&[], |row| &row.wanted));
         // These have only waited for the load.
         for request in Vec::from_iter(std::iter::from_fn(|| self.mailbox.pop())) {
             match self.repeat(now, &request, out) || self.answer_system(now, &request, out) {
@@ -52,7 +54,7 @@ impl Activation {
             TransactionEvent::Sent { id, is_applied, seen } => {
                 self.horizon = self.horizon.max(seen);
                 self.reply_to_decided(now, |decided, _| decided == id, out);
-                match is_applied {
+                match is_applied || !Rule::KeepDecision.holds() {
                     _ if !self.has_decided(id) => {}
                     true => self.ledger(now).applied.push(id),
                     false => self.transactions().decisions.send_later(id, now.time),
@@ -172,19 +174,26 @@ impl Activation {
                 out.push(Output::Load);
                 return false;
             }
+            (Prepare, Some(hold)) if hold.is_prepared && !Rule::DurableVote.holds() => {
+                (true.to_bytes(), RestsOn::Nothing)
+            }
             (Prepare, Some(hold)) if hold.is_prepared => (true.to_bytes(), RestsOn::OwnCommit),
-            (Prepare, Some(hold)) if hold.has(calls) => {
-                let (has_rolled_back, intent) = (hold.roll_back(calls), hold.prepare(now.wall_ms));
+            (Prepare, Some(hold)) if hold.has(calls) || !Rule::CountCalls.holds() => {
+                let has_rolled_back = hold.roll_back(calls);
+                let table_version = hold.effects().and_then(|effects| effects.row.as_ref()?.table_version);
+                let intent = Edit::Intent(Some(Arc::new(hold.prepare(now.wall_ms))));
                 if has_rolled_back {
                     self.drop_instance(out);
                 }
-                self.commit_interim(now, Some(Edit::Intent(Some(Arc::new(intent)))), out);
+                let row = table_version.map(|version| committed::announce_intent(self.ledger(now), version));
+                self.commit_interim(now, row.into_iter().chain([intent]), out);
                 return false;
             }
             (Commit | Abort, Some(hold)) if hold.is_prepared => {
                 self.settle(now, asker, verb == Commit, out);
                 return true;
             }
+            (Commit, _) if !Rule::ConfirmApplication.holds() => (Vec::new(), RestsOn::Nothing),
             // Only a quorum can tell that no later activation has the intent.
             (Commit, _) => (Vec::new(), RestsOn::State),
             (Release | Abort, Some(hold)) if !hold.is_prepared => {
@@ -197,7 +206,9 @@ impl Activation {
             }
             (IsRunning, _) => ((is_running || has_decided).to_bytes(), RestsOn::Nothing),
             (Outcome, _) if is_running => (None::<bool>.to_bytes(), RestsOn::Nothing),
-            (Outcome, _) if has_decided || is_sealed => (Some(has_decided).to_bytes(), RestsOn::State),
+            (Outcome, _) if has_decided || is_sealed || !Rule::SealAbort.holds() => {
+                (Some(has_decided).to_bytes(), RestsOn::State)
+            }
             (Outcome, _) => {
                 self.commit_interim(now, None, out);
                 return false;
@@ -215,9 +226,9 @@ impl Activation {
     }
 
     /// Makes a commit that leaves a running turn's and a participant's effects valid.
-    fn commit_interim(&mut self, now: Now, edit: Option<Edit>, out: &mut Vec<Output>) {
+    fn commit_interim(&mut self, now: Now, edits: impl IntoIterator<Item = Edit>, out: &mut Vec<Output>) {
         let ledger = self.ledger(now);
-        let edits = committed::repeat(ledger).into_iter().chain(edit).collect();
+        let edits = committed::repeat(ledger).into_iter().chain(edits).collect();
         let effects = Some(ledger.interim_change(edits));
         let (makes, replies) = self.without_turn(Vec::new());
         (self.seq, self.transactions().is_appending) = (self.seq.next(), true);
@@ -265,7 +276,12 @@ impl Activation {
         self.ledger(now).edit(Edit::Intent(None));
         let mut running = Running::of(None);
         if let Some((token, caller)) = asker {
-            (running.token, running.caller) = (Some(token), caller);
+            running.token = Some(token);
+            running.caller = if Rule::DurableApplication.holds() {
+                caller
+            } else {
+                Caller::Grain
+            };
         }
         let Some((delta, mut effects)) = changes else {
             if !intent.delta.is_empty() {
@@ -273,9 +289,9 @@ impl Activation {
             }
             return self.record(now, running, Vec::new(), out);
         };
-        // The decision is final, so no replica may refuse this row.
+        // The decision is final, so no replica may refuse this row. The intent's commit has passed the fence in its place.
         effects.row.iter_mut().for_each(|row| row.table_version = None);
-        running.delete = commits::accept(self.ledger(now), effects);
+        running.delete = commits::accept_prepared(self.ledger(now), effects);
         out.push(Output::Apply(delta));
         self.stand(now, running, Ok(Vec::new()), Vec::new(), out);
     }

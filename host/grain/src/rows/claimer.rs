@@ -143,7 +143,7 @@ impl<'a> Claimer<'a> {
                         WAIT_FOR_HIGHER
                     } =>
             {
-                return Ok(());
+                return self.transaction.map_or(Ok(()), |it| it.check_claim_wait(waited));
             }
             Rival::Busy(_) => {
                 let detail = "another grain's running turn has claimed the same value";

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use granary_core::rows::layout::IndexId;
 use granary_core::system::{Edit, EffectsChange, Row, UniqueValue};
 
 use crate::ledger::Ledger;
@@ -62,6 +63,18 @@ pub(crate) fn announce(ledger: &mut Ledger, wanted: Vec<UniqueValue>) -> Box<Eff
     })));
     ledger.has_written_row = true;
     ledger.interim_change(vec![edit])
+}
+
+/// The edit for the commit of an intent that changes the row, and has respected the unique indexes of `table_version`.
+///
+/// No replica may refuse the commit that applies the intent. So this one is fenced in its place, and lists the grain for
+/// the checks of later indexes until it is settled.
+pub(crate) fn announce_intent(ledger: &mut Ledger, table_version: u64) -> Edit {
+    let mut row = ledger.row().map(|row| Row::clone(row)).unwrap_or_default();
+    row.wanted.push(IndexId::INTENTS.unique_value(&[]));
+    (row.id, row.table_version) = (ledger.rng.draw(), Some(table_version));
+    ledger.has_written_row = true;
+    Edit::Row(Some(Arc::new(row)))
 }
 
 /// The row as it is, with its claims, if this is the activation's first commit. See [`finish_row`].

@@ -20,6 +20,7 @@ use super::context::{Context, State};
 use super::failures::{conflict, is_trap};
 use super::messages::{ROUND_TIMEOUT, TransactionMessage, decode, request_all};
 use crate::environment::Environment;
+use crate::rules::Rule;
 use crate::turn::TurnEnd;
 
 const PAUSE: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_secs(1));
@@ -122,10 +123,14 @@ pub(crate) fn reply(context: &Context, env: &dyn Environment, branch: &Branch, c
     } = called;
     let state = &mut *context.state();
     let (mut participants, mut reads) = (state.reached.clone(), std::mem::take(&mut state.reads));
-    if !stands {
+    if !stands && Rule::UndoNestedCalls.holds() {
         // They stay held, because the error or value rests on their states.
         for (grain, participant) in &mut participants {
-            participant.calls = branch.participants.get(grain).map_or(0, |before| before.calls);
+            let before = branch
+                .participants
+                .get(grain)
+                .filter(|_| Rule::KeepEarlierCalls.holds());
+            participant.calls = before.map_or(0, |before| before.calls);
         }
     }
     match version {
@@ -158,11 +163,13 @@ pub(crate) async fn vote(context: &Context, env: &dyn Environment, verb: Transac
         };
         (run.id, state.reached.clone(), !stale_reads(&state).is_empty())
     };
-    if is_stale {
+    if is_stale && Rule::ValidateReads.holds() {
         context.abort(Abort::Conflict, conflict());
         return false;
     }
     let requests = participants.iter().map(|(grain, it)| {
+        let is_skipped = it.calls == 0 && !Rule::PrepareReaders.holds();
+        let verb = if is_skipped { TransactionVerb::Release } else { verb };
         (
             grain,
             TransactionRequest {
@@ -177,6 +184,7 @@ pub(crate) async fn vote(context: &Context, env: &dyn Environment, verb: Transac
     for (grain, vote) in participants.keys().zip(votes) {
         match decode(vote) {
             Ok(true) => {}
+            Ok(false) if verb == TransactionVerb::Release && !Rule::ConfirmRelease.holds() => {}
             Ok(false) => drop(context.abort(Abort::Conflict, conflict())),
             Err(failure) => drop(context.abort(Abort::Refused, context.on_failure(env, grain, deadline, failure))),
         }
@@ -222,6 +230,7 @@ pub(crate) fn next_run(
     let pause = match abort {
         Abort::Refused => return None,
         Abort::Conflict | Abort::Concurrent => Duration::ZERO,
+        Abort::Blocked if !Rule::Pause.holds() => Duration::ZERO,
         Abort::Blocked | Abort::Unavailable => {
             let mut jitter = [0];
             env.fill_random(&mut jitter);
@@ -229,12 +238,15 @@ pub(crate) fn next_run(
             PAUSE.delay(history.pauses - 1) * (256 + u32::from(jitter[0])) / 512
         }
     };
+    if abort == Abort::Blocked && Rule::Pause.holds() && Rule::RenewAge.holds() {
+        history.arrived_ms = history.arrived_ms.max(env.wall_ms());
+    }
     history.aborts += 1;
     history.held_reads.extend(stale_reads(&state));
     history.held_reads.sort();
     history.held_reads.dedup();
     // A run may have been blocked by one of its own concurrent reads.
-    history.is_serial |= matches!(abort, Abort::Concurrent | Abort::Blocked);
+    history.is_serial |= matches!(abort, Abort::Concurrent | Abort::Blocked) && Rule::SerialRerun.holds();
     let pause_limit = if request.caller == Caller::Effect {
         DELIVERY_PAUSE_LIMIT
     } else {

@@ -14,10 +14,12 @@ use granary_core::time::Time;
 use granary_schema::description::Contract;
 
 use super::failures::{abort_for, conflict, is_trap};
+use super::lock::WAIT;
 use super::messages::decode;
 use super::preemption::Preemption;
 use crate::environment::Environment;
 use crate::routing;
+use crate::rules::Rule;
 use crate::waiting::before;
 
 /// Calls of one run, at all depths. Stops a fan-out that multiplies at each level.
@@ -157,6 +159,20 @@ impl Context {
         }
     }
 
+    /// Aborts a run that has waited too long for another turn's claim. That turn may be waiting for one of the run's grains or values.
+    pub(crate) fn check_claim_wait(&self, waited: Duration) -> Result<(), CallFailure> {
+        let pauses = match &self.role {
+            Role::Callee(branch) => branch.transaction.history.pauses,
+            Role::Root(history) => history.pauses,
+            Role::Stateless => return Ok(()),
+        };
+        if waited < WAIT.delay(pauses) || !Rule::ClaimTimeout.holds() {
+            return Ok(());
+        }
+        let detail = "another grain's running turn has claimed the same unique value";
+        Err(self.abort(Abort::Blocked, CallFailure::before(Code::Deadline, detail)))
+    }
+
     pub(crate) fn set_webhook_open(&self, id: String, is_open: bool) {
         match is_open {
             true => self.state().open_webhooks.insert(id),
@@ -172,7 +188,8 @@ impl Context {
     /// Makes the calls that a guest has made at once.
     pub(crate) async fn call_all(&self, env: &dyn Environment, calls: Vec<Envelope>) -> Vec<CallResult> {
         let (count, (transaction, preemption)) = (calls.len(), self.join(env));
-        let is_serial = transaction.history.is_serial || calls.iter().any(|call| self.must_hold(&transaction, call));
+        let holds_any = calls.iter().any(|call| self.must_hold(&transaction, call));
+        let is_serial = transaction.history.is_serial || (holds_any && Rule::SerialWrites.holds());
         let (mut calls, mut results) = (calls.into_iter(), Vec::with_capacity(count));
         while results.len() < count {
             let group = Vec::from_iter(calls.by_ref().take(if is_serial { 1 } else { count }));
@@ -198,6 +215,9 @@ impl Context {
             env.fill_random(&mut id.0);
             if history.tie_breaker == 0 {
                 history.tie_breaker = u64::from_le_bytes(std::array::from_fn(|at| id.0[at]));
+            }
+            if !Rule::FreshRunIds.holds() {
+                id = CallId(u128::from(history.tie_breaker).to_le_bytes());
             }
             Arc::new(Transaction {
                 id,
@@ -290,7 +310,7 @@ impl Context {
             );
             return Err(self.abort(Abort::Refused, CallFailure::before(Code::TooLarge, detail)));
         }
-        if must_hold && is_concurrent {
+        if must_hold && is_concurrent && Rule::SerialWrites.holds() {
             return Err(self.abort(Abort::Concurrent, conflict()));
         }
         // A cached reply must neither miss the run's changes nor show them to others.

@@ -9,6 +9,7 @@ use granary_core::time::Time;
 
 use super::messages::TransactionMessage;
 use crate::ledger::Ledger;
+use crate::rules::Rule;
 
 /// A participant that is back asks by itself, so this only has to end the decision's storage.
 const RESEND_NANOS: u64 = 1_000_000_000;
@@ -45,7 +46,7 @@ impl Decisions {
                 id,
                 verb: TransactionVerb::Commit,
                 grains: ledger.state()?.decisions.get(&id)?.clone(),
-                after: Some(seq),
+                after: Rule::DurableDecision.holds().then_some(seq),
             })
         };
         self.unsent

@@ -15,10 +15,11 @@ use super::failures::conflict;
 use super::intents;
 use super::messages::TransactionMessage;
 use super::preemption::Preemption;
+use crate::rules::Rule;
 use crate::staged::TurnEffects;
 
 /// How long a call waits for something that cannot give way, by the number of its request's pauses.
-const WAIT: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+pub(super) const WAIT: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// How long a held grain waits before it asks the root.
 const ASK: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(1));
 /// Releases that are remembered because they may have overtaken their calls. Asking the root covers the rest.
@@ -86,6 +87,7 @@ impl Lock {
 
     /// Whether the holder has to let go, given the oldest call that waits.
     pub(crate) fn must_give_way(&self, oldest: Option<&Branch>) -> bool {
+        let oldest = oldest.filter(|_| Rule::GiveWay.holds());
         self.holder().filter(|_| !self.is_prepared()).is_some_and(|holder| {
             self.released.contains(&holder.id)
                 || oldest.is_some_and(|it| it.transaction.history.priority() < holder.history.priority())
@@ -105,7 +107,9 @@ impl Lock {
 
     /// When a call that is blocked aborts its run.
     pub(crate) fn timeout_of(&self, branch: &Branch, is_busy: bool) -> Option<Time> {
-        let since = self.blocked_since.filter(|_| self.blocks(branch, is_busy))?;
+        let since = self
+            .blocked_since
+            .filter(|_| self.blocks(branch, is_busy) && Rule::ObstacleTimeout.holds())?;
         Some(since.plus_nanos(WAIT.delay(branch.transaction.history.pauses).as_nanos() as u64))
     }
 
@@ -116,7 +120,7 @@ impl Lock {
         if self.released.contains(&id)
             || branch
                 .callee
-                .is_some_and(|it| !hold.is_some_and(|hold| hold.has(it.calls)))
+                .is_some_and(|it| !hold.is_some_and(|hold| hold.has(it.calls)) && Rule::CountCalls.holds())
         {
             return Some((Abort::Conflict, conflict()));
         }

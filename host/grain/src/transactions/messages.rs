@@ -6,12 +6,13 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{CallId, GrainName, Lsn, RequestId, Seq};
 use granary_core::message::{Envelope, Work};
-use granary_core::system::{Encoding, SystemWork, Transaction, TransactionRequest, TransactionVerb};
+use granary_core::system::{Branch, Encoding, SystemWork, Transaction, TransactionRequest, TransactionVerb};
 use granary_core::time::Time;
 
 use super::preemption::Preemption;
 use crate::environment::Environment;
 use crate::routing;
+use crate::rules::Rule;
 
 /// How long one round of messages may take. That outlasts a fail-over.
 pub(super) const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -79,6 +80,7 @@ impl TransactionMessage {
             TransactionVerb::Outcome => match decode(replies.pop()?) {
                 Ok(Some(true)) => Some(TransactionVerb::Commit),
                 Ok(Some(false)) => Some(TransactionVerb::Abort),
+                Err(_) if !Rule::KeepIntent.holds() => Some(TransactionVerb::Abort),
                 Ok(None) | Err(_) => None,
             },
             // A grain that misses one of these asks the root.
@@ -86,6 +88,12 @@ impl TransactionMessage {
         };
         Some(TransactionEvent::Asked(id, next))
     }
+}
+
+/// Whether a request is a step of the commit protocol or a holder's further call. Limits on waiting requests must let it
+/// pass, because those requests may be waiting for it. The running transactions bound how many there are.
+pub fn frees_held_grain(work: &Work, branch: Option<&Branch>) -> bool {
+    work.transaction_request().is_some() || branch.is_some_and(|branch| branch.callee.is_some())
 }
 
 /// Returns a reply for each request, and the highest position in the log that they rest on.
