@@ -95,6 +95,8 @@ pub enum Rule {
     SerialWrites,
     /// A run whose concurrent calls have met is followed by one that makes them one at a time.
     SerialRerun,
+    /// A conflict does not hide why a concurrent call has aborted the run.
+    AbortCause,
     /// A read waits for the grain's holder.
     ReadsWait,
     /// A run is aborted if a grain has changed between its read and its write.

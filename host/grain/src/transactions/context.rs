@@ -356,6 +356,10 @@ impl Context {
             state.reads.extend(reply.reads);
             state.call_count = state.call_count.saturating_add(reply.call_count);
             state.has_trapped |= reply.has_trapped;
+            // A call that aborts frees its grains, which a concurrent call then reports as a conflict. The next run needs the cause.
+            if reply.abort.is_some() && Rule::AbortCause.holds() {
+                state.abort.take_if(|(earlier, _)| *earlier == Abort::Conflict);
+            }
         }
         let committed = if reply.stands { Committed::Yes } else { Committed::No };
         let result = reply.result.map(Vec::from).map_err(|error| error.to_failure(committed));
