@@ -19,6 +19,7 @@ mod jobs;
 mod live_host;
 mod mutations;
 mod oracle;
+mod plans;
 mod releases;
 mod revisions;
 mod routing;
@@ -27,6 +28,7 @@ mod scenarios;
 mod scripts;
 mod storms;
 mod table;
+mod transactions;
 mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,7 +38,7 @@ use std::task::{Poll, Waker};
 
 use granary_core::id::{GrainId, GrainType};
 use granary_core::message::{Reply, Token};
-use granary_core::system::Batch;
+use granary_core::system::{Batch, TransactionVerb};
 use granary_core::time::Time;
 use granary_grain::environment::Pending;
 use granary_local::Executor;
@@ -145,9 +147,15 @@ struct Process {
 struct Conditions {
     /// Hosts neither upgrade grains for their rows, nor check an index before a lookup needs it.
     is_upkeep_late: bool,
+    /// Hosts wake no grains.
+    is_scheduler_late: bool,
+    /// The steps of the commit protocol that the network loses.
+    lost_verbs: Vec<TransactionVerb>,
+    /// How far each host's wall clock is ahead of the previous one's, for the ages of accounts' requests.
+    skew_ms: u64,
     /// How many upgrades find no room, so that a turn goes first.
     postponed_percent: u64,
-    /// How many receipts of messages are lost.
+    /// How many receipts of messages, and replies within transactions, are lost.
     lost_receipts_percent: u64,
     /// Whether payments do what only the record of their attempts makes safe, and their calls fail.
     has_fragile_payments: bool,

@@ -8,6 +8,7 @@ use granary_core::commit::{Commit, CommitChange, Delta, NOTHING};
 use granary_core::id::{Ballot, GrainName, HostId, Lsn, Revision, Seq};
 use granary_core::message::Request;
 use granary_core::system::SystemState;
+use granary_core::time::Time;
 use granary_grain::activation::{Activation, CommitOrder, Input, Limits, Makes, Now, Output};
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::Obstacle;
@@ -34,6 +35,10 @@ pub(super) struct Active {
     in_flight: Vec<(Seq, CommitHash)>,
     /// What the job that has just ended leaves for its commit.
     pub(super) staged: Option<(Memory, Vec<Event>)>,
+    /// The memory of its instance. It keeps the changes of an undone turn until the activation drops it.
+    pub(super) instance: Option<Memory>,
+    /// What transactions have done in the changes that the next commit takes, even if that deletes the grain.
+    pub(super) journal: Vec<Event>,
     /// Set if the next deletion is that of the grain's type.
     pub(super) is_type_deleted: bool,
     pub(super) committed: Seq,
@@ -46,7 +51,7 @@ pub(super) struct Active {
     pub(super) migration_target: Option<HostId>,
     /// The turns that wait for a commit.
     pub(super) waiting: Vec<Waker>,
-    has_alarm: bool,
+    alarm: Option<Time>,
 }
 
 /// A grain after a commit.
@@ -55,6 +60,8 @@ pub(super) struct Image {
     pub(super) seq: Seq,
     pub(super) hash: CommitHash,
     pub(super) memory: Option<(Revision, Memory)>,
+    /// That of the commit, which an intent's memory belongs to.
+    pub(super) revision: Revision,
     pub(super) system: SystemState,
 }
 
@@ -84,6 +91,8 @@ impl World {
             },
             in_flight: Vec::new(),
             staged: None,
+            instance: None,
+            journal: Vec::new(),
             is_type_deleted: false,
             committed: Seq(0),
             obstacle: None,
@@ -93,7 +102,7 @@ impl World {
             has_ended: false,
             migration_target: None,
             waiting: Vec::new(),
-            has_alarm: false,
+            alarm: None,
         });
         self.process(at).catalog.insert(name.id(), number);
         number
@@ -112,21 +121,34 @@ impl World {
         let active = &mut self.actives[number];
         active.staged = None;
         if let Some(deadline) = active.machine.deadline()
-            && !std::mem::replace(&mut active.has_alarm, true)
+            && active.alarm.is_none_or(|alarm| deadline < alarm)
         {
+            active.alarm = Some(deadline);
             let (at, sim) = (active.at, self.sim());
             self.spawn(Some(at), async move {
                 sim.sleep_until(deadline).await;
-                sim.lock().actives[number].has_alarm = false;
+                sim.lock().actives[number].alarm.take_if(|alarm| *alarm == deadline);
                 sim.lock().step(number, Input::Wake);
             });
         }
     }
 
+    /// The wall clock as an activation sees it.
+    pub(super) fn wall_ms_of(&self, number: usize) -> u64 {
+        let active = &self.actives[number];
+        let is_skewed = active.name.kind.as_str() == "account";
+        let skew_ms = if is_skewed {
+            active.at as u64 * self.conditions.skew_ms
+        } else {
+            0
+        };
+        self.wall_ms() + skew_ms
+    }
+
     fn handle(&mut self, number: usize, input: Input, out: &mut Vec<Output>) {
         let now = Now {
             time: self.whole.now,
-            wall_ms: self.wall_ms(),
+            wall_ms: self.wall_ms_of(number),
             durable: Lsn(self.actives[number].committed.0),
             target: Revision(self.hosts[self.actives[number].at].process.following.version as u32),
         };
@@ -160,8 +182,16 @@ impl World {
                     self.whole.step(at, cluster::Input::Close { grain, to });
                 }
             }
-            // Each turn starts from the last commit's memory, and clients read topics instead of following them.
-            Output::Drop | Output::Publish(_) => {}
+            Output::Transaction(message) => self.spawn(Some(at), host.send(number, message)),
+            Output::Apply(delta) => {
+                let (active, mut memory) = (&mut self.actives[number], Memory::of(&delta));
+                active.instance.iter_mut().for_each(|it| it.account.journal.clear());
+                active.journal = memory.account.take_events();
+                active.staged = Some((memory, Vec::new()));
+            }
+            Output::Drop => self.actives[number].instance = None,
+            // Clients read topics instead of following them.
+            Output::Publish(_) => {}
             Output::Keep => unreachable!("no simulated type is volatile"),
         }
     }
@@ -187,7 +217,10 @@ impl World {
             Makes::Vacancy => CommitChange::Delta(Delta::vacancy()),
             Makes::Deletion => CommitChange::Delete,
         };
-        if matches!(makes, Makes::Vacancy | Makes::Deletion) && last.memory.take().is_some() {
+        let has_existed = last.memory.is_some() || !active.journal.is_empty();
+        events.append(&mut active.journal);
+        if matches!(makes, Makes::Vacancy | Makes::Deletion) && has_existed {
+            last.memory = None;
             events.push(Event::Deleted);
         }
         if makes == Makes::Deletion {
@@ -208,7 +241,7 @@ impl World {
         let mut bytes = Vec::new();
         commit.encode(&mut bytes);
         let (hash, size) = (Commit::hash(&bytes), bytes.len());
-        (last.seq, last.hash) = (seq, hash);
+        (last.seq, last.hash, last.revision) = (seq, hash, running.revision);
         active.in_flight.push((seq, hash));
         let (at, effects) = (active.at, active.last.system.effects.clone());
         self.proposed(at, &commit, hash, events, effects);

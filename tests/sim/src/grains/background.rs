@@ -30,6 +30,9 @@ impl LiveHost {
         let mut woken: BTreeMap<GrainName, Time> = BTreeMap::new();
         loop {
             self.sim.sleep_up_to(60).await;
+            if self.sim.lock().conditions.is_scheduler_late {
+                continue;
+            }
             for (grain, rank) in self.sim.with(|world| world.due(self.at)) {
                 let pause_ms = 100 + rank * RANK_MS;
                 if woken.get(&grain).is_none_or(|again| *again <= self.sim.now()) {

@@ -1,5 +1,6 @@
 //! Supplies a turn with its host's clock, revisions, routing, replicas and coordinator.
 
+use std::collections::BTreeMap;
 use std::future::{poll_fn, ready};
 use std::sync::Arc;
 use std::task::Poll;
@@ -10,7 +11,7 @@ use granary_core::guest::wit::tokens::{Grant, Revocation};
 use granary_core::guest::{LogLevel, LogSource, Refusal};
 use granary_core::id::{GrainId, GrainName, GrainType, Lsn, RequestId, Revision, Seq};
 use granary_core::message::{Envelope, Reply};
-use granary_core::system::{Row, UniqueValue};
+use granary_core::system::{Abort, Row, Transaction, UniqueValue};
 use granary_core::time::Time;
 use granary_grain::activation::Input;
 use granary_grain::deployed::Deployed;
@@ -20,7 +21,9 @@ use granary_grain::environment::{
 use granary_grain::report::Report;
 use granary_grain::rows::claims::Claims;
 use granary_grain::rows::finder::RowFinder;
-use granary_grain::waiting::before;
+use granary_grain::transactions::messages::TransactionEvent;
+use granary_grain::transactions::preemption::Preemption;
+use granary_grain::waiting::{Unordered, before};
 use granary_schema::description::Contract;
 
 use super::activations::Active;
@@ -51,11 +54,12 @@ impl Environment for Surroundings {
 
     fn call_all(&self, calls: Vec<Envelope>) -> Pending<'_, Vec<(Reply, Lsn)>> {
         Box::pin(async move {
-            let mut replies = Vec::new();
-            for call in calls {
-                replies.push((self.host.serve_nested(call).await, Lsn(0)));
+            let mut calls = Unordered::from_iter(calls.into_iter().map(|call| Box::pin(self.host.serve_nested(call))));
+            let mut replies = BTreeMap::new();
+            while let Some((at, reply)) = calls.next().await {
+                replies.insert(at, (reply, Lsn(0)));
             }
-            replies
+            replies.into_values().collect()
         })
     }
 
@@ -72,6 +76,16 @@ impl Environment for Surroundings {
     }
 
     fn report(&self, _: RequestId, report: Report<'_>) {
+        if let Report::Rerun(abort) = report {
+            let why = match abort {
+                Abort::Conflict => "conflict",
+                Abort::Concurrent => "concurrent",
+                Abort::Blocked => "blocked",
+                Abort::Unavailable | Abort::Refused => "unavailable",
+            };
+            self.host.sim.count("rerun", why);
+            self.host.sim.lock().note(|| format!("{} runs again: {why}", self.name));
+        }
         if let Some((_, message)) = report.record() {
             self.host.sim.lock().note(|| format!("{}: {message}", self.name));
         }
@@ -84,7 +98,7 @@ impl Clock for Surroundings {
     }
 
     fn wall_ms(&self) -> u64 {
-        self.host.wall_ms()
+        self.host.sim.lock().wall_ms_of(self.number)
     }
 
     fn sleep(&self, duration: Duration) -> Pending<'static, ()> {
@@ -184,6 +198,11 @@ impl Indexes for Surroundings {
 }
 
 impl Claimant for Surroundings {
+    fn join(self: Arc<Self>, transaction: Arc<Transaction>, preemption: Preemption) {
+        let event = TransactionEvent::Joined(transaction, preemption);
+        self.host.sim.lock().step(self.number, Input::Transaction(event));
+    }
+
     fn want(self: Arc<Self>, values: Vec<UniqueValue>) -> Option<Lsn> {
         self.host.sim.count("row", "claim");
         self.host.sim.lock().step(self.number, Input::Want(values));

@@ -7,13 +7,16 @@
 //! | `worker`, `flow` | Tasks and workflows |
 //! | `member` | Rows and unique values |
 //! | `room` | Sockets |
+//! | `account` | Transactions, in which members take part too |
 
+mod accounts;
 mod imports;
 mod tasks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use granary_core::api::CallFailure;
 use granary_core::commit::Delta;
 use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, Fault, FaultKind, GuestEffect, TurnFailure, TurnHost};
@@ -23,6 +26,7 @@ use granary_grain::environment::{Guest, Stepped};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::accounts::Account;
 use self::imports::Imports;
 use self::tasks::Function;
 use super::Sim;
@@ -39,6 +43,7 @@ pub(super) struct Memory {
     /// Differs in all rows of a run.
     stamp: u64,
     tasks: BTreeMap<String, Function>,
+    pub(super) account: Account,
 }
 
 /// The code of one revision with one grain's memory.
@@ -48,6 +53,10 @@ pub(super) struct Instance {
     release: Release,
     pub(super) memory: Memory,
     pub(super) events: Vec<Event>,
+    /// The memory before the turn.
+    before: Memory,
+    /// Whether the turn has changes for its own commit.
+    pub(super) has_changes: bool,
 }
 
 /// Why a method has no result.
@@ -92,6 +101,7 @@ impl Guest for Instance {
         let result = match (method, self.grain.kind.as_str()) {
             ("", _) => Ok(Value::Null),
             ("quit", _) => host.effect(GuestEffect::DeleteSelf).await,
+            (_, "account") | ("write", "member") => self.follow(&host, &args).await,
             (_, "mailbox" | "worker") => self.mail(&host, method, &args).await,
             (_, "member") => self.member(&host, method, &args).await,
             (_, "room") => self.room(&host, method, &args).await,
@@ -110,6 +120,23 @@ impl Guest for Instance {
     async fn step(&mut self, _: Arc<dyn TurnHost>, _: &str, _: &str, step: Step) -> Result<Stepped, TurnFailure> {
         Ok(Ok(self.run_step(&step)))
     }
+
+    fn keep_changes(&mut self, may_commit: bool) -> Result<(), CallFailure> {
+        self.has_changes = may_commit;
+        Ok(())
+    }
+
+    fn take_changes(&mut self) -> Option<Delta> {
+        std::mem::take(&mut self.has_changes).then(|| self.memory.to_delta())
+    }
+
+    fn undo_changes(&mut self) -> bool {
+        let is_restored = self.grain.kind.as_str() == "account" && self.sim.percent(60);
+        if is_restored {
+            self.memory = self.before.clone();
+        }
+        is_restored
+    }
 }
 
 impl Instance {
@@ -118,6 +145,8 @@ impl Instance {
             sim,
             grain,
             release,
+            before: memory.clone(),
+            has_changes: false,
             memory,
             events: Vec::new(),
         }

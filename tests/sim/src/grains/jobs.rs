@@ -10,6 +10,7 @@ use granary_grain::activation::{Input, Loaded, Output, UpgradeEnd, Upgraded};
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::{Environment, Obstacle};
 use granary_grain::rows::evaluation::of_new_memory;
+use granary_grain::transactions::messages::TransactionMessage;
 use granary_grain::turn::{self, TurnEnd};
 use granary_grain::upgrades::{self, UpgradePlan};
 use granary_protocol::cluster::{self, Opened};
@@ -43,13 +44,36 @@ impl LiveHost {
         }
     }
 
+    /// Sends a message of the commit protocol.
+    pub(super) async fn send(self, number: usize, message: TransactionMessage) {
+        let (sim, name) = (self.sim.clone(), self.sim.lock().actives[number].name.clone());
+        if let Some(event) = message
+            .send(&Surroundings {
+                host: self,
+                number,
+                name,
+            })
+            .await
+        {
+            sim.lock().step(number, Input::Transaction(event));
+        }
+    }
+
     async fn load(&self, number: usize) -> Result<Loaded, CallFailure> {
         let name = self.sim.lock().actives[number].name.clone();
         if self.sim.lock().actives[number].ballot.is_none() {
             self.open(number, &name).await?;
         }
         let last = self.sim.lock().actives[number].last.clone();
-        let revision = last.memory.as_ref().map(|(revision, _)| u64::from(revision.0));
+        let held = self.sim.with(|world| {
+            let changes = world.actives[number].machine.held_changes()?;
+            Some((world.running(number).revision, Memory::of(&changes)))
+        });
+        let (revision, memory) = held.or_else(|| last.memory.clone()).unzip();
+        let has_intent = last.system.effects.as_ref().is_some_and(|it| it.intent.is_some());
+        let revision = revision
+            .or(has_intent.then_some(last.revision))
+            .map(|it| u64::from(it.0));
         self.catch_up(revision.unwrap_or(0)).await?;
         let mut world = self.sim.lock();
         let running = match revision {
@@ -57,6 +81,7 @@ impl LiveHost {
             None => world.current(self.at, &name.kind)?,
         };
         world.actives[number].running = Some(running.clone());
+        world.actives[number].instance = Some(memory.unwrap_or_default());
         Ok(Loaded {
             seq: last.seq,
             exists: last.memory.is_some(),
@@ -99,7 +124,7 @@ impl LiveHost {
     fn instance(&self, number: usize, running: &Deployed) -> (Arc<dyn Environment>, Instance) {
         let world = self.sim.lock();
         let active = &world.actives[number];
-        let memory = active.last.memory.clone().map(|(_, memory)| memory).unwrap_or_default();
+        let memory = active.instance.clone().expect("a job has an instance");
         let release = world.releases.release(running.revision.0.into());
         let env = Surroundings {
             host: self.clone(),
@@ -127,6 +152,10 @@ impl LiveHost {
             world.note(|| format!("host {} undoes a turn of {}: {failure}", self.at, env.name()));
         }
         let active = &mut world.actives[number];
+        if guest.has_changes {
+            active.journal = guest.memory.account.take_events();
+        }
+        active.instance = Some(guest.memory.clone());
         active.staged = Some((guest.memory, guest.events));
         active.machine.end_of_turn(ended)
     }
@@ -190,6 +219,7 @@ impl LiveHost {
         let row = of_new_memory(&env, &to.contract, &mut guest, true).await?;
         let active = &mut self.sim.lock().actives[number];
         active.machine.stage_row(row);
+        active.instance = Some(guest.memory.clone());
         active.staged = Some((guest.memory, Vec::new()));
         Ok(())
     }
@@ -221,6 +251,7 @@ impl World {
                 unreachable!("a state is a copy");
             };
             image.memory = (!delta.is_vacancy()).then(|| (copy.revision, Memory::of(delta)));
+            image.revision = copy.revision;
             image.system.apply(copy.system);
         }
         Some(image)

@@ -2,6 +2,7 @@
 
 mod effects;
 mod rows;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +18,8 @@ pub(super) use self::effects::Event;
 use self::effects::Ledger;
 pub(super) use self::rows::Lookup;
 use self::rows::Rows;
+pub(super) use self::transactions::Entry;
+use self::transactions::Transactions;
 use super::World;
 
 #[derive(Default)]
@@ -27,6 +30,7 @@ pub(super) struct Oracle {
     pub(super) grains: BTreeMap<GrainName, Option<Arc<Effects>>>,
     pub(super) ledger: Ledger,
     pub(super) rows: Rows,
+    pub(super) transactions: Transactions,
 }
 
 struct Proposed {
@@ -44,7 +48,15 @@ impl Oracle {
             let (_, task) = effects.as_ref()?.tasks()?.unfinished.first()?;
             Some(format!("every task ends: {task} of {grain}"))
         });
-        unfinished.or_else(|| self.ledger.outstanding())
+        let unsettled = self
+            .grains
+            .iter()
+            .find(|(_, effects)| effects.as_ref().is_some_and(|it| it.has_transactions()));
+        let unsettled = unsettled.map(|(grain, _)| format!("no intent or decision is kept forever: {grain}"));
+        unfinished
+            .or(unsettled)
+            .or_else(|| self.ledger.outstanding())
+            .or_else(|| self.transactions.outstanding())
     }
 }
 
@@ -74,7 +86,18 @@ impl World {
                 .row()
                 .map(|row| row.map(|it| (&it.json, it.wanted.len(), it.table_version)));
             let row = row.map_or_else(String::new, |row| format!(" with the row {row:?}"));
-            format!("host {at} proposes commit {} of {grain}{row}: {events:?}", commit.seq.0)
+            let stored = effects.as_ref().filter(|it| it.has_transactions());
+            let stored = stored.map_or_else(String::new, |it| {
+                format!(
+                    " (intents: {}, decisions: {})",
+                    it.intent.iter().len(),
+                    it.decisions.len()
+                )
+            });
+            format!(
+                "host {at} proposes commit {} of {grain}{row}{stored}: {events:?}",
+                commit.seq.0
+            )
         });
         self.oracle.grains.entry(grain.clone()).or_default();
         let at = self.whole.now;
@@ -111,6 +134,8 @@ impl World {
             for event in events {
                 self.whole.coverage.count("chosen", event.name());
                 let is_legal = self.oracle.ledger.apply(&grain, &event);
+                self.check(is_legal);
+                let is_legal = self.oracle.transactions.apply(&grain, &event);
                 self.check(is_legal);
             }
             if grain.kind.as_str() == "member" {

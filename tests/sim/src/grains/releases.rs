@@ -97,10 +97,26 @@ fn describe(kind: &str, release: Release) -> Value {
         "bank" => json!({ "methods": charges }),
         "kiosk" => json!({ "methods": charges, "idempotency_window": "5s" }),
         "room" => json!({ "methods": [write("open", &["offer"]), hook("message"), hook("close")] }),
+        "account" => {
+            let marked = |name, marks| with(write(name, &["plan"]), marks);
+            let methods = [
+                write("write", &["plan"]),
+                marked("write_serializably", json!({ "serializable": true })),
+                marked("read", json!({ "kind": "read" })),
+                marked("audit", json!({ "kind": "read", "serializable": true })),
+                marked("relay", json!({ "non_atomic": true })),
+            ];
+            json!({ "methods": methods, "edition": 3 })
+        }
         "member" => {
             let (result, indexes) = row(release);
             let row = json!({ "name": "row", "kind": "read", "result": result });
-            let methods = [write("rename", &["name"]), write("reserve", &["name", "ms"]), row];
+            let methods = [
+                write("rename", &["name"]),
+                write("reserve", &["name", "ms"]),
+                write("write", &["plan"]),
+                row,
+            ];
             json!({ "methods": methods, "row": { "method": "row", "indexes": indexes } })
         }
         other => unreachable!("there is no type `{other}`"),

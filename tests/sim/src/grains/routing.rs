@@ -11,7 +11,7 @@ use granary_core::system::{Aftermath, Encoding, SystemWork};
 use granary_core::time::Time;
 use granary_grain::activation::Input;
 use granary_grain::environment::Pending;
-use granary_grain::routing::{envelope, refine_fingerprint};
+use granary_grain::routing::{deadlock, envelope, refine_fingerprint};
 use granary_protocol::cluster;
 use granary_protocol::placement::Policy;
 use granary_protocol::routing::{self, ForwardState, Output as Route, RouteRequest};
@@ -23,7 +23,7 @@ use super::live_host::{LiveHost, Lost};
 use super::{Sim, World};
 
 /// How long a client waits for a reply.
-const CALL_MS: u64 = 3000;
+pub(super) const CALL_MS: u64 = 3000;
 /// The same for a request of the host itself.
 const SYSTEM_MS: u64 = 5000;
 /// The same for a turn's call. A repeat of it must arrive while even the shortest window still has its reply.
@@ -38,12 +38,24 @@ impl Sim {
         work: Work,
         key: Option<u64>,
     ) -> Result<Vec<u8>, CallFailure> {
-        let once = key.map(|key| idempotency::once("", &key.to_string(), grain.id(), [0; 16]));
         let ms = if matches!(work, Work::Call { .. }) {
             CALL_MS
         } else {
             SYSTEM_MS
         };
+        self.ask_within(ms, at, grain, work, key).await
+    }
+
+    /// The same with its own timeout.
+    pub(super) async fn ask_within(
+        &self,
+        ms: u64,
+        at: usize,
+        grain: GrainName,
+        work: Work,
+        key: Option<u64>,
+    ) -> Result<Vec<u8>, CallFailure> {
+        let once = key.map(|key| idempotency::once("", &key.to_string(), grain.id(), [0; 16]));
         let envelope = Envelope {
             once,
             ..envelope(RequestId([1; 16]), grain, work, self.in_ms(ms))
@@ -108,8 +120,34 @@ impl LiveHost {
                 ..CallFailure::before(Code::MailboxFull, "the mailbox is full").of_a_repeat()
             });
         }
-        envelope.deadline = envelope.deadline.min(sim.in_ms(NESTED_MS));
+        if envelope.chain.contains(&envelope.grain.id()) {
+            return Reply::refused(deadlock(&envelope.grain));
+        }
+        let step = envelope.work.transaction_request();
+        if step.is_some_and(|step| sim.lock().conditions.lost_verbs.contains(&step.verb)) {
+            sim.sleep_up_to(20).await;
+            return lost();
+        }
+        // A short deadline would end the deadlocks that transactions have to avoid by themselves.
+        if !matches!(kind.as_str(), "account" | "member") {
+            envelope.deadline = envelope.deadline.min(sim.in_ms(NESTED_MS));
+        }
+        if let Some(branch) = &envelope.branch {
+            let (run, grain) = (&branch.transaction, &envelope.grain);
+            sim.lock().note(|| {
+                format!(
+                    "{} {:?} calls {grain}, known as {:?}",
+                    run.root,
+                    run.history.priority(),
+                    branch.callee
+                )
+            });
+        }
+        let is_in_transaction = step.is_some() || envelope.branch.is_some();
         let reply = self.serve(envelope).await;
+        if is_in_transaction && sim.percent(sim.with(|world| world.conditions.lost_receipts_percent)) {
+            return lost();
+        }
         if !sim.with(|world| world.conditions.has_fragile_payments && !world.conditions.is_calm) {
             return reply;
         }

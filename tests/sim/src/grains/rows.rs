@@ -254,6 +254,10 @@ impl RowHost for LiveHost {
             for number in actives {
                 sim.poll_until(never, 10, |world| !self.has_admitted_row(world, number))
                     .await;
+                let holder = |world: &mut World| world.actives[number].machine.holder().map(|it| it.id);
+                let first = sim.with(holder);
+                sim.poll_until(never, 10, |world| first.is_none() || holder(world) != first)
+                    .await;
                 let horizon = sim.lock().actives[number].machine.horizon();
                 let is_durable = |world: &mut World| {
                     world.actives[number].has_ended || world.actives[number].committed.0 >= horizon.0

@@ -35,6 +35,8 @@ impl Scenario {
         "sockets" => sockets,
         "claims" => claims,
         "indexes" => indexes,
+        "transactions" => transactions,
+        "contention" => contention,
     };
 
     /// Fixed sequences of faults.
@@ -56,6 +58,17 @@ impl Scenario {
         "frozen-sender" => frozen_sender,
         "lost-removal" => lost_removal,
         "restarted-tasks" => restarted_tasks,
+        "lost-intent" => lost_intent,
+        "lost-application" => lost_application,
+        "late-decision" => late_decision,
+        "minority-decision" => minority_decision,
+        "write-skew" => write_skew,
+        "lost-holds" => lost_holds,
+        "shared-grains" => shared_grains,
+        "deadlocks" => deadlocks,
+        "skewed-clocks" => skewed_clocks,
+        "pipelined-calls" => pipelined_calls,
+        "stored-intent" => stored_intent,
     };
 
     /// The one with this name.
@@ -80,6 +93,7 @@ impl Scenario {
     pub(super) async fn play(self, sim: &Sim) {
         (self.play)(sim).await;
         sim.drain().await;
+        sim.check_transactions().await;
         sim.check_rows().await;
     }
 }
@@ -151,6 +165,17 @@ impl Sim {
         self.poll_until(deadline, 200, |world| world.oracle.outstanding().is_none())
             .await;
         self.with(|world| world.oracle.outstanding().into_iter().for_each(|rule| world.fail(rule)));
+    }
+
+    /// Checks the history of transactions, and that they have let go of every grain.
+    async fn check_transactions(&self) {
+        self.with(|world| world.check(world.oracle.transactions.check()));
+        let are_free = |world: &mut World| {
+            let mut all = (0..world.hosts.len()).flat_map(|at| world.actives_of(at));
+            all.all(|number| world.actives[number].machine.holder().is_none())
+        };
+        let are_free = self.poll_until(self.in_ms(DRAIN_MS), 200, are_free).await;
+        self.expect(are_free, "no grain stays held once the faults have ended");
     }
 
     /// Checks all lookups so far, and that the unique index becomes complete and has a name to give once all members are gone.

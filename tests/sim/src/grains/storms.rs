@@ -83,6 +83,51 @@ impl Sim {
         self.storm(70).await;
     }
 
+    /// Transactions meet deploys, which add and drop the unique index of their members, and in some runs delete all types.
+    pub(super) async fn transactions(&self) {
+        self.begin(if self.percent(50) {
+            Release::Unique
+        } else {
+            Release::Plain
+        })
+        .await;
+        self.with(|world| {
+            world.oracle.transactions.deletes_types = world.whole.dice.percent(20);
+            (
+                world.conditions.lost_receipts_percent,
+                world.conditions.postponed_percent,
+            ) = (2, 10);
+            world.conditions.skew_ms = world.below(3) * 20;
+        });
+        self.repeat(6, 100, |sim| Box::pin(sim.transact()));
+        self.repeat(1, 1500, |sim| Box::pin(sim.lose_any_verb()));
+        self.repeat(1, 600, |sim| Box::pin(sim.change_member(4, 6)));
+        self.repeat(1, 600, |sim| Box::pin(sim.look_up_any(6)));
+        self.repeat(1, 800, |sim| {
+            let at = sim.any_host();
+            Box::pin(async move { sim.lock().evict(at) })
+        });
+        self.repeat(1, 5000, |sim| {
+            let release = match sim.below(4) {
+                0 | 1 if sim.lock().oracle.transactions.deletes_types => Release::AfterDeletion,
+                0 => Release::Plain,
+                _ => Release::Unique,
+            };
+            Box::pin(async move { _ = sim.deploy(sim.any_host(), release).await })
+        });
+        self.storm(20).await;
+    }
+
+    /// Nothing fails here, so every request has to finish. Two non-atomic methods might wait for each other, so there is one.
+    pub(super) async fn contention(&self) {
+        self.begin(Release::Unique).await;
+        self.await_complete(0, 5000).await;
+        self.with(|world| world.conditions.skew_ms = world.below(3) * 20);
+        self.repeat(6, 20, |sim| Box::pin(sim.finish(sim.any_host(), sim.any_request())));
+        self.repeat(1, 600, |sim| Box::pin(sim.finish(sim.any_host(), sim.any_relay())));
+        self.sleep_ms(STORM_MS / 6).await;
+    }
+
     /// Has each of so many clients repeat a step, with pauses of up to `pause_ms`, until the storm is over.
     fn repeat(&self, clients: usize, pause_ms: u64, step: fn(&Sim) -> Pending<'_, ()>) {
         for _ in 0..clients {

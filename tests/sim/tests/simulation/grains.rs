@@ -17,8 +17,12 @@ const SEEDS_OF_A_MUTATION: u64 = 40;
 
 /// The least counts of all storms together, or nothing was tested.
 const FLOORS: &[(&str, &str, u64)] = &[
+    ("acknowledged", "audit", 25),
+    ("acknowledged", "relay", 3),
+    ("acknowledged", "write_serializably", 20),
     ("activation", "opened", 300),
     ("chosen", "dead letter", 20),
+    ("chosen", "decided", 120),
     ("chosen", "frame", 300),
     ("chosen", "paid", 100),
     ("chosen", "ran", 50),
@@ -37,9 +41,14 @@ const FLOORS: &[(&str, &str, u64)] = &[
     ("messages", "late copy", 200),
     ("messages", "release", 15),
     ("messages", "sweep", 20),
+    ("rerun", "blocked", 10),
+    ("rerun", "conflict", 60),
+    ("rerun", "unavailable", 5),
     ("row", "check", 4),
     ("row", "claim", 80),
     ("row", "contest", 30),
+    ("transaction", "caught", 80),
+    ("transaction", "refused", 30),
     ("undone", "duplicate", 30),
     ("undone", "partly_applied", 3),
     ("upgrade", "done", 15),

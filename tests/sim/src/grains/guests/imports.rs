@@ -9,6 +9,7 @@ use granary_core::id::{GrainName, GrainType};
 use serde_json::Value;
 
 use super::Stop;
+use crate::grains::plans::{Outcome, Plan};
 
 pub(super) struct Imports(pub(super) Arc<dyn TurnHost>);
 
@@ -33,6 +34,17 @@ impl Imports {
         self.0.clone().invoke(calls).await.remove(0).map(drop).map_err(stop)
     }
 
+    /// Makes concurrent calls.
+    pub(super) async fn call_all(&self, plans: &[Plan]) -> Vec<Result<Outcome, GuestCallError>> {
+        let calls = Vec::from_iter(
+            plans
+                .iter()
+                .map(|it| call(it.place.kind(), &it.place.key(), it.method.name(), &it.args())),
+        );
+        let results = self.0.clone().invoke(calls).await;
+        results.into_iter().map(|result| Ok(Outcome::parse(&result?))).collect()
+    }
+
     pub(super) async fn claim(&self, kind: &GrainType, index: &str, value: &Value) -> Result<(), Stop> {
         let params = (kind.to_string(), index.to_owned(), vec![value.to_string()]);
         self.0.call(rows::CLAIM, params).await.map_err(stop)
@@ -54,7 +66,7 @@ impl Imports {
     }
 }
 
-fn stop(error: GuestCallError) -> Stop {
+pub(super) fn stop(error: GuestCallError) -> Stop {
     Stop::failed(&error.code, error.message)
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use granary_core::id::GrainName;
 
+use super::Entry;
 use crate::whole::Broken;
 
 /// The calls that a payment makes.
@@ -37,6 +38,7 @@ pub(in crate::grains) enum Event {
     /// A socket's message with this number.
     Heard(String, u64),
     Closed(String),
+    Transaction(Entry),
 }
 
 #[derive(Debug, Default)]
@@ -78,6 +80,8 @@ impl Event {
             Event::Accepted(_) => "socket accepted",
             Event::Heard(..) => "frame",
             Event::Closed(_) => "socket closed",
+            Event::Transaction(Entry::Decided(..)) => "decided",
+            Event::Transaction(Entry::Written(_)) => "written",
         }
     }
 }
