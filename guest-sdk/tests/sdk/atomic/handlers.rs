@@ -44,8 +44,11 @@ impl Site {
 
     #[on_message]
     fn heard(&mut self, ctx: &Context, socket: Socket, message: Message) -> Result<(), &'static str> {
+        if message == Message::from("flood") {
+            (0..=100_000).for_each(|_| drop(ctx.send::<Self>("all").count()));
+        }
         self.count();
-        ctx.grain::<Self>("all").count().unwrap();
+        ctx.grain::<Self>("all").count().map_err(|_| "not counted")?;
         socket.send(ctx, message).unwrap();
         if self.hits > 1 { Err("enough") } else { Ok(()) }
     }
@@ -105,4 +108,15 @@ fn the_error_of_a_socket_hook_undoes_its_calls_and_messages() {
     assert_eq!([hits(&host, "s"), hits(&host, "all")], [1, 1]);
     let outcomes = Vec::from_iter(host.take_failures().iter().map(|failure| failure.outcome));
     assert_eq!(outcomes, [DeliveryOutcome::CloseHookFailed]);
+}
+
+#[test]
+fn a_hook_that_always_meets_a_limit_closes_only_its_own_socket() {
+    let host = Host::new().with::<Site>();
+    let [first, second] = [(); 2].map(|()| host.connect::<Site>("s", "open", Request::new("")).unwrap());
+    first.send("flood");
+    second.send("hello");
+    assert_eq!(first.close_status().unwrap().code, 1011);
+    assert_eq!(second.receive_all(), [Message::from("hello")]);
+    host.take_failures();
 }

@@ -17,9 +17,10 @@ use granary_core::system::{
 use granary_schema::description::SocketHook;
 use serde_json::json;
 
-use crate::environment::Guest;
+use crate::environment::{Environment, Guest};
 use crate::report::Report;
 use crate::staged::TurnEffects;
+use crate::transactions::failures::is_outage;
 use crate::turn::TurnEnd;
 use crate::turn::method::Turn;
 
@@ -177,6 +178,22 @@ async fn deliver(
     turn.env
         .report(RequestId(call.0), Report::HookFailed { method, message });
     Ok(())
+}
+
+/// Ends a batch whose last frame's transaction is aborted and does not run again. Unless an outage is the cause, the failure
+/// becomes final: the frame would otherwise be repeated for ever, and no other socket's after it.
+pub(crate) fn give_up(env: &dyn Environment, request: RequestId, method: &str, end: &mut TurnEnd) {
+    let (TurnEnd::Undone(failure) | TurnEnd::Failed(failure)) = end else {
+        return;
+    };
+    let code = match failure.code {
+        Code::Deadline => Code::TurnTimeout,
+        code if is_outage(code) => return,
+        code if code.is_retryable() => Code::Trap,
+        code => code,
+    };
+    env.report(request, Report::HookUndone { method, failure });
+    failure.code = code;
 }
 
 /// A frame may run again on a host of another release, so this derivation must never change.

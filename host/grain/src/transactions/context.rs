@@ -41,7 +41,7 @@ pub(crate) struct Context {
     /// Whether the method's own error undoes it. A callee of edition 1 or 2 keeps its changes.
     pub(crate) is_atomic: bool,
     pub(super) is_handler: bool,
-    pub(super) method: Arc<str>,
+    pub(crate) method: Arc<str>,
     holds_reads: bool,
     state: Mutex<State>,
 }

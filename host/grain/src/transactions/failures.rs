@@ -16,6 +16,15 @@ pub(crate) fn abort_for(failure: &CallFailure) -> Option<Abort> {
     }
 }
 
+/// Whether a failure ends by itself, unlike a full outbox or a quota, which the same code would meet again.
+pub(crate) fn is_outage(code: Code) -> bool {
+    use Code::{Deadline, Deadlock, DiskReserve, MailboxFull, Moved, NoQuorum, Overloaded};
+    matches!(
+        code,
+        NoQuorum | Moved | Overloaded | MailboxFull | DiskReserve | Deadlock | Deadline
+    )
+}
+
 /// Whether a deploy or an operator may repair this failure, so that a delivery which has met it deserves a retry.
 pub(crate) fn is_trap(failure: &CallFailure) -> bool {
     use Code::{BadRow, Internal, MemoryLimit, Trap, TurnTimeout, UpgradeFailed};

@@ -8,6 +8,7 @@ use super::method::{Turn, report_delivery};
 use super::scope::Scope;
 use crate::environment::Guest;
 use crate::report::Report;
+use crate::sockets::batch;
 use crate::transactions::conclusion::{self, Called, Conclusion, Next};
 use crate::transactions::context::{Context, Role};
 use crate::turn::TurnEnd;
@@ -37,6 +38,9 @@ pub(super) async fn conclude(
         request.next_run = Some(Box::new(next_run));
         conclusion.next = Next::Rerun(Box::new(request));
         return (end, Some(Box::new(conclusion)));
+    }
+    if batch::is_batch(&request) && context.check().is_err() {
+        batch::give_up(&**turn.env, request.id, &context.method, &mut end);
     }
     if matches!(conclusion.next, Next::End) {
         conclusion.next = conclusion::classify(context, &request, &mut end, turn.running.contract.retry_for);
