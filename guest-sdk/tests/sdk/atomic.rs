@@ -1,5 +1,6 @@
 //! Edition 3 on the test host: a method is all or nothing.
 
+mod bulk;
 mod calls;
 mod editions;
 mod errors;

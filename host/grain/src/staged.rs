@@ -69,6 +69,19 @@ impl TurnEffects {
             && !self.deletes
     }
 
+    /// How many entries a copy has. It shares their contents with the original.
+    pub(crate) fn entry_count(&self) -> usize {
+        let events =
+            |it: &StagedEvents| it.ephemeral.len() + it.runs.values().map(|run| run.events.len()).sum::<usize>();
+        self.messages.len()
+            + self.schedules.len()
+            + self.fetches.added.len()
+            + self.webhooks.len()
+            + self.events.as_deref().map_or(0, events)
+            + self.tasks.as_ref().map_or(0, |it| it.signals.len() + it.woken.len())
+            + self.sockets.as_ref().map_or(0, |it| it.changed.len())
+    }
+
     /// The row that was committed when the turn began.
     pub fn committed_row(&self) -> Option<&Arc<Row>> {
         self.base.as_ref()?.row.as_ref()

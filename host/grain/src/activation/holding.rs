@@ -117,6 +117,8 @@ impl Activation {
             let detail =
                 "an earlier call of the same atomic method has deleted the grain: send a message to create it again";
             self.fail(request.token, CallFailure::before(Code::EffectNotAllowed, detail), out);
+        } else if let Err(failure) = hold.reserve(request.chain.last() == Some(&hold.transaction.root.id())) {
+            self.abort_call(now, request.token, Abort::Refused, &failure, out);
         } else {
             return Some(request);
         }
@@ -209,7 +211,7 @@ impl Activation {
         let (transaction, _) = lock.running.take().expect("the call has set its transaction");
         let hold = is_held.then(|| lock.hold.get_or_insert_with(|| Hold::new(transaction, now.time)));
         match (hold.zip(changes), effects) {
-            (Some((hold, changes)), Some(effects)) => hold.savepoints.push((changes, effects)),
+            (Some((hold, changes)), Some(effects)) => hold.add_savepoint(changes, effects),
             (None, Some(effects)) if effects.events.is_some() => topics::accept_read(self.ledger(now), effects),
             _ => {}
         }

@@ -24,6 +24,8 @@ pub(super) const WAIT: Backoff = Backoff::new(Duration::from_millis(50), Duratio
 const ASK: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(1));
 /// Releases that are remembered because they may have overtaken their calls. Asking the root covers the rest.
 const EARLY_RELEASES: usize = 4;
+/// Entries of effects in a hold's savepoints, which take about 100 MB. Each savepoint repeats those of the one before.
+const COPIED_ENTRY_LIMIT: usize = 1 << 22;
 
 #[derive(Debug, Default)]
 pub(crate) struct Lock {
@@ -40,7 +42,9 @@ pub(crate) struct Lock {
 pub(crate) struct Hold {
     pub(crate) transaction: Arc<Transaction>,
     /// For each call, its changes to the memory and all effects up to it. Empty once prepared.
-    pub(crate) savepoints: Vec<(Delta, TurnEffects)>,
+    savepoints: Vec<(Delta, TurnEffects)>,
+    /// The entries that they have got since the root's last own call.
+    copied_entries: usize,
     pub(crate) is_prepared: bool,
     /// `None` while the root is being asked.
     ask_at: Option<Time>,
@@ -139,6 +143,7 @@ impl Hold {
         Hold {
             transaction,
             savepoints: Vec::new(),
+            copied_entries: 0,
             is_prepared: false,
             ask_at: Some(now.plus_nanos(ASK.delay(0).as_nanos() as u64)),
             asks: 0,
@@ -157,6 +162,29 @@ impl Hold {
     /// Whether it has at least so many calls.
     pub(crate) fn has(&self, calls: u32) -> bool {
         self.savepoints.len() >= calls as usize
+    }
+
+    pub(crate) fn add_savepoint(&mut self, changes: Delta, effects: TurnEffects) {
+        self.copied_entries += effects.entry_count();
+        self.savepoints.push((changes, effects));
+    }
+
+    /// Makes room for another call's savepoint, or fails. `is_from_root` is whether the root's own method makes that call.
+    pub(crate) fn reserve(&mut self, is_from_root: bool) -> Result<(), CallFailure> {
+        if is_from_root {
+            // Only the root's failure can undo the calls before this one, and that needs no savepoint.
+            let earlier = self.savepoints.iter_mut().rev().skip(1).map(|(_, effects)| effects);
+            earlier
+                .take_while(|effects| !effects.is_empty())
+                .for_each(|effects| *effects = TurnEffects::default());
+            self.copied_entries = 0;
+        }
+        if self.copied_entries <= COPIED_ENTRY_LIMIT {
+            return Ok(());
+        }
+        let detail = "the callees of an atomic method have made too many calls with effects to one grain: pass it the \
+                      work in fewer calls";
+        Err(CallFailure::before(Code::TooLarge, detail))
     }
 
     /// Forgets the calls after the first `calls`, and returns whether there were any.
