@@ -214,6 +214,9 @@ fn participants_claim_names(world: &mut dyn World) {
     );
     world.fail("teller/d/run", json!([[{"name": "cy"}]]), (409, "duplicate"));
     assert_eq!(balances(world), [0, 1, 1, 0]);
+    // A call that has failed keeps no claim.
+    let script = json!([[{"try": ["d", [{"claim": "di"}, "fail"]]}, take("b", "di")]]);
+    assert_eq!(world.call("teller/a/run", script), json!([-1]));
 }
 
 fn failed_message_is_undone(world: &mut dyn World) {

@@ -217,6 +217,9 @@ impl Activation {
         }
         if !is_held {
             self.end_hold(out);
+        } else if self.hold().is_some_and(|hold| !hold.has(1)) {
+            // No call stands, so the caller may give the values that this one has claimed to another grain.
+            self.end_claims();
         }
     }
 

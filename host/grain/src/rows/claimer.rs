@@ -94,6 +94,7 @@ impl<'a> Claimer<'a> {
         let late = || CallFailure::before(Code::Deadline, "the deadline passed");
         result.unwrap_or_else(|| Err(late())).map_err(|failure| {
             claimant.with_claims(&mut |claims| claims.give_up(&values));
+            self.transaction.into_iter().for_each(|it| it.observe(&failure));
             transient(failure)
         })
     }

@@ -158,12 +158,16 @@ fn pause(ledger: &mut Ledger, id: TaskId, failure: &CallFailure) {
         reply_to: Some(WaitId { task: id, number: 0 }),
         ..Arc::unwrap_or_clone(without_arguments(&task.call))
     };
+    let advice = match failure.code {
+        Code::Duplicate => "; to handle that in the task, claim the value with `ctx.claim` first",
+        _ => "",
+    };
     let dead = DeadLetter {
         sender: Some(message.target.clone()),
         message: Arc::new(message),
         schedule: None,
         code: failure.code.as_str().into(),
-        detail: format!("task {id} is paused: {}", shortened(&failure.detail)).into(),
+        detail: format!("task {id} is paused: {}{advice}", shortened(&failure.detail)).into(),
         at_ms: ledger.wall_ms,
     };
     let number = ledger.next_number();

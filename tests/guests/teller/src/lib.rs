@@ -29,6 +29,8 @@ pub enum Step {
     Add(i64),
     /// Takes a unique name.
     Name(String),
+    /// Claims such a name early.
+    Claim(String),
     /// Appends so many bytes to the state.
     Grow(usize),
     /// Sends a note to an account.
@@ -146,6 +148,7 @@ impl Teller {
             match step {
                 Step::Add(cents) => self.add(cents)?,
                 Step::Name(name) => self.name = Some(name),
+                Step::Claim(name) => ctx.claim::<Self>().by_name(&name).map_err(|it| it.to_string())?,
                 Step::Grow(bytes) => self.ballast.extend((0..bytes).map(|at| (at % 251) as u8)),
                 Step::Send(key, note) => ctx.send::<Self>(key).note(note)?,
                 Step::Every(ms, steps) => ctx
