@@ -140,6 +140,14 @@ test('each call of a task is a transaction', async () => {
   assert.deepEqual(await balances('a', 'b', 'closed'), [7, 3, 0]);
 });
 
+test('a task never sees the outage of a read', async () => {
+  const { host } = await start();
+  const copy = await host.start(Account, 'clerk').copyLater('a');
+  host.failNext(Account, 'a', 'mailbox_full');
+  host.advance(60_000);
+  assert.equal(await copy.result(), 11);
+});
+
 test("a socket's hook that fails is undone, and only its own error reaches the client", async () => {
   const { host, balances } = await start();
   const socket = await host.connect(Account, 'a').join();

@@ -1,6 +1,8 @@
 //! Tasks beside methods that are undone.
 
 use granary_sdk::Committed;
+use granary_sdk::prelude::*;
+use granary_sdk::tasks::Task;
 use granary_sdk::testing::Host;
 
 use super::grains::{Account, balances, bank};
@@ -41,4 +43,23 @@ fn each_call_of_a_task_is_a_transaction_whose_error_is_no_dead_letter() {
     }
     assert_eq!(balances(&host, ["a", "b"]), [90, 110]);
     assert_eq!(host.dead_letters(), []);
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Watcher;
+
+#[grain(edition = 3)]
+impl Watcher {
+    #[task]
+    pub async fn look(task: Task<Self>) -> Option<i64> {
+        task.grain::<Account>("a").balance().await.ok()
+    }
+}
+
+#[test]
+fn a_step_never_sees_the_outage_of_a_read() {
+    let host = bank(Host::new()).with::<Watcher>();
+    host.fail_next::<Account>("a", "mailbox_full");
+    let task = host.start(host.prepare::<Watcher>("w").look()).unwrap();
+    assert_eq!(task.result(), Some(Ok(Some(100))));
 }

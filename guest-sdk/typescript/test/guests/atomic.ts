@@ -120,6 +120,14 @@ export class Account {
     );
   }
 
+  @task
+  async copyLater(from: string): Promise<number> {
+    await ctx.sleep(1000);
+    this.cents++;
+    const read = ctx.grain(Account, from).balance();
+    return this.cents + (await read.catch(() => -100));
+  }
+
   @read
   @serializable
   async total(keys: string[]): Promise<number> {

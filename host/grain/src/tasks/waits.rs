@@ -75,8 +75,7 @@ pub(super) async fn begin(
         let made = batch.iter().map(|(_, direct)| direct.call.clone()).collect();
         for ((at, direct), reply) in batch.iter().zip(imports.clone().invoke(made).await) {
             let result = match reply {
-                // The callee's own step is reading this grain. A message does not wait for that.
-                Err(error) if error.code == Code::Deadlock.as_str() => match send(imports, direct.message.clone()) {
+                Err(error) if is_worth_a_message(imports, &error) => match send(imports, direct.message.clone()) {
                     Ok(()) => continue,
                     Err(error) => Err(error),
                 },
@@ -86,6 +85,13 @@ pub(super) async fn begin(
         }
     }
     Ok(waits)
+}
+
+/// A deadlock means that the callee's own step is reading this grain, which a message does not wait for. In edition 3, a
+/// message also outlasts any other transient failure.
+fn is_worth_a_message(imports: &Imports, error: &GuestCallError) -> bool {
+    let hides_outages = imports.scope.running.contract.has_atomic_methods();
+    Code::from_word(&error.code).is_some_and(|code| code == Code::Deadlock || (hides_outages && code.is_retryable()))
 }
 
 async fn prepare(
