@@ -84,9 +84,10 @@ test("a handler's response of 500 or above is sent, and its turn undone", async 
 });
 
 test('a webhook counts once, however often it fails first', async () => {
-  const { a } = await start();
+  const { host, a } = await start();
   await assert.rejects(a.paid(post(null)), UNDONE);
   assert.deepEqual([(await a.paid(post(409))).status, await a.balance()], [409, 10]);
+  assert.match(host.logs.join(), /effects were undone: .* has left a webhook unrecorded/);
   assert.deepEqual([(await a.paid(post(201))).status, await a.balance()], [201, 510]);
   assert.deepEqual([(await a.paid(post(201))).status, await a.balance()], [200, 510]);
 });

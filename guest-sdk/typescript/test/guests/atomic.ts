@@ -157,6 +157,7 @@ export class Account {
   paid(request: Request): Promise<Response> {
     return payments.receive(request, (delivery) => {
       this.cents += 500;
+      Account.changes.publish(500);
       const status = delivery.json<number | null>();
       if (status === null) throw new GrainError('unknown customer');
       return new Response(null, { status });

@@ -67,9 +67,8 @@ pub(crate) fn judge(context: &Context, request: &Request, end: TurnEnd) -> (Turn
             if !(context.is_atomic && request.may_commit() && is_failed_response(context, &value)) {
                 return (TurnEnd::Done(Outcome::Value(value)), false);
             }
-            let detail = "it has responded with a status of 500 or above, or has left a webhook unrecorded";
             match request.caller {
-                Caller::Effect => (TurnEnd::Undone(CallFailure::before(Code::GuestError, detail)), false),
+                Caller::Effect => (TurnEnd::Undone(failed_response()), false),
                 _ => (TurnEnd::Done(Outcome::Value(value)), true),
             }
         }
@@ -80,6 +79,12 @@ pub(crate) fn judge(context: &Context, request: &Request, end: TurnEnd) -> (Turn
         }
         end => (end, false),
     }
+}
+
+/// Why a method is undone although its value is sent.
+pub(crate) fn failed_response() -> CallFailure {
+    let detail = "it has responded with a status of 500 or above, or has left a webhook unrecorded";
+    CallFailure::before(Code::GuestError, detail)
 }
 
 /// Frameworks turn exceptions into responses, and a webhook's sender repeats whatever is not recorded.

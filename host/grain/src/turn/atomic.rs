@@ -138,7 +138,12 @@ fn report(turn: &Turn<'_, impl Guest>, context: &Context, request: &Request, nex
             },
         );
     }
-    if let TurnEnd::Undone(failure) = end
+    let failure = match end {
+        TurnEnd::Undone(failure) => Some(failure),
+        TurnEnd::Done(_) if turn.is_discarded => Some(&conclusion::failed_response()),
+        _ => None,
+    };
+    if let Some(failure) = failure
         && request.may_commit()
         && context.check().is_ok()
         && (!turn.effects.is_empty() || conclusion::changed_grains(context) > 0)

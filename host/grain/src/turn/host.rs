@@ -215,6 +215,10 @@ impl Imports {
                 format!("cannot call `{grain}`: calls are already nested {CALL_DEPTH_LIMIT} deep, which is the limit");
             return Err(CallFailure::before(Code::ChainTooDeep, detail));
         }
+        // A cached read is made outside the transaction, where nothing would refuse a non-atomic method.
+        let is_cacheable = self.scope.transaction().is_none()
+            || !callee.contract.has_atomic_methods()
+            || callee.contract.atomic_method(&target.method).is_some();
         let fingerprint = || callee.contract.fingerprint(&target.method, &call.args);
         let once = self.calls().once(env.name(), &grain, fingerprint);
         let envelope = Envelope {
@@ -228,7 +232,7 @@ impl Imports {
             deadline: self.scope.callees_deadline(),
             caller: Some(env.id()),
             identity: Identity::Grain(env.name().clone()),
-            max_age: target.max_age,
+            max_age: if is_cacheable { target.max_age } else { Duration::ZERO },
             stateless: target.stateless,
             span: self.scope.span,
         };

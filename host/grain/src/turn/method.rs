@@ -223,7 +223,8 @@ async fn read_only(
         .call(imports.clone(), imports.scope.env.name().key.as_str(), id, method, args)
         .await?;
     if before.is_some()
-        && guest.saved_state().await.map_err(unsaved)? != before
+        && let after @ Some(_) = guest.saved_state().await.map_err(unsaved)?
+        && after != before
         && let Some(transaction) = imports.scope.transaction()
     {
         let detail = format!(
