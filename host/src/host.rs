@@ -135,7 +135,7 @@ impl Host {
         };
         // Only now is a shared store known, which keeps the rows in place of this host's storage.
         tasks.spawn(granary_base::threads::task("rows", services.rows.clone().run()));
-        services.scheduler.settle_restored_intents().await;
+        services.scheduler.settle_restored_intents(before.is_some()).await;
 
         let listening = restarting::listen(config.listen, before.map(Handover::port).transpose()).await;
         let (address, port) = listening.map_err(|error| StartError::Listen(config.listen, error))?;

@@ -69,7 +69,8 @@ pub(super) async fn settle(catalog: &Catalog) {
                 driver.evict();
             }
             if driver.idle_ms().is_none() || driver.has_unsaved_changes() {
-                match driver.is_running() {
+                // A held grain waits for a running turn, or for a root that counts as committing.
+                match driver.is_running() || driver.is_held() {
                     true => running += 1,
                     false => committing += 1,
                 }

@@ -19,7 +19,8 @@ pub enum WireVersion {
     V6,
     /// That of 0.4.0. It adds RPCs, batches of calls, epochs, and calls that carry the record of a retried turn.
     V7,
-    /// This release's own. It adds to the report of a dry run, and shows that a host supports format level 4.
+    /// This release's own. It adds the calls of transactions, their holds in statuses and activity, and to the report of a
+    /// dry run. It also shows that a host supports format level 4.
     #[default]
     V8,
 }

@@ -84,15 +84,24 @@ impl Catalog {
     /// Waits until the rows that a type's grains have written so far are durable. Later ones respect its current indexes.
     #[boxed]
     pub async fn drain_rows(&self, kind: &GrainType) {
-        let mut in_flight = Vec::new();
+        let (mut in_flight, mut held) = (Vec::new(), Vec::new());
         for shard in 0..self.shard_count() {
             for driver in self.shard_activations(shard) {
-                if driver.name().kind == *kind {
-                    in_flight.extend(driver.row_in_flight().await.map(|place| (driver, place)));
+                match driver.name().kind == *kind {
+                    true if driver.is_held() => held.push(driver),
+                    true => in_flight.extend(driver.row_in_flight().await.map(|place| (driver, place))),
+                    false => {}
                 }
                 tokio::task::consume_budget().await;
             }
         }
+        // Together, because one after the other would take as long as all the holds that begin meanwhile.
+        let places = futures_util::future::join_all(held.iter().map(|driver| driver.row_in_flight())).await;
+        in_flight.extend(
+            held.into_iter()
+                .zip(places)
+                .filter_map(|(it, place)| Some((it, place?))),
+        );
         for (driver, place) in in_flight {
             driver.drain(place).await;
         }

@@ -21,9 +21,10 @@ const READS: usize = 4;
 
 impl Scheduler {
     /// Settles all intents if the host is paused after a restore. Calls would wait for that anyway, but lookups would not.
+    /// After a planned restart that has been done, and callers are waiting.
     #[boxed]
-    pub async fn settle_restored_intents(&self) {
-        if self.configs.paused_since_ms().is_none() {
+    pub async fn settle_restored_intents(&self, is_planned_restart: bool) {
+        if is_planned_restart || self.configs.paused_since_ms().is_none() {
             return;
         }
         let settle_all = async {

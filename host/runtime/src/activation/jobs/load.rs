@@ -162,7 +162,8 @@ async fn restore<B: Before + 'static>(
         window: deployment.contract.window,
         ..Loaded::default()
     };
-    let mut deltas = Vec::new();
+    let intent = stored.as_ref().and_then(Stored::intent);
+    let (mut deltas, intent_bytes) = (Vec::new(), intent.map_or(0, |it| it.delta.len() + it.effects.len()));
     if let Some(stored) = stored {
         loaded.exists = stored.exists();
         loaded.lsn = stored.lsn;
@@ -173,7 +174,7 @@ async fn restore<B: Before + 'static>(
         }
     }
     deltas.extend(unsaved.map(|(_, delta)| delta));
-    charge(reservation, &deltas, loaded.system.replies.bytes())?;
+    charge(reservation, &deltas, loaded.system.replies.bytes() + intent_bytes)?;
     // More restores at a time would take more memory than was charged.
     let _one_of_few = parts.restores.acquire().await;
     let mut resident = ResidentInstance::start(parts, &grain.name, deployment.clone(), &deltas)?;
@@ -222,9 +223,8 @@ async fn deployment(
         return Ok(deployment.clone());
     }
     // An intent that creates the grain has the memory of the revision that has prepared it.
-    let has_intent = |stored: &Stored| stored.system.effects.as_ref().is_some_and(|it| it.intent.is_some());
     match stored
-        .filter(|stored| stored.exists() || has_intent(stored))
+        .filter(|stored| stored.exists() || stored.intent().is_some())
         .map(|stored| &stored.head)
     {
         Some(head) => {
