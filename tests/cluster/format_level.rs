@@ -2,7 +2,7 @@
 
 use granary_tests::cli::granary;
 use granary_tests::cluster::Cluster;
-use granary_tests::{Host, wait};
+use granary_tests::{Host, built, wait};
 
 fn level(host: &Host) -> u64 {
     host.view()["cluster"]["format_level"].as_u64().unwrap()
@@ -27,6 +27,14 @@ fn the_level_rises_after_the_last_member_is_upgraded_and_never_falls() {
     assert!(status.ok().contains("format level 1; it rises to 4"), "{status:?}");
     let refused = granary(&cluster.hosts[0], &["config", "set", "counter", "a", "1"]);
     assert!(refused.expect(1).stderr.contains("format level 2"), "{refused:?}");
+    let atomic = cluster.hosts[0]
+        .client()
+        .deploy("teller", &built::module_bytes("teller"));
+    let refusal = atomic.text();
+    assert!(
+        refusal.contains("edition 3") && refusal.contains("format level 4"),
+        "{refusal}"
+    );
 
     upgrade(&mut cluster.hosts[2]);
     for host in &cluster.hosts {

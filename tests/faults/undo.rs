@@ -82,3 +82,20 @@ fn both_kinds_of_undo_return_to_the_last_good_turn_whatever_the_durability() {
         }
     }
 }
+
+#[test]
+fn an_error_of_edition_3_is_undone_in_place_in_both_grains() {
+    let host = Host::start();
+    host.deploy("teller");
+    let mut client = host.client();
+    let script = |cents: i64| format!(r#"[[{{"add": 1}}, {{"call": ["b", [{{"add": {cents}}}]]}}]]"#);
+    client.call("teller/a/run", &script(1)).expect(200);
+    let [loads, in_place, reloaded] = counts(&host);
+    for _ in 0..10 {
+        client.call("teller/a/run", &script(-2)).problem(422, "guest_error");
+    }
+    assert_eq!(counts(&host), [loads, in_place + 20, reloaded]);
+    for key in ["a", "b"] {
+        assert_eq!(client.call(&format!("teller/{key}/balance"), "").integer(), 1);
+    }
+}

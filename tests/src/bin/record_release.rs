@@ -124,10 +124,6 @@ fn record_tasks(archive: &Path) {
     let path = |name: &str| staging.path().join(name).to_str().unwrap().to_owned();
     let project = new_script(staging.path(), "project");
     std::fs::write(project.join("src/index.ts"), tasks::SCRIPT).unwrap();
-    // The checks of this fixture rely on an error that commits.
-    let settings = std::fs::read_to_string(project.join("grain.toml")).unwrap();
-    let settings = settings.replace("edition = 3", "edition = 2");
-    std::fs::write(project.join("grain.toml"), settings).unwrap();
     let script = build_script(&project);
     // The template's tests are those of a counter.
     for directory in [".granary", "node_modules", "test"] {
@@ -164,6 +160,10 @@ fn new_script(parent: &Path, name: &str) -> PathBuf {
     let mut new = Command::new(built::granary());
     cli::run(new.args(["new", name, "--lang", "typescript"]).current_dir(parent)).ok();
     let project = parent.join(name);
+    // A fixture must not freeze an experimental edition, and that of tasks relies on an error that commits.
+    let settings = std::fs::read_to_string(project.join("grain.toml")).unwrap();
+    let settings = settings.replace("edition = 3", "edition = 2");
+    std::fs::write(project.join("grain.toml"), settings).unwrap();
     cli::run(Command::new("npm").arg("install").current_dir(&project)).ok();
     project
 }
