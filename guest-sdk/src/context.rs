@@ -128,8 +128,9 @@ impl Context {
     /// # assert_eq!(count_visit(host.outside()), Ok(1));
     /// ```
     ///
-    /// The callee commits independently, so it keeps its changes even if this turn fails afterwards. This grain handles
-    /// no other call while it waits, and a call that would form a cycle fails with `deadlock`.
+    /// In [edition 3](crate#edition-3), the callee commits together with this method. Before that, or in a non-atomic
+    /// method, it keeps its changes even if this turn fails afterwards. This grain handles no other call while it
+    /// waits, and a call that would form a cycle fails with `deadlock`.
     pub fn grain<G: Grain>(&self, key: impl Into<String>) -> G::Client<'_> {
         G::client(self, key.into())
     }

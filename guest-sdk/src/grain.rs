@@ -189,8 +189,8 @@ pub trait Grain: Sized + 'static {
     /// Runs one method. `args` is a JSON array in parameter order, and the result is one JSON value.
     ///
     /// # Errors
-    /// If the method is unknown, the arguments are invalid, or the method returns an error. The method's changes are
-    /// not rolled back.
+    /// If the method is unknown, the arguments are invalid, or the method returns an error. The host decides whether
+    /// the method's changes are rolled back.
     fn dispatch(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault>;
 
     /// Decodes the arguments of a task method and creates its future, without polling it.

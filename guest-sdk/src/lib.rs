@@ -76,10 +76,10 @@
 //!
 //! A method that takes a [`&Context`](Context) after `self` can reach other grains in two ways:
 //!
-//! - A **call**, [`Context::grain`], waits for the reply. The callee commits independently of the caller. Grains are
-//!   not reentrant, so a cycle of calls fails with `deadlock`.
+//! - A **call**, [`Context::grain`], waits for the reply. In [edition 3](#edition-3) the callee commits together with
+//!   the caller, and before that independently. Grains are not reentrant, so a cycle of calls fails with `deadlock`.
 //! - A **message**, [`Context::send`], is one-way. It commits together with the sender's state and takes effect exactly
-//!   once. Use it when two grains must stay consistent through a crash.
+//!   once. Use it for a busy grain, or before edition 3 to keep two grains consistent through a crash.
 //!
 //! ```
 //! use granary_sdk::effects::EffectError;
@@ -180,8 +180,8 @@
 //! # Editions
 //!
 //! An edition holds the changes of behaviour that existing programs must opt into. The feature `edition-2` selects
-//! edition 2 for a project, and `granary new` enables it. `#[grain(edition = 1)]` or `#[grain(edition = 2)]` overrides
-//! it for one type.
+//! edition 2 for a project, and `granary new` enables [`edition-3`](#edition-3). An option such as
+//! `#[grain(edition = 1)]` overrides that for one type.
 //!
 //! | | Edition 1 | Edition 2 |
 //! |---|---|---|

@@ -158,8 +158,8 @@ impl Context {
     /// # assert_eq!(host.grain::<Account>("2").register("a@example.com".into()), Ok(false));
     /// ```
     ///
-    /// A claim needs a turn that commits, so it fails in a read. Returning its error does not roll back the turn: claim
-    /// before you change the state.
+    /// A claim needs a turn that commits, so it fails in a read. Before edition 3, returning its error does not roll
+    /// back the turn: claim before you change the state.
     pub fn claim<G: Indexed>(&self) -> G::Claims<'_> {
         G::claims(self)
     }

@@ -61,7 +61,7 @@ impl Account {
     #[serializable]
     pub fn audit(&self, ctx: &Context, others: BTreeSet<String>) -> Result<u64, BankError> {
         let mut total = self.balance;
-        for key in others {
+        for key in others.into_iter().filter(|key| key != ctx.key()) {
             let balance = ctx.grain::<Account>(key).balance()?;
             total = total.checked_add(balance).ok_or(BankError::Overflow)?;
         }

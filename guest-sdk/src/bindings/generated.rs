@@ -11,7 +11,7 @@ pub mod granary {
     pub mod grain {
         /// Synchronous calls to other grains.
         ///
-        /// The callee commits independently, so it keeps its changes even if the caller's turn fails afterwards.
+        /// In edition 3, the callee commits together with an atomic caller. Otherwise it commits independently.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod calls {
             #[used]

@@ -8,14 +8,14 @@ pub enum Fail {
     /// The call does not reach the grain, and fails with this code, such as `mailbox_full`. A retry of a call that has
     /// already committed under an idempotency key fails with `deadline` instead.
     Refused(String),
-    /// The method runs to completion and is then rolled back. The caller gets `trap`. The grains that it called keep
-    /// their changes.
+    /// The method runs to completion and is then rolled back. The caller gets `trap`. Before edition 3, the grains
+    /// that it called keep their changes.
     Trap,
     /// The call commits, but its reply is lost. The caller gets `deadline`, and cannot tell whether the call took
     /// effect.
     ReplyLost,
     /// The grain's host crashes during the turn, which is rolled back. The caller gets `deadline`. Other grains keep
-    /// running and keep their changes, as if they were on other hosts.
+    /// running, as if they were on other hosts, and before edition 3 keep their changes.
     HostDies {
         /// How many calls to other grains complete before the crash. If the turn makes fewer, the host crashes at its
         /// end.

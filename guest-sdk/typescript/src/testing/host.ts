@@ -262,7 +262,7 @@ export class TestHost {
     return this.#world.failures.take();
   }
 
-  /** Makes the next call or delivery to a grain fail. The grains that its method calls keep their changes. */
+  /** Makes the next call or delivery to a grain fail. Before edition 3, the grains that it calls keep their changes. */
   failNext(type: GrainType, key: string, fault: InjectedFault): void {
     if (typeof fault !== 'string') requireCount(fault.crashAfterCalls, '`crashAfterCalls`');
     this.#world.command({ failNext: [this.#find(type, key), encodeFault(fault)] });

@@ -49,7 +49,9 @@ export class Account {
   @serializable
   async audit(others: string[]): Promise<Uint> {
     let total = this.#cents;
-    for (const key of new Set(others)) total = add(total, await ctx.grain(Account, key).balance());
+    for (const key of new Set(others)) {
+      if (key !== ctx.key) total = add(total, await ctx.grain(Account, key).balance());
+    }
     return total;
   }
 
