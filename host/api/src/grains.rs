@@ -4,7 +4,6 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::modules::UpgradeFailure;
-use crate::transactions::{Decisions, Holder, Intent};
 
 responses! {
     /// A new field also goes into [`status_schema`], which a test checks. `granary inspect` prints it without a change.
@@ -62,6 +61,36 @@ responses! {
     pub struct GrainAddress {
         pub key: String,
         pub r#type: String,
+    }
+}
+
+// Hosts also send these parts of a status to each other, so they cannot skip fields.
+responses! {
+    /// The transaction that holds a grain.
+    pub struct Holder {
+        pub transaction: String,
+        pub root: GrainAddress,
+        pub method: String,
+        pub held_ms: u64,
+    }
+
+    /// The stored changes of a prepared holder.
+    pub struct Intent {
+        pub since_ms: u64,
+        pub bytes: u64,
+    }
+
+    /// The transactions that a root has committed and still remembers.
+    pub struct Decisions {
+        pub count: u64,
+        pub first: Vec<Decision>,
+    }
+
+    pub struct Decision {
+        pub transaction: String,
+        pub participant_count: u64,
+        /// The first few.
+        pub participants: Vec<GrainAddress>,
     }
 }
 

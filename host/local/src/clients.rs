@@ -141,7 +141,7 @@ impl Shared {
             };
             self.authorize(call.id, user, &call.grain, action).await?;
         }
-        limits::check_request(&call)?;
+        limits::check_request(&call.method, &call.args, call.is_mounted)?;
         let principal = match call.identity {
             Identity::Grain(_) => Principal::Grain,
             _ => Principal::Client,

@@ -6,8 +6,6 @@ use granary_core::api::{BODY_LIMIT, CallFailure, Code, REPLY_LIMIT};
 use granary_core::guest::{Answer, TurnFailure};
 use serde::Deserialize;
 
-use crate::clients::Call;
-
 /// A handler's argument.
 #[derive(Deserialize)]
 struct Request {
@@ -16,23 +14,17 @@ struct Request {
 }
 
 /// Refuses a call whose HTTP request would have too large a body.
-pub(crate) fn check_request(call: &Call) -> Result<(), CallFailure> {
-    if call.args.len() <= BODY_LIMIT {
+pub(crate) fn check_request(method: &str, args: &[u8], is_mounted: bool) -> Result<(), CallFailure> {
+    if args.len() <= BODY_LIMIT {
         return Ok(());
     }
-    let limit = match call
-        .is_mounted
-        .then(|| serde_json::from_slice::<[Request; 1]>(&call.args))
-    {
+    let limit = match is_mounted.then(|| serde_json::from_slice::<[Request; 1]>(args)) {
         Some(Ok([request])) if request.body.len() <= BODY_LIMIT => return Ok(()),
         Some(Ok(_)) => BODY_LIMIT / 4 * 3,
         // What is no request for a handler can only be sent as an ordinary call.
         Some(Err(_)) | None => BODY_LIMIT,
     };
-    let why = format!(
-        "the request's body for `{}` exceeds the limit of {limit} bytes: send less data",
-        call.method
-    );
+    let why = format!("the request's body for `{method}` exceeds the limit of {limit} bytes: send less data");
     Err(CallFailure::before(Code::TooLarge, why))
 }
 

@@ -21,6 +21,7 @@ mod grain;
 mod guest_config;
 mod handed_over;
 mod hold_meter;
+mod hold_observer;
 mod hold_warnings;
 mod holdups;
 mod hub;

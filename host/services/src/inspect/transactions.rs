@@ -4,8 +4,7 @@
 
 use std::sync::Arc;
 
-use granary_api::grains::GrainAddress;
-use granary_api::transactions::{Decision, Decisions, Holder, Intent};
+use granary_api::grains::{Decision, Decisions, GrainAddress, Holder, Intent};
 use granary_base::boxed;
 use granary_base::clock::wall_millis;
 use granary_core::api::{CallFailure, Code};

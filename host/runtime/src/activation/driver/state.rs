@@ -12,10 +12,10 @@ use granary_grain::events::stream::Notice;
 use granary_protocol::balance::WorkWindow;
 use granary_protocol::query::plan::Head;
 
-use super::holds::Holds;
 use super::{Job, effects, tasks};
 use crate::activation::commit_path::LastCommit;
 use crate::activation::grain::Grain;
+use crate::activation::hold_observer::HoldObserver;
 use crate::activation::jobs::load::{CommitContext, Unsaved};
 use crate::activation::memory::resident_limit::Seat;
 use crate::activation::resident_instance::{ParkedInstance, ResidentInstance};
@@ -43,7 +43,7 @@ pub(super) struct DriverState {
     /// What the grain's turns take.
     pub(super) work: WorkWindow,
     pub(super) history: TurnHistory,
-    pub(super) holds: Option<Box<Holds>>,
+    pub(super) holds: Option<Box<HoldObserver>>,
     /// Changes of the last turn, on their way into a commit.
     pub(super) changes: Option<Delta>,
     /// The whole memory, to be stored after the next commit in place of a damaged state.
