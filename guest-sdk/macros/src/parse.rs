@@ -121,6 +121,9 @@ impl GrainBlock {
             }
         }
         formerly::check(&methods, mistakes);
+        if !mistakes.any() {
+            mistakes.keep(transactions::check_calls(&block, &methods));
+        }
         tasks::check(&methods, &options.tasks, mistakes);
         if methods.is_empty() && !mistakes.any() {
             mistakes.add(Error::new_spanned(

@@ -1,8 +1,8 @@
 //! Reads `#[non_atomic]` and `#[serializable]`, which only appear in the description: the host applies them.
 
-use proc_macro2::TokenStream;
-use quote::quote;
-use syn::{Attribute, Error, Meta, Result};
+use proc_macro2::{Delimiter, Ident, TokenStream, TokenTree};
+use quote::{ToTokens, quote};
+use syn::{Attribute, Error, ImplItem, ItemImpl, Meta, Result};
 
 use crate::options::Options;
 use crate::signature::Method;
@@ -33,6 +33,49 @@ pub(crate) fn mark(mut method: Method, marks: [Option<Attribute>; 2], options: O
         return Err(Error::new_spanned(mark, format!("`#[{name}]` {why}")));
     }
     Ok(method)
+}
+
+/// Refuses `self.method(..)` unless the caller has that method's mark too. The host only sees the caller's.
+pub(crate) fn check_calls(block: &ItemImpl, methods: &[Method]) -> Result<()> {
+    let mark_of = |name: &Ident| methods.iter().find(|it| it.ident == *name)?.transaction_mark;
+    if methods.iter().all(|method| method.transaction_mark.is_none()) {
+        return Ok(());
+    }
+    for item in &block.items {
+        let ImplItem::Fn(function) = item else { continue };
+        for callee in own_calls(function.block.to_token_stream()) {
+            if let Some(mark) = mark_of(&callee).filter(|mark| mark_of(&function.sig.ident) != Some(mark)) {
+                let why = format!(
+                    "`#[{mark}]` has no effect on a call through `self`: mark the calling method too, or move the \
+                     shared code into a function without the mark"
+                );
+                return Err(Error::new_spanned(callee, why));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The names in `self.name(..)`. It reads tokens, and so also finds those within macros.
+fn own_calls(code: TokenStream) -> Vec<Ident> {
+    let (tokens, mut names) = (Vec::from_iter(code), Vec::new());
+    for (at, token) in tokens.iter().enumerate() {
+        let TokenTree::Group(group) = token else { continue };
+        if let [
+            ..,
+            TokenTree::Ident(receiver),
+            TokenTree::Punct(dot),
+            TokenTree::Ident(name),
+        ] = &tokens[..at]
+            && receiver == "self"
+            && dot.as_char() == '.'
+            && group.delimiter() == Delimiter::Parenthesis
+        {
+            names.push(name.clone());
+        }
+        names.extend(own_calls(group.stream()));
+    }
+    names
 }
 
 /// The constant of `Grain`, unless it has its default.

@@ -1,7 +1,7 @@
 // Type-checks a script, and reads the methods, fields and topics of the grain types that it exports.
 
 import path from 'node:path';
-import { isDecorator, type Node, type SourceFile, SyntaxKind } from 'typescript/ast';
+import { isDecorator, isPropertyAccessExpression, type Node, type SourceFile, SyntaxKind } from 'typescript/ast';
 import {
   type API,
   type Checker,
@@ -24,7 +24,7 @@ import { HiddenFields } from './private.ts';
 import { checkLookups, flawOfRowMethod, rowDecoratorOf } from './rows.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
 import { flawOfHook, hooksOf, statesOfHook } from './socket-hooks.ts';
-import { isScriptFile, modifiersOf, Origins, positionOf, STANDARD_LIBRARY } from './sources.ts';
+import { descendants, isScriptFile, modifiersOf, Origins, positionOf, STANDARD_LIBRARY } from './sources.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
@@ -122,6 +122,7 @@ function readClass(types: Types, symbol: TsSymbol, edition: number): Omit<Signat
   for (const mark of ['nonAtomic', 'serializable']) {
     const helper = unreachable.find((member) => hasDecorator(types.origins, member, mark));
     if (helper) throw problem(helper, `\`@${mark}\` has no effect: put it on the public method that callers use`);
+    checkOwnCalls(types.origins, members, mark);
   }
   const rowMethod = readRowMethod(types, members);
   if (edition > 2) checkReads(types.origins, members.filter(isCallable));
@@ -146,6 +147,23 @@ function readClass(types: Types, symbol: TsSymbol, edition: number): Omit<Signat
 
 function hasDecorator(origins: Origins, member: TsSymbol, name: string): boolean {
   return modifiersOf(declarationOf(member)).some((node) => isDecorator(node) && origins.sdkFunction(node) === name);
+}
+
+/** Refuses `this.method` unless the caller has that method's mark too. The host only sees the caller's. */
+function checkOwnCalls(origins: Origins, members: readonly TsSymbol[], mark: string): void {
+  const marked = members.filter((member) => hasDecorator(origins, member, mark));
+  if (marked.length === 0) return;
+  const isCallOfMarked = (node: Node) =>
+    isPropertyAccessExpression(node) &&
+    node.expression.kind === SyntaxKind.ThisKeyword &&
+    marked.some(({ name }) => name === node.name.text);
+  for (const member of members.filter((member) => !marked.includes(member))) {
+    const code = declarationOf(member);
+    const call = code && descendants(code).find(isCallOfMarked);
+    if (!call) continue;
+    const remedy = 'mark the calling method too, or move the shared code into a method without the mark';
+    throw problem(member, `\`@${mark}\` has no effect on the call through \`this\` at ${positionOf(call)}: ${remedy}`);
+  }
 }
 
 function checkReads(origins: Origins, methods: readonly TsSymbol[]): void {

@@ -55,3 +55,20 @@ fn serializable_needs_a_transaction() {
         "in a stateless type",
     );
 }
+
+#[test]
+fn a_call_through_self_needs_the_same_mark() {
+    for name in MARKS {
+        let (mark, caller) = (
+            format!("#[{name}]"),
+            "pub fn sell(&mut self) { assert_eq!(self.pay(), ()); }",
+        );
+        refuses(
+            "edition = 3",
+            &block(&mark, &format!("{METHOD} {caller}")),
+            "through `self`",
+        );
+        let both = block(&mark, &format!("{METHOD} {mark} {caller}"));
+        assert_eq!(mistakes(expand::grain(tokens("edition = 3"), tokens(&both))), [""; 0]);
+    }
+}
