@@ -1,7 +1,7 @@
 // Type-checks a script, and reads the methods, fields and topics of the grain types that it exports.
 
 import path from 'node:path';
-import { isDecorator, isPropertyAccessExpression, type Node, type SourceFile, SyntaxKind } from 'typescript/ast';
+import { type SourceFile, SyntaxKind } from 'typescript/ast';
 import {
   type API,
   type Checker,
@@ -16,7 +16,7 @@ import {
 import { HOOK_PARAMS, REQUEST_SCHEMA, RESPONSE_SCHEMA } from '../src/handler-protocol.ts';
 import type { Setup } from '../src/runtime/handler.ts';
 import { needsConversion, type Schema, type Signatures } from '../src/schema.ts';
-import { changeOfState } from './changes.ts';
+import { flawOfAtomicity, hasDecorator } from './atomic.ts';
 import { findGrainClasses, type GrainClass } from './classes.ts';
 import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
@@ -24,7 +24,7 @@ import { HiddenFields } from './private.ts';
 import { checkLookups, flawOfRowMethod, rowDecoratorOf } from './rows.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
 import { flawOfHook, hooksOf, statesOfHook } from './socket-hooks.ts';
-import { descendants, isScriptFile, modifiersOf, Origins, positionOf, STANDARD_LIBRARY } from './sources.ts';
+import { isScriptFile, Origins, STANDARD_LIBRARY } from './sources.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
@@ -119,13 +119,11 @@ function readClass(types: Types, symbol: TsSymbol, edition: number): Omit<Signat
     throw problem(lost, "a socket's hook must be a public method of the instance; clients still cannot call it");
   const hidden = unreachable.find((member) => rowDecoratorOf(types.origins, member));
   if (hidden) throw problem(hidden, '`@row` needs a public method of the instance');
-  for (const mark of ['nonAtomic', 'serializable']) {
-    const helper = unreachable.find((member) => hasDecorator(types.origins, member, mark));
-    if (helper) throw problem(helper, `\`@${mark}\` has no effect: put it on the public method that callers use`);
-    checkOwnCalls(types.origins, members, mark);
+  for (const member of [...members, ...statics]) {
+    const flaw = flawOfAtomicity(types.origins, member, members.filter(isCallable), edition);
+    if (flaw) throw problem(member, flaw);
   }
   const rowMethod = readRowMethod(types, members);
-  if (edition > 2) checkReads(types.origins, members.filter(isCallable));
   const methods = members.filter(isCallable).map((method) => readMethod(types, method));
   if (methods.length === 0) throw new Error(`the class \`${symbol.name}\` has no public methods`);
   checkSignals(types.origins, members);
@@ -143,36 +141,6 @@ function readClass(types: Types, symbol: TsSymbol, edition: number): Omit<Signat
       return [{ name: member.name, event: schemaOf(types, event, 'output', member, 'the event') }];
     }),
   };
-}
-
-function hasDecorator(origins: Origins, member: TsSymbol, name: string): boolean {
-  return modifiersOf(declarationOf(member)).some((node) => isDecorator(node) && origins.sdkFunction(node) === name);
-}
-
-/** Refuses `this.method` unless the caller has that method's mark too. The host only sees the caller's. */
-function checkOwnCalls(origins: Origins, members: readonly TsSymbol[], mark: string): void {
-  const marked = members.filter((member) => hasDecorator(origins, member, mark));
-  if (marked.length === 0) return;
-  const isCallOfMarked = (node: Node) =>
-    isPropertyAccessExpression(node) &&
-    node.expression.kind === SyntaxKind.ThisKeyword &&
-    marked.some(({ name }) => name === node.name.text);
-  for (const member of members.filter((member) => !marked.includes(member))) {
-    const code = declarationOf(member);
-    const call = code && descendants(code).find(isCallOfMarked);
-    if (!call) continue;
-    const remedy = 'mark the calling method too, or move the shared code into a method without the mark';
-    throw problem(member, `\`@${mark}\` has no effect on the call through \`this\` at ${positionOf(call)}: ${remedy}`);
-  }
-}
-
-function checkReads(origins: Origins, methods: readonly TsSymbol[]): void {
-  for (const method of methods.filter((member) => hasDecorator(origins, member, 'read'))) {
-    const change = changeOfState(origins, declarationOf(method) as Node);
-    if (!change) continue;
-    const remedy = 'change a copy, as `toSorted` and `toReversed` do, or remove `@read`';
-    throw problem(method, `a \`@read\` method must not change the state, as ${positionOf(change)} does: ${remedy}`);
-  }
 }
 
 function readRowMethod({ origins }: Types, members: readonly TsSymbol[]): string | undefined {

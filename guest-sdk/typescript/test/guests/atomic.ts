@@ -150,7 +150,12 @@ export class Account {
   @onMessage
   async pay(socket: Socket, to: string | Uint8Array): Promise<void> {
     socket.send(`paid ${to}`);
-    await this.transfer(`${to}`, 1);
+    try {
+      await this.transfer(`${to}`, 1);
+    } catch (error) {
+      console.log(`${to} is not paid`);
+      throw error;
+    }
   }
 
   @http
