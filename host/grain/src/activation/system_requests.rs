@@ -128,9 +128,7 @@ impl Activation {
                 let delivery = inbox::next_message(ledger, batch).expect("otherwise the request has been answered");
                 return self.run_delivery(now, delivery, request, out);
             }
-            SystemWork::Wake => {
-                return self.wake(now, request, out);
-            }
+            SystemWork::Wake => return self.wake(now, request, out),
             SystemWork::Forget(marks) => {
                 marks::forget(ledger, marks);
                 Ok(Vec::new())

@@ -17,12 +17,14 @@ use granary_core::system::{
 use granary_schema::description::SocketHook;
 use serde_json::json;
 
-use crate::environment::{Environment, Guest};
+use crate::environment::Guest;
 use crate::report::Report;
 use crate::staged::TurnEffects;
+use crate::transactions::context::Context;
 use crate::transactions::failures::is_outage;
 use crate::turn::TurnEnd;
 use crate::turn::method::Turn;
+use crate::turn::scope::Scope;
 
 /// A batch begins no further frame after this long, so that calls get their turns and the first frames their replies.
 const BATCH_TIME: Duration = Duration::from_millis(10);
@@ -151,24 +153,7 @@ async fn deliver(
         TurnEnd::Failed(failure) if failure.code == Code::Deadline => {
             return Err(TurnEnd::Failed(CallFailure::before(Code::TurnTimeout, failure.detail)));
         }
-        TurnEnd::Undone(mut failure)
-            if let Some(context) = turn.imports.as_ref().and_then(|it| it.scope.transaction()) =>
-        {
-            if context.check().is_ok() {
-                turn.env.report(
-                    RequestId(call.0),
-                    Report::HookUndone {
-                        method,
-                        failure: &failure,
-                    },
-                );
-                // Only an aborted run is worth repeating. A call back into the hook's own grain would fail for ever.
-                if failure.code.is_retryable() {
-                    failure.code = Code::Trap;
-                }
-            }
-            return Err(TurnEnd::Undone(failure));
-        }
+        undone @ TurnEnd::Undone(_) if turn.request.is_some() => return Err(undone),
         TurnEnd::Refused(failure) | TurnEnd::Undone(failure) | TurnEnd::Failed(failure) => {
             return Err(TurnEnd::Failed(failure));
         }
@@ -180,19 +165,23 @@ async fn deliver(
     Ok(())
 }
 
-/// Ends a batch whose last frame's transaction is aborted and does not run again. Unless an outage is the cause, the failure
-/// becomes final: the frame would otherwise be repeated for ever, and no other socket's after it.
-pub(crate) fn give_up(env: &dyn Environment, request: RequestId, method: &str, end: &mut TurnEnd) {
-    let (TurnEnd::Undone(failure) | TurnEnd::Failed(failure)) = end else {
-        return;
+/// Ends a batch whose last frame has run in a transaction, and does not run again. A failure becomes final unless an outage
+/// has aborted the run. The frame would otherwise be repeated for ever, and no other socket's after it.
+pub(crate) fn end_transaction(scope: &Scope, context: &Context, end: &mut TurnEnd) {
+    let is_aborted = context.check().is_err();
+    let failure = match end {
+        TurnEnd::Undone(failure) => failure,
+        TurnEnd::Failed(failure) if is_aborted => failure,
+        _ => return,
     };
     let code = match failure.code {
         Code::Deadline => Code::TurnTimeout,
-        code if is_outage(code) => return,
+        code if is_aborted && is_outage(code) => return,
         code if code.is_retryable() => Code::Trap,
         code => code,
     };
-    env.report(request, Report::HookUndone { method, failure });
+    let method = &*context.method;
+    scope.env.report(scope.id, Report::HookUndone { method, failure });
     failure.code = code;
 }
 

@@ -39,8 +39,8 @@ pub(super) async fn conclude(
         conclusion.next = Next::Rerun(Box::new(request));
         return (end, Some(Box::new(conclusion)));
     }
-    if batch::is_batch(&request) && context.check().is_err() {
-        batch::give_up(&**turn.env, request.id, &context.method, &mut end);
+    if batch::is_batch(&request) {
+        batch::end_transaction(&imports.scope, context, &mut end);
     }
     if matches!(conclusion.next, Next::End) {
         conclusion.next = conclusion::classify(context, &request, &mut end, turn.running.contract.retry_for);
