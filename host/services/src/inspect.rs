@@ -25,6 +25,7 @@ pub(crate) use self::logs::{GetLogs, GetUnfilteredLogs};
 pub use self::logs::{LogCursor, LogPage};
 pub(crate) use self::state::{GetDigest, GetLastTurns, GetState};
 pub(crate) use self::status::{GetParkedBytes, GetStatus};
+pub use self::transactions::address;
 use crate::local_host::LocalHost;
 
 #[derive(Debug)]

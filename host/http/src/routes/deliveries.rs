@@ -7,10 +7,10 @@ use axum::response::{IntoResponse, Response};
 use granary_api::effects::{Backlog, DroppedMessages, Paused, StuckWork};
 use granary_core::api::Code;
 use granary_core::id::GrainName;
+use granary_services::inspect::address;
 use granary_services::scheduler::Waiting;
 
 use super::dead_letters::deployed_or_deleted;
-use super::effects::address;
 use crate::api::{Api, Shared};
 use crate::arguments::options::Options;
 use crate::arguments::{path, query};

@@ -8,6 +8,7 @@ use granary_api::grains::GrainAddress;
 use granary_core::id::{GrainName, GrainType};
 use granary_core::identity::Identity;
 use granary_core::system::{Attempted, CallState, DeadLetter, Details, Listing, Message, Repeat, Retry};
+use granary_services::inspect::address;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::access::Act;
@@ -108,13 +109,6 @@ fn origin(dead: &DeadLetter) -> (Option<GrainAddress>, Option<String>, bool) {
         Identity::Schedule(name) => (None, Some(name.to_string()), false),
         Identity::Callback => (None, None, false),
         Identity::Service(_) | Identity::User(_) => (Some(address(&dead.message.target)), None, true),
-    }
-}
-
-pub(super) fn address(grain: &GrainName) -> GrainAddress {
-    GrainAddress {
-        r#type: grain.kind.as_str().into(),
-        key: grain.key.as_str().into(),
     }
 }
 

@@ -140,7 +140,8 @@ fn decisions(effects: &Effects) -> Decisions {
     }
 }
 
-fn address(grain: &GrainName) -> GrainAddress {
+/// A grain's name as the API shows it.
+pub fn address(grain: &GrainName) -> GrainAddress {
     GrainAddress {
         r#type: grain.kind.as_str().into(),
         key: grain.key.as_str().into(),
