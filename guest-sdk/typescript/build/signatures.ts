@@ -112,6 +112,7 @@ function readClass(types: Types, symbol: TsSymbol, edition: number): Omit<Signat
   const members = instance.getProperties();
   const isCallable = (member: TsSymbol) =>
     member.flags & SymbolFlags.Method && isPublic(member) && !/^(_|activate$)/.test(member.name);
+  const callable = members.filter(isCallable);
   const statics = checker.getTypeOfSymbol(symbol).getProperties();
   const unreachable = [...members.filter((member) => !isCallable(member)), ...statics];
   const lost = unreachable.find((member) => hooksOf(types.origins, member).length > 0);
@@ -120,11 +121,11 @@ function readClass(types: Types, symbol: TsSymbol, edition: number): Omit<Signat
   const hidden = unreachable.find((member) => rowDecoratorOf(types.origins, member));
   if (hidden) throw problem(hidden, '`@row` needs a public method of the instance');
   for (const member of [...members, ...statics]) {
-    const flaw = flawOfAtomicity(types.origins, member, members.filter(isCallable), edition);
+    const flaw = flawOfAtomicity(types.origins, member, callable, edition);
     if (flaw) throw problem(member, flaw);
   }
   const rowMethod = readRowMethod(types, members);
-  const methods = members.filter(isCallable).map((method) => readMethod(types, method));
+  const methods = callable.map((method) => readMethod(types, method));
   if (methods.length === 0) throw new Error(`the class \`${symbol.name}\` has no public methods`);
   checkSignals(types.origins, members);
   checkConditions(types.origins, members);
