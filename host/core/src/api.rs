@@ -155,6 +155,8 @@ codes! {
     PartlyApplied = "partly_applied", 409, retry false;
     /// The key of a workflow is in use, with another method or other arguments.
     TaskExists = "task_exists", 409, retry false;
+    /// A signal has come after the end of its workflow. Its method has not run.
+    TaskEnded = "task_ended", 409, retry false;
     /// Another grain has a value of a unique index. The turn was undone.
     Duplicate = "duplicate", 409, retry false;
     /// The task was cancelled.

@@ -38,13 +38,13 @@ pub use self::effects::{
     Stamp, TRAP_LIMIT, WorkKind,
 };
 pub use self::encoding::Encoding;
-pub use self::entries::{ARGUMENT_LIMIT, Counters, DeadLetter, Mark, Message, Schedule, Sender};
+pub use self::entries::{ARGUMENT_LIMIT, Attempt, Counters, DeadLetter, Mark, Message, Schedule, Sender};
 pub use self::events::{
     Cursor, EVENT_LIMIT, HISTORY_BYTE_LIMIT, HISTORY_LIMIT, Publication, Ring, Run, TOPIC_LIMIT, Topics, event_cost,
 };
 pub use self::fetches::{
     Claim, ClaimFetch, Claimed, CompleteFetch, FETCH_LIMIT, Fetch, FetchId, FetchProgress, Part, PartReceipt,
-    PendingFetch,
+    PendingFetch, idempotency_key,
 };
 pub use self::presence::{Declaration, Hook};
 pub use self::retries::{Attempted, Holdup, Retry, RetryKey};
@@ -54,10 +54,11 @@ pub use self::sockets::{
     Socket, SocketEvent, SocketId, SocketOutput, Sockets,
 };
 pub use self::tasks::{
-    CANCEL, Control, Ended, EventKind, PendingCall, Progress, Pull, Pulled, REPLY, Resume, SIGNAL_LIMIT, Signal,
-    TASK_BYTE_LIMIT, TASK_LIMIT, TASK_METHOD, Task, TaskEdit, TaskError, TaskEvent, TaskFilter, TaskId, TaskRequest,
-    TaskResult, TaskState, TaskView, Tasks, USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitGraph, WaitId, WaitKind,
-    WaitingTask, disconnected,
+    CANCEL, CANCEL_TASK, Control, EarlySignal, Ended, EventKind, Groups, PendingCall, Place, Progress, Pull, Pulled,
+    QUEUE_BYTE_LIMIT, QUEUE_LIMIT, REPLY, Repeats, Resume, SIGNAL_LIMIT, Signal, Standing, Submitter, TASK_BYTE_LIMIT,
+    TASK_LIMIT, TASK_METHOD, Task, TaskEdit, TaskError, TaskEvent, TaskFilter, TaskId, TaskKey, TaskRequest, TaskRerun,
+    TaskResult, TaskRun, TaskState, TaskView, Tasks, USER_TASK_LIMIT, Unsent, UnsentRequest, WAIT_LIMIT, Wait,
+    WaitGraph, WaitId, WaitKind, WaitingTask, Withholding, disconnected, restart_obstacle,
 };
 pub use self::timing::{Repeat, STEP_MS, TIME_LIMIT_MS, Timing};
 pub use self::transactions::{

@@ -38,6 +38,8 @@ impl FormatLevel {
     pub const TYPED_IMPORTS: FormatLevel = FormatLevel(4);
     /// Modules of edition 3, and the requests, intents and decisions of their transactions.
     pub const TRANSACTIONS: FormatLevel = FormatLevel(4);
+    /// What tasks store for their repeats, groups, keys and reruns, and the requests about those.
+    pub const WORKFLOWS: FormatLevel = FormatLevel(4);
     /// The highest level that this release supports. Standalone hosts and new clusters are at this level.
     pub const NEWEST: FormatLevel = FormatLevel::SESSIONS;
 

@@ -28,6 +28,7 @@ pub struct DueIndex {
     /// Due grains that were not admitted. They are in `by_grain`, so that a newer agenda still replaces them.
     held: BTreeMap<GrainType, Held>,
     dead_letters: BTreeSet<GrainName>,
+    shared_dead_letter_grains: Option<usize>,
     /// Grains whose due work a request is about to run, each with its newest agenda if that has been kept back.
     muted: BTreeMap<GrainName, Option<Agenda>>,
     /// The index counts in wall time plus the sum of all backward jumps. After a jump, entries that stand for a
@@ -163,7 +164,12 @@ impl DueIndex {
 
     /// The number of grains with dead letters.
     pub fn dead_letter_grains(&self) -> usize {
-        self.dead_letters.len()
+        self.shared_dead_letter_grains.unwrap_or(self.dead_letters.len())
+    }
+
+    /// Sets that number for a shared store, of which this index knows only the grains that have been loaded here.
+    pub fn set_dead_letter_grains(&mut self, count: usize) {
+        self.shared_dead_letter_grains = Some(count);
     }
 
     fn merge(&mut self, grain: &GrainName, name: Arc<str>, agenda: Agenda, wall_ms: u64) -> bool {

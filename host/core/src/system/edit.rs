@@ -107,6 +107,7 @@ mod section {
     pub(super) const EPOCHS: u8 = 24;
     pub(super) const INTENT: u8 = 25;
     pub(super) const DECISIONS: u8 = 26;
+    pub(super) const EARLY_SIGNALS: u8 = 27;
 }
 
 impl Encoding for Edit {
@@ -132,6 +133,7 @@ impl Encoding for Edit {
             Edit::Task(TaskEdit::Wait(key, value)) => put_typed(out, section::WAITS, key, value.as_ref()),
             Edit::Task(TaskEdit::Signal(key, value)) => put_typed(out, section::SIGNALS, key, value.as_ref()),
             Edit::Task(TaskEdit::Event(key, value)) => put_typed(out, section::TASK_EVENTS, key, value.as_ref()),
+            Edit::Task(TaskEdit::Early(key, value)) => put_typed(out, section::EARLY_SIGNALS, key, value.as_ref()),
             Edit::Socket(key, value) => put_typed(out, section::SOCKETS, key, value.as_ref()),
             Edit::SocketMark(key, value) => put_typed(out, section::SOCKET_MARKS, key, value.as_ref()),
             Edit::Webhook(key, value) => put_typed(out, section::WEBHOOKS, key, value.as_ref()),
@@ -167,6 +169,7 @@ impl Encoding for Edit {
             section::WAITS => typed(key, value, TaskEdit::Wait).map(Edit::Task),
             section::SIGNALS => typed(key, value, TaskEdit::Signal).map(Edit::Task),
             section::TASK_EVENTS => typed(key, value, TaskEdit::Event).map(Edit::Task),
+            section::EARLY_SIGNALS => typed(key, value, TaskEdit::Early).map(Edit::Task),
             section::SOCKETS => typed(key, value, Edit::Socket),
             section::SOCKET_MARKS => typed(key, value, Edit::SocketMark),
             section::WEBHOOKS => typed(key, value, Edit::Webhook),

@@ -12,6 +12,7 @@ use super::fetches::{Claim, Fetch, FetchProgress};
 use super::retries::{Attempted, Holdup, Retry, RetryKey};
 use super::row::Row;
 use super::sockets::Sockets;
+use super::task_ids::CANCEL_TASK;
 use super::tasks::Tasks;
 use super::transactions::Intent;
 use super::webhooks::Webhooks;
@@ -124,7 +125,7 @@ impl Effects {
         let schedules = self.schedules.values().map(|it| (WorkKind::Schedule, &*it.message));
         let callbacks = self.fetches.values().map(|fetch| (WorkKind::Callback, &fetch.callback));
         let all = messages.chain(schedules).chain(callbacks);
-        all.filter(|(_, message)| !message.is_internal())
+        all.filter(|(_, message)| !message.is_internal() && *message.method != *CANCEL_TASK)
     }
 
     /// The grain's tasks, if it has any.

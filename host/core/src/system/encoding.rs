@@ -45,6 +45,48 @@ macro_rules! fields {
 }
 pub(super) use fields;
 
+/// Precedes the extension of a struct, where the older format has the 0 or 1 of its last field.
+const HAS_EXTENSION: u8 = 2;
+
+/// Like [`fields`] for a struct that a later format level has extended. The extension takes no bytes while it has its
+/// default value, and comes before the last field, which must be a `bool` or an `Option`.
+macro_rules! extended_fields {
+    ($name:ident: $($field:ident),+; extension: $extension:ident; $last:ident) => {
+        impl $crate::system::encoding::Encoding for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                use $crate::system::encoding::{Encoding, put_extension};
+                $(Encoding::put(&self.$field, out);)+
+                put_extension(&self.$extension, out);
+                Encoding::put(&self.$last, out);
+            }
+
+            fn take(reader: &mut $crate::codec::Reader<'_>) -> Result<$name, $crate::codec::DecodeError> {
+                use $crate::system::encoding::{Encoding, take_extension};
+                Ok($name {
+                    $($field: Encoding::take(reader)?,)+
+                    $extension: take_extension(reader)?,
+                    $last: Encoding::take(reader)?,
+                })
+            }
+        }
+    };
+}
+pub(super) use extended_fields;
+
+pub(super) fn put_extension<T: Encoding + Default + PartialEq>(extension: &T, out: &mut Vec<u8>) {
+    if *extension != T::default() {
+        out.push(HAS_EXTENSION);
+        extension.put(out);
+    }
+}
+
+pub(super) fn take_extension<T: Encoding + Default>(reader: &mut Reader<'_>) -> Result<T, DecodeError> {
+    match reader.rest().first() {
+        Some(&HAS_EXTENSION) => reader.byte().and_then(|_| T::take(reader)),
+        _ => Ok(T::default()),
+    }
+}
+
 /// Gives an enum without fields its words, and encodes it as the position in the list, which may only grow.
 macro_rules! variants {
     ($name:ident: $($variant:ident = $word:literal),+) => {
@@ -100,6 +142,7 @@ primitives! {
     GrainName: |value, out| value.encode(out), |reader| GrainName::decode(reader);
     Revision: |value, out| put_varint(out, value.0), |reader| reader.varint().map(Revision);
     RequestId: |value, out| out.extend_from_slice(&value.0), |reader| reader.array().map(RequestId);
+    [u8; 16]: |value, out| out.extend_from_slice(value), |reader| reader.array();
     CallId: |value, out| out.extend_from_slice(&value.0), |reader| reader.array().map(CallId);
     SpanId: |value, out| out.extend_from_slice(&value.0), |reader| reader.array().map(SpanId);
     bool: |value, out| out.push(u8::from(*value)), |reader| match reader.byte()? {

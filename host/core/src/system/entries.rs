@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::encoding::{Encoding, fields};
-use super::task_ids::{CANCEL, REPLY, WaitId};
+use super::task_ids::{CANCEL, REPLY, TaskId, WaitId};
 use super::timing::Repeat;
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, RequestId, Revision, SpanId};
@@ -36,12 +36,30 @@ pub struct Message {
     pub reply_to: Option<WaitId>,
     /// The nonce of the activation that has numbered it, or zero.
     pub nonce: u64,
+    /// Set on some of a task's calls and requests, and on the reply to an attempt that has not run. Only at format level 4.
+    pub attempt: Option<Arc<Attempt>>,
 }
+
+/// What a task's call or request tells its receiver.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Attempt {
+    /// Counts from 1 if the task repeats what an operator can repair, and is 0 otherwise.
+    pub number: u32,
+    /// After this Unix time, the attempt must not begin.
+    pub deadline_ms: Option<u64>,
+    /// Random, and the same in all attempts. Their ID or idempotency key derives from this.
+    pub salt: u64,
+    /// The hashes of the groups in which the task, or one that awaits it, has a place.
+    pub groups: Vec<u64>,
+}
+fields!(Attempt: number, deadline_ms, salt, groups);
 
 /// Follows the fields that all messages have, where the older format has 0 or 1.
 const HAS_WAIT: u8 = 2;
-/// Likewise, and comes first.
+/// Likewise, and comes before that.
 const HAS_NONCE: u8 = 3;
+/// Likewise, and comes first.
+const HAS_ATTEMPT: u8 = 4;
 
 impl Encoding for Message {
     fn put(&self, out: &mut Vec<u8>) {
@@ -49,6 +67,10 @@ impl Encoding for Message {
         self.method.put(out);
         self.args.put(out);
         (self.revision, (self.request, self.span)).put(out);
+        if let Some(attempt) = &self.attempt {
+            out.push(HAS_ATTEMPT);
+            attempt.put(out);
+        }
         if self.nonce != 0 {
             out.push(HAS_NONCE);
             out.extend_from_slice(&self.nonce.to_le_bytes());
@@ -63,6 +85,9 @@ impl Encoding for Message {
     fn take(reader: &mut Reader<'_>) -> Result<Message, DecodeError> {
         let ((target, method), args) = Encoding::take(reader)?;
         let (revision, (request, span)) = Encoding::take(reader)?;
+        let has_attempt = reader.rest().first() == Some(&HAS_ATTEMPT);
+        let attempt = has_attempt.then(|| reader.byte().and_then(|_| Encoding::take(reader)));
+        let attempt = attempt.transpose()?;
         let has_nonce = reader.rest().first() == Some(&HAS_NONCE);
         let nonce = has_nonce.then(|| reader.byte().and_then(|_| reader.array()));
         let nonce = nonce.transpose()?.map_or(0, u64::from_le_bytes);
@@ -77,6 +102,7 @@ impl Encoding for Message {
             span,
             reply_to: reply_to.transpose()?,
             nonce,
+            attempt,
             on_behalf_of: Encoding::take(reader)?,
         })
     }
@@ -96,6 +122,17 @@ impl Message {
     /// Whether it is a task's call.
     pub fn is_awaited(&self) -> bool {
         self.reply_to.is_some() && !self.is_internal()
+    }
+
+    /// The number of its attempt, if its task repeats it after a failure that an operator can repair.
+    pub fn repeatable_attempt(&self) -> Option<u32> {
+        Some(self.attempt.as_ref()?.number).filter(|number| *number > 0)
+    }
+
+    /// Whether it is too late for this attempt to begin.
+    pub fn has_expired(&self, wall_ms: u64) -> bool {
+        let deadline_ms = self.attempt.as_ref().and_then(|attempt| attempt.deadline_ms);
+        deadline_ms.is_some_and(|deadline_ms| deadline_ms < wall_ms)
     }
 
     /// Bytes that the message counts for in limits.
@@ -186,8 +223,14 @@ impl DeadLetter {
         Message {
             on_behalf_of: Some(Arc::new(self.caller())),
             reply_to: None,
+            attempt: None,
             ..Message::clone(&self.message)
         }
+    }
+
+    /// The task that it stands for, if it is no message: one that is paused, stalled or has failed.
+    pub fn task(&self) -> Option<TaskId> {
+        Some(self.message.reply_to.filter(|wait| wait.number == 0)?.task)
     }
 }
 

@@ -20,7 +20,7 @@ use super::entries::Message;
 use crate::codec::{DecodeError, Reader};
 use crate::id::HostId;
 
-/// Pending requests per grain. A wake-up's reply lists all of them.
+/// Requests per grain that hosts send at a time. Those of tasks wait beyond this, and others are refused.
 pub const FETCH_LIMIT: usize = 1024;
 
 /// A pending request.
@@ -44,6 +44,22 @@ impl Fetch {
     pub fn cost(&self) -> usize {
         self.origin.len() + self.head.len() + self.body.len() + self.callback.cost()
     }
+}
+
+/// The request's `Idempotency-Key`. It is the same on every host and in every release, because another may send it again.
+pub fn idempotency_key(id: FetchId, callback: &Message) -> String {
+    // A task's further attempts are new entries of the table.
+    let (generation, number, nonce) = match callback.attempt.as_ref().zip(callback.reply_to) {
+        Some((attempt, wait)) => (wait.task.0, wait.number, attempt.salt),
+        None => (id.generation, id.number, callback.nonce),
+    };
+    let mut hasher = blake3::Hasher::new_derive_key("granary 2026 idempotency key of an HTTP request");
+    hasher.update(&callback.target.id().0);
+    hasher.update(&generation.to_le_bytes()).update(&number.to_le_bytes());
+    if nonce != 0 {
+        hasher.update(&nonce.to_le_bytes());
+    }
+    hasher.finalize().to_hex()[..32].to_owned()
 }
 
 /// Identifies a request within its grain, across deletions.

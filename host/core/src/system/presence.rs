@@ -57,6 +57,7 @@ impl Hook {
             on_behalf_of: None,
             reply_to: None,
             nonce: 0,
+            attempt: None,
         })
     }
 }

@@ -10,6 +10,8 @@ use crate::codec::{DecodeError, Reader};
 pub const REPLY: &str = "#reply";
 /// The method of a message that cancels the task which a wait has started.
 pub const CANCEL: &str = "#cancel";
+/// The method of a message that cancels any task. Its arguments name that as `task`, unless it is the grain's workflow.
+pub const CANCEL_TASK: &str = "#cancel-task";
 /// The method under which a guest runs steps and polls.
 pub const TASK_METHOD: &str = "#task";
 
@@ -26,6 +28,11 @@ pub struct WaitId {
     pub number: u64,
 }
 fields!(WaitId: task, number);
+
+impl TaskId {
+    /// Has the signals of a workflow, which any of its tasks may take.
+    pub const ANY: TaskId = TaskId(0);
+}
 
 impl fmt::Display for TaskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

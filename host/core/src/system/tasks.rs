@@ -14,8 +14,11 @@
 
 mod exchanges;
 mod graph;
+mod groups;
 mod replies;
 mod requests;
+mod restarts;
+mod runs;
 mod table;
 
 use std::sync::Arc;
@@ -23,12 +26,15 @@ use std::sync::Arc;
 pub use self::exchanges::disconnected;
 pub use self::exchanges::{Pull, Pulled, Resume};
 pub use self::graph::{PendingCall, WaitGraph, WaitingTask};
-pub use self::requests::{Control, TaskFilter, TaskRequest, TaskView};
+pub use self::groups::{Groups, QUEUE_BYTE_LIMIT, QUEUE_LIMIT, Submitter};
+pub use self::requests::{Control, TaskFilter, TaskRequest, TaskRerun, TaskView};
+pub use self::restarts::restart_obstacle;
+pub use self::runs::{Place, Repeats, Standing, TaskKey, TaskRun, Unsent, UnsentRequest, Withholding};
 pub use self::table::Ended;
 pub use self::table::{TaskEdit, Tasks};
-use super::encoding::{fields, variants};
+use super::encoding::{extended_fields, fields, variants};
 use super::entries::Message;
-pub use super::task_ids::CANCEL;
+pub use super::task_ids::{CANCEL, CANCEL_TASK};
 pub use super::task_ids::{REPLY, TASK_METHOD, TaskId, WaitId};
 use crate::api::{CallFailure, Code, Committed};
 use crate::id::{GrainName, Revision};
@@ -59,8 +65,10 @@ pub struct Task {
     pub retention_ms: u64,
     /// Whether the grain exists for this task alone, and is deleted when the result expires.
     pub is_workflow: bool,
+    /// Set if it has started at format level 4. Only such a task has a [`Standing`] and [`Repeats`].
+    pub run: Option<Arc<TaskRun>>,
 }
-fields!(Task: call, first_call, callers, created_ms, retention_ms, is_workflow);
+extended_fields!(Task: call, first_call, callers, created_ms, retention_ms; extension: run; is_workflow);
 
 impl Task {
     /// The call that has started a workflow.
@@ -102,11 +110,13 @@ pub struct Progress {
     pub traps: u32,
     /// While it is paused, the dead letter that tells operators so.
     pub dead_letter: Option<u64>,
+    /// What format level 4 adds.
+    pub standing: Standing,
     /// When and how it has ended.
     pub end: Option<(u64, Arc<TaskResult>)>,
 }
-fields!(Progress: order, revision, is_live, pins, awaits_upgrade, needs_new_code, is_ready, due_ms, steps, last_wait,
-    wait_base, events, is_cancelled, traps, dead_letter, end);
+extended_fields!(Progress: order, revision, is_live, pins, awaits_upgrade, needs_new_code, is_ready, due_ms, steps, last_wait,
+    wait_base, events, is_cancelled, traps, dead_letter; extension: standing; end);
 
 /// What operators see of a [`Progress`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,9 +133,11 @@ pub enum TaskState {
     Completed,
     /// It has returned an error, or was killed.
     Failed,
+    /// Only in a filter: it is paused, or a call or request of it keeps failing. Sent only at format level 4.
+    Stalled,
 }
 variants!(TaskState: Queued = "queued", Running = "running", Waiting = "waiting", Paused = "paused",
-    Completed = "completed", Failed = "failed");
+    Completed = "completed", Failed = "failed", Stalled = "stalled");
 
 /// Something that a task waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,10 +158,12 @@ pub struct Wait {
     pub is_shielded: bool,
     /// Whether the task has given up a call or request that is still in progress.
     pub is_withdrawn: bool,
+    /// Set while a call or request may have to be made again, or is being held up.
+    pub repeats: Option<Arc<Repeats>>,
     /// When and how a call or request has ended.
     pub end: Option<(u64, Arc<TaskResult>)>,
 }
-fields!(Wait: kind, name, callee, number, since_ms, restart, is_shielded, is_withdrawn, end);
+extended_fields!(Wait: kind, name, callee, number, since_ms, restart, is_shielded, is_withdrawn; extension: repeats; end);
 
 /// The kinds of [`Wait`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -188,6 +202,16 @@ pub struct Signal {
 }
 fields!(Signal: name, value, at_ms);
 
+/// A signal that has come before its workflow. Only at format level 4.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlySignal {
+    /// When it becomes a dead letter.
+    pub expires_ms: u64,
+    /// The call of its method.
+    pub call: Arc<Message>,
+}
+fields!(EarlySignal: expires_ms, call);
+
 /// An entry of a task's timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskEvent {
@@ -225,9 +249,18 @@ pub enum EventKind {
     Restarted,
     /// It has a result.
     Ended,
+    /// An attempt of a call or request has failed, and is repeated. Only at format level 4, as are the next three.
+    Repeating,
+    /// An operator has started it again.
+    Rerun,
+    /// A cancellation has withheld a result, on which the task's step traps.
+    Withheld,
+    /// A signal has come after its workflow's end.
+    Ignored,
 }
 variants!(EventKind: Created = "created", Waited = "waited", Unheard = "unheard", Trapped = "trapped", Paused = "paused",
-    Retried = "retried", Cancelled = "cancelled", Restarted = "restarted", Ended = "ended");
+    Retried = "retried", Cancelled = "cancelled", Restarted = "restarted", Ended = "ended",
+    Repeating = "repeating", Rerun = "rerun", Withheld = "withheld", Ignored = "ignored");
 
 /// How a task or a wait has ended: with a JSON value, or an error.
 pub type TaskResult = Result<Box<[u8]>, TaskError>;
@@ -289,6 +322,19 @@ impl Progress {
         self.awaits_upgrade && self.needs_new_code
     }
 
+    /// Whether it waits for a place in its group.
+    pub fn is_in_line(&self) -> bool {
+        self.standing
+            .place
+            .as_ref()
+            .is_some_and(|place| place.since_ms.is_none())
+    }
+
+    /// Whether it is paused, or a call or request of it keeps failing.
+    pub fn is_stalled(&self) -> bool {
+        self.end.is_none() && (self.dead_letter.is_some() || self.standing.report.is_some())
+    }
+
     /// The state at this Unix time.
     pub fn state(&self, wall_ms: u64) -> TaskState {
         match self.end.as_ref().map(|(_, result)| result.is_ok()) {
@@ -314,6 +360,7 @@ impl Wait {
             restart: None,
             is_shielded: false,
             is_withdrawn: false,
+            repeats: None,
             end: None,
         }
     }
@@ -325,6 +372,11 @@ impl Wait {
             None if self.is_exchange() => String::new(),
             None => self.name.to_string(),
         }
+    }
+
+    /// Whether it is a call or request that has yet to be made, or to be made again.
+    pub fn is_unsent(&self) -> bool {
+        self.repeats.as_ref().is_some_and(|repeats| !repeats.is_sent)
     }
 
     /// Whether nothing outside the grain is working on it.

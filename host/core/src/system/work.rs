@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::encoding::{Encoding, fields};
-use super::entries::{DeadLetter, Message, Schedule, Sender};
+use super::entries::{ARGUMENT_LIMIT, DeadLetter, Message, Schedule, Sender};
 use super::events::Cursor;
 use super::fetches::{Claim, ClaimFetch, CompleteFetch, Part, PendingFetch};
 use super::presence::Declaration;
 use super::retries::{Attempted, Retry};
 use super::row::Contest;
-use super::tasks::{Pull, Resume, TaskId, TaskRequest, WaitId};
+use super::tasks::{Pull, Resume, TaskId, TaskRequest, TaskRerun, WaitId};
 use super::transactions::TransactionRequest;
 use crate::codec::{DecodeError, Reader};
 use crate::id::{CallId, GrainName, Revision};
@@ -85,8 +85,14 @@ pub enum SystemWork {
     ReadRow(Option<Contest>),
     /// Makes a commit, so that none of an earlier activation can take effect any more. Replies with whether the grain has a row.
     Seal,
-    /// A step of a transaction's commit. Sent only at format level 4.
+    /// A step of a transaction's commit. Sent only at format level 4, as are all that follow.
     Transaction(TransactionRequest),
+    /// Start a task again. Replies like `Tasks`.
+    Rerun(TaskRerun),
+    /// Fail this wait of another grain's task, which is in a cycle, with this explanation. The reply is empty.
+    BreakWait((GrainName, WaitId), Arc<str>),
+    /// Give up a claim whose request has not been sent. Replies whether it was still held, a `bool`.
+    ReleaseFetch(ClaimFetch),
 }
 
 /// What waits for a grain's upgrade: a queued task, or the first message of a batch.
@@ -138,10 +144,13 @@ impl Batch {
     /// The ID of the turn that runs the message with this number. It is the same in every attempt.
     pub fn call_id(&self, number: u64) -> CallId {
         let at = self.messages.binary_search_by_key(&number, |(number, _)| *number);
-        call_id(
-            &(self.sender.clone(), number),
-            at.map_or(0, |at| self.messages[at].1.nonce),
-        )
+        let message = at.ok().map(|at| &self.messages[at].1);
+        // A task's further attempts are new messages.
+        let repeatable = message.filter(|message| message.repeatable_attempt().is_some());
+        match repeatable.and_then(|message| message.reply_to.zip(message.attempt.as_ref())) {
+            Some((wait, attempt)) => call_id(&(self.sender.clone(), wait), attempt.salt),
+            None => call_id(&(self.sender.clone(), number), message.map_or(0, |it| it.nonce)),
+        }
     }
 
     /// The first message with its number and its wait, if it is a task's call.
@@ -267,12 +276,15 @@ impl SystemWork {
     pub fn cost(&self) -> usize {
         match self {
             SystemWork::Deliver(batch) | SystemWork::BreakCycle(Err(batch), _) => {
-                batch.messages.iter().map(|(_, message)| message.cost()).sum()
+                // A reply may be larger than a mailbox, and would then only fit into an empty one.
+                let cost = |(_, message): &(u64, Arc<Message>)| message.cost().min(2 * ARGUMENT_LIMIT);
+                batch.messages.iter().map(cost).sum()
             }
             SystemWork::Post { message, .. } => message.cost(),
             SystemWork::CompleteFetch(complete) => complete.cost(),
             SystemWork::Part(part) => part.value.len(),
             SystemWork::Resume(resume) => resume.value.len(),
+            SystemWork::Rerun(rerun) => rerun.args.as_ref().map_or(0, |args| args.len()),
             SystemWork::Forget(marks) => size_of_val(&marks[..]),
             SystemWork::Declare(declared) => size_of_val(&declared.users[..]),
             _ => 0,
@@ -284,7 +296,7 @@ impl SystemWork {
         use SystemWork::{DropMessages, Post, Resolve, ResolveSome};
         match self {
             SystemWork::Tasks(request) => request.control.is_none(),
-            SystemWork::Resume(_) => false,
+            SystemWork::Resume(_) | SystemWork::Rerun(_) => false,
             work => !matches!(work, Post { .. } | Resolve { .. } | ResolveSome(_) | DropMessages(_)),
         }
     }
@@ -304,7 +316,13 @@ impl SystemWork {
     pub fn needs_upgrade(&self) -> bool {
         match self {
             SystemWork::Tasks(request) => request.filter.is_behind,
-            work => work.runs_turns() || matches!(work, SystemWork::WaitGraph | SystemWork::BreakCycle(..)),
+            work => {
+                work.runs_turns()
+                    || matches!(
+                        work,
+                        SystemWork::WaitGraph | SystemWork::BreakCycle(..) | SystemWork::Rerun(_)
+                    )
+            }
         }
     }
 
@@ -361,6 +379,9 @@ impl Encoding for SystemWork {
             SystemWork::ReadRow(contest) => tagged(out, 22, contest),
             SystemWork::Seal => out.push(23),
             SystemWork::Transaction(request) => tagged(out, 24, request),
+            SystemWork::Rerun(rerun) => tagged(out, 25, rerun),
+            SystemWork::BreakWait(caller, detail) => tagged(out, 26, &(caller.clone(), detail.clone())),
+            SystemWork::ReleaseFetch(claim) => tagged(out, 27, claim),
         }
     }
 
@@ -395,7 +416,10 @@ impl Encoding for SystemWork {
             22 => Encoding::take(reader).map(SystemWork::ReadRow),
             23 => Ok(SystemWork::Seal),
             24 => Encoding::take(reader).map(SystemWork::Transaction),
-            _ => Err(reader.error("a system request from 0 to 24")),
+            25 => Encoding::take(reader).map(SystemWork::Rerun),
+            26 => Encoding::take(reader).map(|(caller, detail)| SystemWork::BreakWait(caller, detail)),
+            27 => Encoding::take(reader).map(SystemWork::ReleaseFetch),
+            _ => Err(reader.error("a system request from 0 to 27")),
         }
     }
 }

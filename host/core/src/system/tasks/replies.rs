@@ -1,7 +1,7 @@
 //! The messages that end a task's waits.
 
 use super::{REPLY, TaskError, TaskResult, WaitId};
-use crate::api::Code;
+use crate::api::{Code, REPLY_LIMIT};
 use crate::id::{GrainName, Revision};
 use crate::system::encoding::Encoding;
 use crate::system::entries::{ARGUMENT_LIMIT, Message};
@@ -10,8 +10,9 @@ impl Message {
     /// The reply to this call, for the task of `caller` that waits for it.
     pub fn reply(&self, (caller, wait): (GrainName, WaitId), result: &TaskResult) -> Message {
         let mut encoded = result.to_bytes();
-        if encoded.len() > ARGUMENT_LIMIT {
-            let detail = format!("the call was committed, but a task's call may return at most {ARGUMENT_LIMIT} bytes");
+        // Only an error can be larger than a turn's result.
+        if encoded.len() > REPLY_LIMIT + ARGUMENT_LIMIT {
+            let detail = format!("the call was committed, but a task's call may return at most {REPLY_LIMIT} bytes");
             encoded = TaskResult::Err(TaskError::new(Code::ReplyNotKept.as_str(), detail)).to_bytes();
         }
         self.about(wait, (caller, REPLY, encoded))
@@ -29,6 +30,7 @@ impl Message {
             on_behalf_of: None,
             reply_to: Some(wait),
             nonce: 0,
+            attempt: None,
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Progress, Task, TaskEvent, TaskId, TaskState, Wait};
+use super::{EventKind, Progress, Task, TaskEvent, TaskId, TaskState, Wait};
+use crate::id::Revision;
 use crate::system::encoding::{fields, variants};
 
 /// Lists or changes the tasks that a filter selects. Replies with a `Vec` of their [`TaskView`]s, oldest first. For a
@@ -48,16 +49,35 @@ impl TaskRequest {
 pub enum Control {
     /// Make its pending wait fail, so that it can compensate. Doing so again changes nothing.
     Cancel,
-    /// Let a paused task try its step again.
+    /// Let a paused task try its step again, or a stalled one its calls and requests.
     Retry,
     /// End it without running any of its code.
     Kill,
     /// Drop an ended task, whose result nobody will ask for again. Only hosts do this.
     Release,
+    /// Like `Cancel`, and lets a paused task lose replies and responses. Only at format level 4, as are the next two.
+    Discard,
+    /// Hold the grain's new tasks back for as long as this one pins it.
+    Drain,
+    /// Take that back.
+    Undrain,
 }
-variants!(Control: Cancel = "cancel", Retry = "retry", Kill = "kill", Release = "release");
+variants!(Control: Cancel = "cancel", Retry = "retry", Kill = "kill", Release = "release", Discard = "discard",
+    Drain = "drain", Undrain = "undrain");
 
-/// One task, without its arguments and the values of its waits.
+/// Starts a task that is paused or has failed again, on the code that its grain runs by then.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskRerun {
+    pub id: TaskId,
+    /// Other arguments by name, and the revision that they fit.
+    pub args: Option<Box<[u8]>>,
+    pub revision: Revision,
+    /// Whether it may do again what its steps have done.
+    pub repeats_effects: bool,
+}
+fields!(TaskRerun: id, args, revision, repeats_effects);
+
+/// One task, without the values of its waits. Only the full view of a single task has its arguments and callers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskView {
     /// Its ID.
@@ -76,3 +96,29 @@ pub struct TaskView {
     pub events: Vec<Arc<TaskEvent>>,
 }
 fields!(TaskView: id, state, task, progress, wait_count, waits, events);
+
+impl TaskView {
+    /// If it is paused or stalled and the view is not brief: since when, and why.
+    pub fn stall(&self) -> Option<(u64, String)> {
+        if self.state == TaskState::Paused {
+            let pause = self.events.iter().rfind(|event| event.kind == EventKind::Paused)?;
+            return Some((pause.at_ms, pause.error.as_deref()?.to_owned()));
+        }
+        let wait = self.waits.first().filter(|_| self.progress.is_stalled())?;
+        Some((wait.since_ms, wait.trouble()?))
+    }
+}
+
+impl Wait {
+    /// Why a call or request is taking long, if that is known.
+    pub fn trouble(&self) -> Option<String> {
+        let repeats = self.repeats.as_ref()?;
+        let undelivered = repeats
+            .is_undelivered
+            .then(|| format!("{} does not take the call", self.label()));
+        undelivered.or(repeats
+            .failure
+            .as_ref()
+            .map(|failure| format!("{}: {}", failure.code, failure.message)))
+    }
+}

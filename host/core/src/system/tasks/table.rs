@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use super::{Progress, Signal, Task, TaskEvent, TaskId, TaskResult, Wait, WaitId, WaitKind};
-use crate::id::GrainName;
+use super::{
+    EarlySignal, Groups, Progress, Signal, Submitter, Task, TaskEvent, TaskId, TaskResult, Wait, WaitId, WaitKind,
+};
+use crate::id::{CallId, GrainName};
 use crate::system::entries::Message;
 use crate::system::timing::TIME_LIMIT_MS;
 
@@ -25,6 +27,8 @@ pub enum TaskEdit {
     Signal(WaitId, Option<Arc<Signal>>),
     /// An entry of a timeline, by its task and position.
     Event(WaitId, Option<Arc<TaskEvent>>),
+    /// Marks the signal with this number until its workflow starts.
+    Early(u64, Option<Arc<EarlySignal>>),
 }
 
 /// A grain's tasks.
@@ -35,7 +39,8 @@ pub struct Tasks {
     pub waits: BTreeMap<WaitId, Arc<Wait>>,
     pub signals: BTreeMap<WaitId, Arc<Signal>>,
     pub events: BTreeMap<WaitId, Arc<TaskEvent>>,
-    /// Oldest first.
+    pub early: BTreeMap<u64, Arc<EarlySignal>>,
+    /// Oldest first, without those that wait for a place in a group.
     pub unfinished: BTreeSet<(u64, TaskId)>,
     /// Unfinished tasks by due time, and then by age.
     pub by_due: BTreeSet<(u64, u64, TaskId)>,
@@ -44,8 +49,16 @@ pub struct Tasks {
     pub awaiting_upgrade: BTreeSet<TaskId>,
     /// Ended tasks by the time when they expire.
     pub ended: BTreeSet<(u64, TaskId)>,
+    pub groups: Groups,
+    /// By the idempotency keys of their calls.
+    pub by_key: BTreeMap<CallId, TaskId>,
+    /// The tasks that wait for each other's results, by the waits of their callers.
+    pub by_caller: BTreeMap<(GrainName, WaitId), TaskId>,
     workflow: Option<TaskId>,
-    pub bytes: usize,
+    bytes: usize,
+    /// The cost of the calls and requests that may have to be made again. If it counted as `bytes` do, it could keep out
+    /// the replies that would end them.
+    pub unsent_bytes: usize,
 }
 
 /// A wait that has ended, as its task's next step gets it.
@@ -57,6 +70,11 @@ pub struct Ended {
 }
 
 impl Tasks {
+    /// The cost of the table, without the tasks that wait for a place in a group.
+    pub fn bytes(&self) -> usize {
+        self.bytes.saturating_sub(self.groups.bytes())
+    }
+
     /// Whether a task keeps the grain on its revision.
     pub fn is_pinned(&self) -> bool {
         !self.pinning.is_empty()
@@ -92,15 +110,26 @@ impl Tasks {
         self.progress.get(&id).is_some_and(|progress| progress.end.is_none())
     }
 
-    /// The tasks that have not ended, oldest first.
+    /// The tasks that have not ended, oldest first, without those that wait for a place in a group.
     pub fn unfinished(&self) -> impl Iterator<Item = (TaskId, &Task, &Progress)> {
-        let entry = |(_, id): &(u64, TaskId)| Some((*id, &**self.tasks.get(id)?, &**self.progress.get(id)?));
-        self.unfinished.iter().filter_map(entry)
+        self.unfinished.iter().filter_map(|(_, id)| self.entry(*id))
+    }
+
+    /// Those others.
+    pub fn in_line(&self) -> impl Iterator<Item = (TaskId, &Task, &Progress)> {
+        self.groups.in_line().filter_map(|id| self.entry(id))
+    }
+
+    pub fn entry(&self, id: TaskId) -> Option<(TaskId, &Task, &Progress)> {
+        Some((id, self.tasks.get(&id)?, self.progress.get(&id)?))
     }
 
     /// The calls that will start, or start again, on the code that is current by then.
     pub(in crate::system) fn pending_starts(&self) -> impl Iterator<Item = &Message> {
-        let queued = self.unfinished().filter(|(.., progress)| !progress.is_live);
+        let queued = self
+            .unfinished()
+            .chain(self.in_line())
+            .filter(|(.., progress)| !progress.is_live);
         let restarts = self.waits.values().filter_map(|wait| wait.restart.as_deref());
         queued.map(|(_, task, _)| &*task.call).chain(restarts)
     }
@@ -119,7 +148,8 @@ impl Tasks {
 
     /// A task's waits that have ended by `wall_ms`, in the order in which they did.
     pub fn ended_waits(&self, task: TaskId, wall_ms: u64) -> Vec<Ended> {
-        let mut unread: Vec<_> = self.signals_of(task).collect();
+        let mut unread: Vec<_> = self.signals_of(task).chain(self.signals_of(TaskId::ANY)).collect();
+        unread.sort_by_key(|(id, _)| id.number);
         let mut end = |(id, wait): (WaitId, &Arc<Wait>)| {
             let (at_ms, signal) = match (&wait.end, wait.kind) {
                 (Some((at_ms, _)), _) => (*at_ms, None),
@@ -138,26 +168,20 @@ impl Tasks {
         ended
     }
 
-    /// The wait at which an upgrade may drop a task's function. A sleep counts only if nothing else could end it early.
-    pub fn restart_point(&self, task: TaskId) -> Option<&Arc<Wait>> {
-        let mut waits = self.waits_of(task).map(|(_, it)| it).filter(|it| !it.is_withdrawn);
-        let points = waits.clone().filter(|wait| wait.restart.is_some());
-        let point = points.min_by_key(|wait| (wait.kind == WaitKind::Sleep, wait.number))?;
-        let fits = |wait: &Arc<Wait>| match point.kind {
-            WaitKind::Sleep => wait.kind == WaitKind::Sleep && wait.number >= point.number,
-            _ => wait.is_passive(),
-        };
-        waits.all(|wait| fits(wait) && wait.end.is_none()).then_some(point)
-    }
-
     /// When the grain has to be woken for a step or an expiry.
     pub(in crate::system) fn next_due_ms(&self) -> Option<u64> {
         let ready = self.ready.first().map(|_| 0);
         let step = self.by_due.first().map(|(due_ms, ..)| *due_ms);
-        let expiry = self.ended.first().map(|(due_ms, _)| *due_ms);
-        // A deploy checks the calls that will start on its code, and finds their grains in the due index.
-        let start = (self.unfinished.len() > self.pinning.len()).then_some(TIME_LIMIT_MS);
-        [ready, step, expiry, start].into_iter().flatten().min()
+        // The result of a workflow may be kept for ever, which must not cost an entry in the due index.
+        let expiry = self
+            .ended
+            .first()
+            .map(|(due_ms, _)| *due_ms)
+            .filter(|due_ms| *due_ms < TIME_LIMIT_MS);
+        let early = self.early.values().next().map(|early| early.expires_ms);
+        // A deploy checks the code that tasks pin and the calls that will start on its own, and finds their grains there.
+        let start = (!self.unfinished.is_empty()).then_some(TIME_LIMIT_MS);
+        [ready, step, expiry, early, start].into_iter().flatten().min()
     }
 
     pub(in crate::system) fn apply(&mut self, edit: TaskEdit) {
@@ -166,9 +190,15 @@ impl Tasks {
             TaskEdit::Task(id, task) => {
                 let is_workflow = task.as_ref().is_some_and(|task| task.is_workflow);
                 self.workflow = is_workflow.then_some(id).or(self.workflow.filter(|old| *old != id));
-                set(&mut self.tasks, id, task, bytes, task_cost);
+                let old = set(&mut self.tasks, id, task.clone(), bytes, task_cost);
+                self.index_calls(id, old.as_deref(), task.as_deref());
             }
-            TaskEdit::Wait(id, wait) => drop(set(&mut self.waits, id, wait, bytes, Wait::cost)),
+            TaskEdit::Wait(id, wait) => {
+                self.unsent_bytes += wait.as_deref().map_or(0, Wait::unsent_cost);
+                let old = set(&mut self.waits, id, wait, bytes, Wait::cost);
+                self.unsent_bytes -= old.as_deref().map_or(0, Wait::unsent_cost);
+            }
+            TaskEdit::Early(number, early) => drop(set(&mut self.early, number, early, bytes, |it| it.call.cost())),
             TaskEdit::Signal(id, signal) => drop(set(&mut self.signals, id, signal, bytes, |it| it.value.len())),
             TaskEdit::Event(id, event) => drop(set(&mut self.events, id, event, bytes, event_cost)),
             TaskEdit::Progress(id, new) => {
@@ -193,10 +223,22 @@ impl Tasks {
             .chain(all(&self.waits, TaskEdit::Wait))
             .chain(all(&self.signals, TaskEdit::Signal))
             .chain(all(&self.events, TaskEdit::Event))
+            .chain(all(&self.early, TaskEdit::Early))
     }
 
     pub(in crate::system) fn is_empty(&self) -> bool {
         self.tasks.is_empty() && self.progress.is_empty() && self.bytes == 0
+    }
+
+    fn index_calls(&mut self, id: TaskId, old: Option<&Task>, new: Option<&Task>) {
+        let key = |task: Option<&Task>| Some(task?.run.as_ref()?.key?.call);
+        key(old).into_iter().for_each(|call| _ = self.by_key.remove(&call));
+        self.by_key.extend(key(new).map(|call| (call, id)));
+        for caller in old.iter().flat_map(|task| &task.callers) {
+            self.by_caller.remove(caller);
+        }
+        let callers = new.iter().flat_map(|task| &task.callers);
+        self.by_caller.extend(callers.map(|caller| (caller.clone(), id)));
     }
 
     fn index(&mut self, id: TaskId, progress: &Progress, is_added: bool) {
@@ -210,7 +252,20 @@ impl Tasks {
         if progress.end.is_some() {
             return put(&mut self.ended, Some((due_ms.unwrap_or(0), id)), is_added);
         }
-        put(&mut self.unfinished, Some((order, id)), is_added);
+        match (&progress.standing.place, self.tasks.get(&id)) {
+            (Some(place), Some(task)) if is_added => {
+                // With its progress and the first entry of its timeline.
+                let cost = task_cost(task) + 3 * ENTRY_COST + task.call.method.len();
+                self.groups.add((order, id), place, cost, Submitter::of(task));
+            }
+            (Some(place), _) => self.groups.remove((order, id), place),
+            (None, _) => {}
+        }
+        put(
+            &mut self.unfinished,
+            (!progress.is_in_line()).then_some((order, id)),
+            is_added,
+        );
         put(&mut self.by_due, due_ms.map(|due_ms| (due_ms, order, id)), is_added);
         put(&mut self.ready, progress.is_ready.then_some(id), is_added);
         put(&mut self.pinning, progress.pins.then_some(id), is_added);
@@ -226,6 +281,12 @@ impl Wait {
     pub fn cost(&self) -> usize {
         let callee = self.callee.as_ref().map_or(0, |callee| callee.key.as_str().len());
         callee + self.name.len() + self.restart.as_ref().map_or(0, |call| call.cost()) + end_cost(&self.end)
+    }
+
+    /// Its part of [`Tasks::unsent_bytes`].
+    pub fn unsent_cost(&self) -> usize {
+        let next = self.repeats.as_ref().and_then(|repeats| repeats.next.as_ref());
+        next.map_or(0, |next| next.cost())
     }
 }
 
