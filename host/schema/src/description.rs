@@ -73,6 +73,9 @@ pub struct Description {
     /// How long new tasks wait for an upgrade that others hold back, such as `2m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task_drain: Option<String>,
+    /// How long after its end a workflow of edition 3 is deleted; never by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delete_after: Option<String>,
     /// JSON Schema of a WebSocket's state. Without it, that is always `null`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub socket_state: Option<Value>,
@@ -105,6 +108,12 @@ pub struct Method {
     /// Whether calling the method starts a task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub task: bool,
+    /// The group in which the task needs a place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// How many places that has in each grain; 1 by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<u32>,
     /// Whether the method sends a signal to a task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub signal: bool,

@@ -27,7 +27,7 @@ enum Format {
 /// A field: its name, its format, and whether it has to be there.
 type Field = (&'static str, Format, bool);
 
-const TYPE: [Field; 17] = [
+const TYPE: [Field; 18] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("durability", Format::Text, true),
@@ -43,6 +43,7 @@ const TYPE: [Field; 17] = [
     ("workflow", Format::Flag, false),
     ("task_retention", Format::Text, false),
     ("task_drain", Format::Text, false),
+    ("delete_after", Format::Text, false),
     ("socket_state", Format::Schema, false),
     ("row", Format::Object, false),
 ];
@@ -53,7 +54,7 @@ const INDEX: [Field; 4] = [
     ("unique", Format::Flag, false),
     ("users", Format::Object, false),
 ];
-const METHOD: [Field; 17] = [
+const METHOD: [Field; 19] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("kind", Format::Text, true),
@@ -66,6 +67,8 @@ const METHOD: [Field; 17] = [
     ("error", Format::Error, false),
     ("formerly", Format::List, false),
     ("task", Format::Flag, false),
+    ("group", Format::Text, false),
+    ("limit", Format::Version, false),
     ("signal", Format::Flag, false),
     ("http", Format::Flag, false),
     ("socket", Format::Text, false),

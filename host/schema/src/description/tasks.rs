@@ -1,6 +1,9 @@
 //! Methods that start tasks or send signals to them, and a type's options for its tasks.
 
+use std::collections::BTreeMap;
+
 use granary_core::reply_table::Window;
+use granary_core::system::{TASK_LIMIT, TIME_LIMIT_MS};
 
 use super::{Description, MethodKind, duration};
 
@@ -11,11 +14,14 @@ pub struct TaskOptions {
     pub retention_ms: u64,
     /// How long new tasks wait for an upgrade that others hold back.
     pub drain_ms: u64,
+    /// How long a workflow stays after its end.
+    pub workflow_ms: u64,
 }
 
 const RETENTION_MS: u64 = 24 * 3_600_000;
 /// Longer than a minute, so that a stream of one-minute tasks leaves a gap.
 const DRAIN_MS: u64 = 90_000;
+const GROUP_NAME_LIMIT: usize = 64;
 
 /// The options of a type that has tasks. Refuses tasks and signals that the host could not run.
 pub(super) fn options(description: &Description) -> Result<Option<TaskOptions>, String> {
@@ -38,10 +44,46 @@ pub(super) fn options(description: &Description) -> Result<Option<TaskOptions>, 
     if !has_tasks && (description.workflow || retention.is_some() || drain.is_some()) {
         return Err("`workflow`, `task_retention` and `task_drain` need a method that is a task".to_owned());
     }
+    check_groups(description)?;
+    let delete_after = duration("delete_after", &description.delete_after)?;
+    if delete_after.is_some() && !(description.workflow && description.edition >= 3) {
+        return Err("`delete_after` needs a workflow of edition 3".to_owned());
+    }
+    let retention_ms = retention.map_or(RETENTION_MS, Window::as_millis);
     Ok(has_tasks.then(|| TaskOptions {
-        retention_ms: retention.map_or(RETENTION_MS, Window::as_millis),
+        retention_ms,
         drain_ms: drain.map_or(DRAIN_MS, Window::as_millis),
+        workflow_ms: match description.edition {
+            ..3 => retention_ms,
+            _ => delete_after.map_or(TIME_LIMIT_MS, Window::as_millis),
+        },
     }))
+}
+
+fn check_groups(description: &Description) -> Result<(), String> {
+    let mut limits = BTreeMap::new();
+    for method in description
+        .methods
+        .iter()
+        .filter(|it| it.group.is_some() || it.limit.is_some())
+    {
+        let (group, limit) = (method.group.as_deref().unwrap_or_default(), method.limit.unwrap_or(1));
+        let why = match () {
+            () if !method.task => "only a task can have a `group` or a `limit`".to_owned(),
+            () if !(1..=GROUP_NAME_LIMIT).contains(&group.len()) => {
+                format!("its `group` must be a name of 1 to {GROUP_NAME_LIMIT} bytes")
+            }
+            () if !(1..=TASK_LIMIT).contains(&(limit as usize)) => {
+                format!("its `limit` must be from 1 to {TASK_LIMIT}")
+            }
+            () if *limits.entry(group).or_insert(limit) != limit => {
+                "all tasks of a group must have the same `limit`, which is 1 by default".to_owned()
+            }
+            () => continue,
+        };
+        return Err(format!("method `{}`: {why}", method.name));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
