@@ -1675,6 +1675,8 @@ pub mod granary {
                 pub results: _rt::Vec<EndedWait>,
                 /// Whether that task has been asked to cancel.
                 pub is_cancelled: bool,
+                /// Whether the guest has to deliver that cancellation before it runs any other code of the task.
+                pub cancels_first: bool,
                 /// The IDs of killed tasks whose destructors the guest may run now. The host sends this once after a kill, in a
                 /// poll that is a turn of its own and may have a step's effects.
                 pub killed: _rt::Vec<_rt::String>,
@@ -1690,6 +1692,7 @@ pub mod granary {
                         .field("start", &self.start)
                         .field("results", &self.results)
                         .field("is-cancelled", &self.is_cancelled)
+                        .field("cancels-first", &self.cancels_first)
                         .field("killed", &self.killed)
                         .finish()
                 }
@@ -1802,8 +1805,11 @@ pub mod granary {
                 /// after an upgrade.
                 pub restart: ::core::option::Option<_rt::String>,
                 /// Whether cancellation must leave the wait alone. The host then does not cancel the task that a call has
-                /// started.
+                /// started, and goes on repeating a call or request. Otherwise one that is between two attempts fails with
+                /// `cancelled`.
                 pub is_shielded: bool,
+                /// For `call` and `fetch` in edition 3: for how many milliseconds the host repeats it after a failure.
+                pub retry_for: ::core::option::Option<u64>,
             }
             impl ::core::fmt::Debug for Wait {
                 fn fmt(
@@ -1815,15 +1821,19 @@ pub mod granary {
                         .field("kind", &self.kind)
                         .field("restart", &self.restart)
                         .field("is-shielded", &self.is_shielded)
+                        .field("retry-for", &self.retry_for)
                         .finish()
                 }
             }
             /// What a step or a poll has done.
             #[derive(Clone)]
             pub struct Report {
-                /// The other live tasks that can continue: a condition holds, or this turn has woken them. The guest repeats an
-                /// ID until its task has run.
+                /// The other live tasks that this turn has woken. The guest repeats an ID until its task has run.
                 pub ready: _rt::Vec<_rt::String>,
+                /// Those with a condition that holds now. The host runs the oldest, whose step may make the others false.
+                pub satisfied: _rt::Vec<_rt::String>,
+                /// Whether a condition of the task has ended in this step.
+                pub has_passed_condition: bool,
                 /// The new waits that are still pending.
                 pub waits: _rt::Vec<Wait>,
                 /// The numbers of earlier waits that the task has given up, or that the guest has ended by itself. A result that
@@ -1839,6 +1849,8 @@ pub mod granary {
                 ) -> ::core::fmt::Result {
                     f.debug_struct("Report")
                         .field("ready", &self.ready)
+                        .field("satisfied", &self.satisfied)
+                        .field("has-passed-condition", &self.has_passed_condition)
                         .field("waits", &self.waits)
                         .field("withdrawn", &self.withdrawn)
                         .field("outcome", &self.outcome)
@@ -2034,39 +2046,44 @@ pub mod granary {
                     let l40 = i32::from(
                         *ptr0.add(12 * ::core::mem::size_of::<*const u8>()).cast::<u8>(),
                     );
-                    let l41 = *ptr0
+                    let l41 = i32::from(
+                        *ptr0
+                            .add(1 + 12 * ::core::mem::size_of::<*const u8>())
+                            .cast::<u8>(),
+                    );
+                    let l42 = *ptr0
                         .add(13 * ::core::mem::size_of::<*const u8>())
                         .cast::<*mut u8>();
-                    let l42 = *ptr0
+                    let l43 = *ptr0
                         .add(14 * ::core::mem::size_of::<*const u8>())
                         .cast::<usize>();
-                    let base46 = l41;
-                    let len46 = l42;
-                    let mut result46 = _rt::Vec::with_capacity(len46);
-                    for i in 0..len46 {
-                        let base = base46
+                    let base47 = l42;
+                    let len47 = l43;
+                    let mut result47 = _rt::Vec::with_capacity(len47);
+                    for i in 0..len47 {
+                        let base = base47
                             .add(i * (2 * ::core::mem::size_of::<*const u8>()));
-                        let e46 = {
-                            let l43 = *base.add(0).cast::<*mut u8>();
-                            let l44 = *base
+                        let e47 = {
+                            let l44 = *base.add(0).cast::<*mut u8>();
+                            let l45 = *base
                                 .add(::core::mem::size_of::<*const u8>())
                                 .cast::<usize>();
-                            let len45 = l44;
-                            let bytes45 = _rt::Vec::from_raw_parts(
-                                l43.cast(),
-                                len45,
-                                len45,
+                            let len46 = l45;
+                            let bytes46 = _rt::Vec::from_raw_parts(
+                                l44.cast(),
+                                len46,
+                                len46,
                             );
-                            _rt::string_lift(bytes45)
+                            _rt::string_lift(bytes46)
                         };
-                        result46.push(e46);
+                        result47.push(e47);
                     }
                     _rt::cabi_dealloc(
-                        base46,
-                        len46 * (2 * ::core::mem::size_of::<*const u8>()),
+                        base47,
+                        len47 * (2 * ::core::mem::size_of::<*const u8>()),
                         ::core::mem::size_of::<*const u8>(),
                     );
-                    let result47 = Step {
+                    let result48 = Step {
                         live: result7,
                         task: match l8 {
                             0 => None,
@@ -2129,9 +2146,10 @@ pub mod granary {
                         },
                         results: result39,
                         is_cancelled: _rt::bool_lift(l40 as u8),
-                        killed: result46,
+                        cancels_first: _rt::bool_lift(l41 as u8),
+                        killed: result47,
                     };
-                    result47
+                    result48
                 }
             }
             #[allow(unused_unsafe, clippy::all)]
@@ -2144,15 +2162,17 @@ pub mod granary {
                     struct RetArea(
                         [::core::mem::MaybeUninit<
                             u8,
-                        >; 8 + 15 * ::core::mem::size_of::<*const u8>()],
+                        >; 8 + 18 * ::core::mem::size_of::<*const u8>()],
                     );
                     let mut ret_area = RetArea(
                         [::core::mem::MaybeUninit::uninit(); 8
-                            + 15 * ::core::mem::size_of::<*const u8>()],
+                            + 18 * ::core::mem::size_of::<*const u8>()],
                     );
                     let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                     let Report {
                         ready: ready1,
+                        satisfied: satisfied1,
+                        has_passed_condition: has_passed_condition1,
                         waits: waits1,
                         withdrawn: withdrawn1,
                         outcome: outcome1,
@@ -2180,40 +2200,70 @@ pub mod granary {
                     }
                     *ptr0.add(::core::mem::size_of::<*const u8>()).cast::<usize>() = len3;
                     *ptr0.add(0).cast::<*mut u8>() = result3;
-                    let vec17 = waits1;
-                    let len17 = vec17.len();
-                    let layout17 = _rt::alloc::Layout::from_size_align(
-                            vec17.len()
-                                * (16 + 12 * ::core::mem::size_of::<*const u8>()),
+                    let vec5 = satisfied1;
+                    let len5 = vec5.len();
+                    let layout5 = _rt::alloc::Layout::from_size_align(
+                            vec5.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                            ::core::mem::size_of::<*const u8>(),
+                        )
+                        .unwrap();
+                    let (result5, _cleanup5) = wit_bindgen::rt::Cleanup::new(layout5);
+                    for (i, e) in vec5.into_iter().enumerate() {
+                        let base = result5
+                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                        {
+                            let vec4 = e;
+                            let ptr4 = vec4.as_ptr().cast::<u8>();
+                            let len4 = vec4.len();
+                            *base
+                                .add(::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len4;
+                            *base.add(0).cast::<*mut u8>() = ptr4.cast_mut();
+                        }
+                    }
+                    *ptr0.add(3 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len5;
+                    *ptr0
+                        .add(2 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = result5;
+                    *ptr0.add(4 * ::core::mem::size_of::<*const u8>()).cast::<u8>() = (match has_passed_condition1 {
+                        true => 1,
+                        false => 0,
+                    }) as u8;
+                    let vec19 = waits1;
+                    let len19 = vec19.len();
+                    let layout19 = _rt::alloc::Layout::from_size_align(
+                            vec19.len()
+                                * (32 + 12 * ::core::mem::size_of::<*const u8>()),
                             8,
                         )
                         .unwrap();
-                    let (result17, _cleanup17) = wit_bindgen::rt::Cleanup::new(layout17);
-                    for (i, e) in vec17.into_iter().enumerate() {
-                        let base = result17
-                            .add(i * (16 + 12 * ::core::mem::size_of::<*const u8>()));
+                    let (result19, _cleanup19) = wit_bindgen::rt::Cleanup::new(layout19);
+                    for (i, e) in vec19.into_iter().enumerate() {
+                        let base = result19
+                            .add(i * (32 + 12 * ::core::mem::size_of::<*const u8>()));
                         {
                             let Wait {
-                                number: number4,
-                                kind: kind4,
-                                restart: restart4,
-                                is_shielded: is_shielded4,
+                                number: number6,
+                                kind: kind6,
+                                restart: restart6,
+                                is_shielded: is_shielded6,
+                                retry_for: retry_for6,
                             } = e;
-                            *base.add(0).cast::<i64>() = _rt::as_i64(number4);
-                            match kind4 {
+                            *base.add(0).cast::<i64>() = _rt::as_i64(number6);
+                            match kind6 {
                                 WaitKind::Sleep(e) => {
                                     *base.add(8).cast::<u8>() = (0i32) as u8;
                                     *base.add(16).cast::<i64>() = _rt::as_i64(e);
                                 }
                                 WaitKind::Signal(e) => {
                                     *base.add(8).cast::<u8>() = (1i32) as u8;
-                                    let vec5 = e;
-                                    let ptr5 = vec5.as_ptr().cast::<u8>();
-                                    let len5 = vec5.len();
+                                    let vec7 = e;
+                                    let ptr7 = vec7.as_ptr().cast::<u8>();
+                                    let len7 = vec7.len();
                                     *base
                                         .add(16 + 1 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<usize>() = len5;
-                                    *base.add(16).cast::<*mut u8>() = ptr5.cast_mut();
+                                        .cast::<usize>() = len7;
+                                    *base.add(16).cast::<*mut u8>() = ptr7.cast_mut();
                                 }
                                 WaitKind::Condition => {
                                     *base.add(8).cast::<u8>() = (2i32) as u8;
@@ -2221,65 +2271,65 @@ pub mod granary {
                                 WaitKind::Call(e) => {
                                     *base.add(8).cast::<u8>() = (3i32) as u8;
                                     let TaskCall {
-                                        grain_type: grain_type6,
-                                        key: key6,
-                                        method: method6,
-                                        args: args6,
+                                        grain_type: grain_type8,
+                                        key: key8,
+                                        method: method8,
+                                        args: args8,
                                     } = e;
-                                    let vec7 = grain_type6;
-                                    let ptr7 = vec7.as_ptr().cast::<u8>();
-                                    let len7 = vec7.len();
-                                    *base
-                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<usize>() = len7;
-                                    *base.add(16).cast::<*mut u8>() = ptr7.cast_mut();
-                                    let vec8 = key6;
-                                    let ptr8 = vec8.as_ptr().cast::<u8>();
-                                    let len8 = vec8.len();
-                                    *base
-                                        .add(16 + 3 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<usize>() = len8;
-                                    *base
-                                        .add(16 + 2 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<*mut u8>() = ptr8.cast_mut();
-                                    let vec9 = method6;
+                                    let vec9 = grain_type8;
                                     let ptr9 = vec9.as_ptr().cast::<u8>();
                                     let len9 = vec9.len();
                                     *base
-                                        .add(16 + 5 * ::core::mem::size_of::<*const u8>())
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
                                         .cast::<usize>() = len9;
-                                    *base
-                                        .add(16 + 4 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<*mut u8>() = ptr9.cast_mut();
-                                    let vec10 = args6;
+                                    *base.add(16).cast::<*mut u8>() = ptr9.cast_mut();
+                                    let vec10 = key8;
                                     let ptr10 = vec10.as_ptr().cast::<u8>();
                                     let len10 = vec10.len();
                                     *base
-                                        .add(16 + 7 * ::core::mem::size_of::<*const u8>())
+                                        .add(16 + 3 * ::core::mem::size_of::<*const u8>())
                                         .cast::<usize>() = len10;
                                     *base
-                                        .add(16 + 6 * ::core::mem::size_of::<*const u8>())
+                                        .add(16 + 2 * ::core::mem::size_of::<*const u8>())
                                         .cast::<*mut u8>() = ptr10.cast_mut();
-                                }
-                                WaitKind::Fetch(e) => {
-                                    *base.add(8).cast::<u8>() = (4i32) as u8;
-                                    let TaskRequest { head: head11, body: body11 } = e;
-                                    let vec12 = head11;
+                                    let vec11 = method8;
+                                    let ptr11 = vec11.as_ptr().cast::<u8>();
+                                    let len11 = vec11.len();
+                                    *base
+                                        .add(16 + 5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len11;
+                                    *base
+                                        .add(16 + 4 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr11.cast_mut();
+                                    let vec12 = args8;
                                     let ptr12 = vec12.as_ptr().cast::<u8>();
                                     let len12 = vec12.len();
                                     *base
-                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .add(16 + 7 * ::core::mem::size_of::<*const u8>())
                                         .cast::<usize>() = len12;
-                                    *base.add(16).cast::<*mut u8>() = ptr12.cast_mut();
-                                    let vec13 = body11;
-                                    let ptr13 = vec13.as_ptr().cast::<u8>();
-                                    let len13 = vec13.len();
+                                    *base
+                                        .add(16 + 6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr12.cast_mut();
+                                }
+                                WaitKind::Fetch(e) => {
+                                    *base.add(8).cast::<u8>() = (4i32) as u8;
+                                    let TaskRequest { head: head13, body: body13 } = e;
+                                    let vec14 = head13;
+                                    let ptr14 = vec14.as_ptr().cast::<u8>();
+                                    let len14 = vec14.len();
+                                    *base
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len14;
+                                    *base.add(16).cast::<*mut u8>() = ptr14.cast_mut();
+                                    let vec15 = body13;
+                                    let ptr15 = vec15.as_ptr().cast::<u8>();
+                                    let len15 = vec15.len();
                                     *base
                                         .add(16 + 3 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<usize>() = len13;
+                                        .cast::<usize>() = len15;
                                     *base
                                         .add(16 + 2 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<*mut u8>() = ptr13.cast_mut();
+                                        .cast::<*mut u8>() = ptr15.cast_mut();
                                 }
                                 WaitKind::Body(e) => {
                                     *base.add(8).cast::<u8>() = (5i32) as u8;
@@ -2287,39 +2337,39 @@ pub mod granary {
                                 }
                                 WaitKind::Url(e) => {
                                     *base.add(8).cast::<u8>() = (6i32) as u8;
-                                    let vec14 = e;
-                                    let ptr14 = vec14.as_ptr().cast::<u8>();
-                                    let len14 = vec14.len();
-                                    *base
-                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<usize>() = len14;
-                                    *base.add(16).cast::<*mut u8>() = ptr14.cast_mut();
-                                }
-                                WaitKind::Respond(e) => {
-                                    *base.add(8).cast::<u8>() = (7i32) as u8;
-                                    let vec15 = e;
-                                    let ptr15 = vec15.as_ptr().cast::<u8>();
-                                    let len15 = vec15.len();
-                                    *base
-                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<usize>() = len15;
-                                    *base.add(16).cast::<*mut u8>() = ptr15.cast_mut();
-                                }
-                            }
-                            match restart4 {
-                                Some(e) => {
-                                    *base
-                                        .add(16 + 8 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<u8>() = (1i32) as u8;
                                     let vec16 = e;
                                     let ptr16 = vec16.as_ptr().cast::<u8>();
                                     let len16 = vec16.len();
                                     *base
-                                        .add(16 + 10 * ::core::mem::size_of::<*const u8>())
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
                                         .cast::<usize>() = len16;
+                                    *base.add(16).cast::<*mut u8>() = ptr16.cast_mut();
+                                }
+                                WaitKind::Respond(e) => {
+                                    *base.add(8).cast::<u8>() = (7i32) as u8;
+                                    let vec17 = e;
+                                    let ptr17 = vec17.as_ptr().cast::<u8>();
+                                    let len17 = vec17.len();
+                                    *base
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len17;
+                                    *base.add(16).cast::<*mut u8>() = ptr17.cast_mut();
+                                }
+                            }
+                            match restart6 {
+                                Some(e) => {
+                                    *base
+                                        .add(16 + 8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (1i32) as u8;
+                                    let vec18 = e;
+                                    let ptr18 = vec18.as_ptr().cast::<u8>();
+                                    let len18 = vec18.len();
+                                    *base
+                                        .add(16 + 10 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len18;
                                     *base
                                         .add(16 + 9 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<*mut u8>() = ptr16.cast_mut();
+                                        .cast::<*mut u8>() = ptr18.cast_mut();
                                 }
                                 None => {
                                     *base
@@ -2329,104 +2379,119 @@ pub mod granary {
                             };
                             *base
                                 .add(16 + 11 * ::core::mem::size_of::<*const u8>())
-                                .cast::<u8>() = (match is_shielded4 {
+                                .cast::<u8>() = (match is_shielded6 {
                                 true => 1,
                                 false => 0,
                             }) as u8;
+                            match retry_for6 {
+                                Some(e) => {
+                                    *base
+                                        .add(16 + 12 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (1i32) as u8;
+                                    *base
+                                        .add(24 + 12 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<i64>() = _rt::as_i64(e);
+                                }
+                                None => {
+                                    *base
+                                        .add(16 + 12 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>() = (0i32) as u8;
+                                }
+                            };
                         }
                     }
-                    *ptr0.add(3 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len17;
+                    *ptr0.add(6 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len19;
                     *ptr0
-                        .add(2 * ::core::mem::size_of::<*const u8>())
-                        .cast::<*mut u8>() = result17;
-                    let vec18 = withdrawn1;
-                    let ptr18 = vec18.as_ptr().cast::<u8>();
-                    let len18 = vec18.len();
-                    *ptr0.add(5 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len18;
+                        .add(5 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = result19;
+                    let vec20 = withdrawn1;
+                    let ptr20 = vec20.as_ptr().cast::<u8>();
+                    let len20 = vec20.len();
+                    *ptr0.add(8 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len20;
                     *ptr0
-                        .add(4 * ::core::mem::size_of::<*const u8>())
-                        .cast::<*mut u8>() = ptr18.cast_mut();
+                        .add(7 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr20.cast_mut();
                     match outcome1 {
                         Some(e) => {
                             *ptr0
-                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                .add(9 * ::core::mem::size_of::<*const u8>())
                                 .cast::<u8>() = (1i32) as u8;
                             match e {
                                 Outcome::Value(e) => {
                                     *ptr0
-                                        .add(7 * ::core::mem::size_of::<*const u8>())
+                                        .add(10 * ::core::mem::size_of::<*const u8>())
                                         .cast::<u8>() = (0i32) as u8;
-                                    let vec19 = e;
-                                    let ptr19 = vec19.as_ptr().cast::<u8>();
-                                    let len19 = vec19.len();
-                                    *ptr0
-                                        .add(9 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<usize>() = len19;
-                                    *ptr0
-                                        .add(8 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<*mut u8>() = ptr19.cast_mut();
-                                }
-                                Outcome::Error(e) => {
-                                    *ptr0
-                                        .add(7 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<u8>() = (1i32) as u8;
-                                    let TaskError {
-                                        code: code20,
-                                        message: message20,
-                                        error: error20,
-                                        status: status20,
-                                    } = e;
-                                    let vec21 = code20;
+                                    let vec21 = e;
                                     let ptr21 = vec21.as_ptr().cast::<u8>();
                                     let len21 = vec21.len();
                                     *ptr0
-                                        .add(9 * ::core::mem::size_of::<*const u8>())
+                                        .add(12 * ::core::mem::size_of::<*const u8>())
                                         .cast::<usize>() = len21;
                                     *ptr0
-                                        .add(8 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<*mut u8>() = ptr21.cast_mut();
-                                    let vec22 = message20;
-                                    let ptr22 = vec22.as_ptr().cast::<u8>();
-                                    let len22 = vec22.len();
-                                    *ptr0
                                         .add(11 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<usize>() = len22;
+                                        .cast::<*mut u8>() = ptr21.cast_mut();
+                                }
+                                Outcome::Error(e) => {
                                     *ptr0
                                         .add(10 * ::core::mem::size_of::<*const u8>())
-                                        .cast::<*mut u8>() = ptr22.cast_mut();
-                                    match error20 {
-                                        Some(e) => {
-                                            *ptr0
-                                                .add(12 * ::core::mem::size_of::<*const u8>())
-                                                .cast::<u8>() = (1i32) as u8;
-                                            let vec23 = e;
-                                            let ptr23 = vec23.as_ptr().cast::<u8>();
-                                            let len23 = vec23.len();
-                                            *ptr0
-                                                .add(14 * ::core::mem::size_of::<*const u8>())
-                                                .cast::<usize>() = len23;
-                                            *ptr0
-                                                .add(13 * ::core::mem::size_of::<*const u8>())
-                                                .cast::<*mut u8>() = ptr23.cast_mut();
-                                        }
-                                        None => {
-                                            *ptr0
-                                                .add(12 * ::core::mem::size_of::<*const u8>())
-                                                .cast::<u8>() = (0i32) as u8;
-                                        }
-                                    };
-                                    match status20 {
+                                        .cast::<u8>() = (1i32) as u8;
+                                    let TaskError {
+                                        code: code22,
+                                        message: message22,
+                                        error: error22,
+                                        status: status22,
+                                    } = e;
+                                    let vec23 = code22;
+                                    let ptr23 = vec23.as_ptr().cast::<u8>();
+                                    let len23 = vec23.len();
+                                    *ptr0
+                                        .add(12 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len23;
+                                    *ptr0
+                                        .add(11 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr23.cast_mut();
+                                    let vec24 = message22;
+                                    let ptr24 = vec24.as_ptr().cast::<u8>();
+                                    let len24 = vec24.len();
+                                    *ptr0
+                                        .add(14 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len24;
+                                    *ptr0
+                                        .add(13 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = ptr24.cast_mut();
+                                    match error22 {
                                         Some(e) => {
                                             *ptr0
                                                 .add(15 * ::core::mem::size_of::<*const u8>())
                                                 .cast::<u8>() = (1i32) as u8;
+                                            let vec25 = e;
+                                            let ptr25 = vec25.as_ptr().cast::<u8>();
+                                            let len25 = vec25.len();
                                             *ptr0
-                                                .add(4 + 15 * ::core::mem::size_of::<*const u8>())
+                                                .add(17 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len25;
+                                            *ptr0
+                                                .add(16 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>() = ptr25.cast_mut();
+                                        }
+                                        None => {
+                                            *ptr0
+                                                .add(15 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                    match status22 {
+                                        Some(e) => {
+                                            *ptr0
+                                                .add(18 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (1i32) as u8;
+                                            *ptr0
+                                                .add(4 + 18 * ::core::mem::size_of::<*const u8>())
                                                 .cast::<i32>() = _rt::as_i32(e);
                                         }
                                         None => {
                                             *ptr0
-                                                .add(15 * ::core::mem::size_of::<*const u8>())
+                                                .add(18 * ::core::mem::size_of::<*const u8>())
                                                 .cast::<u8>() = (0i32) as u8;
                                         }
                                     };
@@ -2435,7 +2500,7 @@ pub mod granary {
                         }
                         None => {
                             *ptr0
-                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                .add(9 * ::core::mem::size_of::<*const u8>())
                                 .cast::<u8>() = (0i32) as u8;
                         }
                     };
@@ -2443,13 +2508,166 @@ pub mod granary {
                     #[link(wasm_import_module = "granary:grain/tasks@0.1.0")]
                     unsafe extern "C" {
                         #[link_name = "end-step"]
-                        fn wit_import24(_: *mut u8);
+                        fn wit_import26(_: *mut u8);
                     }
                     #[cfg(not(target_arch = "wasm32"))]
-                    unsafe extern "C" fn wit_import24(_: *mut u8) {
+                    unsafe extern "C" fn wit_import26(_: *mut u8) {
                         unreachable!()
                     }
-                    wit_import24(ptr0);
+                    wit_import26(ptr0);
+                }
+            }
+        }
+        /// Cancels the tasks of any grain.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod cancellation {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            pub type CallError = super::super::super::granary::grain::calls::CallError;
+            #[allow(unused_unsafe, clippy::all)]
+            /// Asks a task to cancel, or the grain's workflow if there is no `task`. Like a message, the request commits with this
+            /// turn and follows its earlier ones. It does nothing to a task that has ended, and becomes a dead letter if the
+            /// grain has no such task.
+            #[allow(async_fn_in_trait)]
+            pub fn cancel(
+                grain_type: &str,
+                key: &str,
+                task: ::core::option::Option<&str>,
+            ) -> ::core::result::Result<(), CallError> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 8 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 8
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = grain_type;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let vec1 = key;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    let (result3_0, result3_1, result3_2) = match task {
+                        Some(e) => {
+                            let vec2 = e;
+                            let ptr2 = vec2.as_ptr().cast::<u8>();
+                            let len2 = vec2.len();
+                            (1i32, ptr2.cast_mut(), len2)
+                        }
+                        None => (0i32, ::core::ptr::null_mut(), 0usize),
+                    };
+                    let ptr4 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/cancellation@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "cancel"]
+                        fn wit_import5(
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                            _: usize,
+                            _: i32,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import5(
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                        _: usize,
+                        _: i32,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import5(
+                        ptr0.cast_mut(),
+                        len0,
+                        ptr1.cast_mut(),
+                        len1,
+                        result3_0,
+                        result3_1,
+                        result3_2,
+                        ptr4,
+                    );
+                    let l6 = i32::from(*ptr4.add(0).cast::<u8>());
+                    let result17 = match l6 {
+                        0 => {
+                            let e = ();
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l7 = *ptr4
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l8 = *ptr4
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len9 = l8;
+                                let bytes9 = _rt::Vec::from_raw_parts(
+                                    l7.cast(),
+                                    len9,
+                                    len9,
+                                );
+                                let l10 = *ptr4
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l11 = *ptr4
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len12 = l11;
+                                let bytes12 = _rt::Vec::from_raw_parts(
+                                    l10.cast(),
+                                    len12,
+                                    len12,
+                                );
+                                let l13 = i32::from(
+                                    *ptr4
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes9),
+                                    message: _rt::string_lift(bytes12),
+                                    error: match l13 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l14 = *ptr4
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l15 = *ptr4
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len16 = l15;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l14.cast(), len16, len16))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result17
                 }
             }
         }
@@ -7265,110 +7483,114 @@ macro_rules! __export_effect_grain_impl {
         =
         "component-type:wit-bindgen:0.61.1:granary:grain@0.1.0:effect-grain:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 4283] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 4453] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xb8\x20\x01A\x02\x01\
-A)\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
-call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
-rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
-\x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
-\0\x19granary:grain/calls@0.1.0\x05\0\x02\x03\0\0\x04call\x01B\x15\x02\x03\x02\x01\
-\x01\x04\0\x04call\x03\0\0\x01r\x02\x04codes\x07messages\x04\0\x07refusal\x03\0\x02\
-\x01m\x04\x05after\x02at\x05every\x04cron\x04\0\x0btiming-kind\x03\0\x04\x01r\x04\
-\x04kind\x05\x06millisw\x04crons\x04zones\x04\0\x06timing\x03\0\x06\x01j\0\x01\x03\
-\x01@\x02\x07message\x01\x08delay-msw\0\x08\x04\0\x04send\x01\x09\x01p}\x01@\x04\
-\x04names\x06timing\x07\x06methods\x04args\x0a\0\x08\x04\0\x08schedule\x01\x0b\x01\
-j\x01\x7f\x01\x03\x01@\x01\x04names\0\x0c\x04\0\x06cancel\x01\x0d\x01@\0\0\x0a\x04\
-\0\x09schedules\x01\x0e\x01@\0\0\x08\x04\0\x0bdelete-self\x01\x0f\x03\0\x1bgrana\
-ry:grain/effects@0.1.0\x05\x02\x02\x03\0\x01\x07refusal\x01B\x09\x02\x03\x02\x01\
-\x03\x04\0\x07refusal\x03\0\0\x01p}\x01j\x01w\x01\x01\x01@\x04\x07request\x02\x04\
-body\x02\x08callbacks\x04args\x02\0\x03\x04\0\x05fetch\x01\x04\x01j\x01\x7f\x01\x01\
-\x01@\x01\x02idw\0\x05\x04\0\x06cancel\x01\x06\x03\0\x18granary:grain/http@0.1.0\
-\x05\x04\x01B\x03\x01ks\x01@\x01\x04names\0\0\x04\0\x03get\x01\x01\x03\0\x1agran\
-ary:grain/config@0.1.0\x05\x05\x01B\x09\x02\x03\x02\x01\x03\x04\0\x07refusal\x03\
-\0\0\x01p}\x01j\0\x01\x01\x01@\x02\x05topics\x05event\x02\0\x03\x04\0\x07publish\
-\x01\x04\x04\0\x11publish-ephemeral\x01\x04\x01@\x01\x05topics\0s\x04\0\x06curso\
-r\x01\x05\x03\0\x1agranary:grain/events@0.1.0\x05\x06\x01B\x03\x01p}\x01@\0\0\0\x04\
-\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B!\x01r\x02\x06\
-methods\x04argss\x04\0\x05start\x03\0\0\x01ks\x01ky\x01r\x04\x04codes\x07message\
-s\x05error\x02\x06status\x03\x04\0\x0atask-error\x03\0\x04\x01q\x02\x05value\x01\
-s\0\x05error\x01\x05\0\x04\0\x07outcome\x03\0\x06\x01r\x02\x06numberw\x07outcome\
-\x07\x04\0\x0aended-wait\x03\0\x08\x01ps\x01k\x01\x01p\x09\x01r\x06\x04live\x0a\x04\
-task\x02\x05start\x0b\x07results\x0c\x0cis-cancelled\x7f\x06killed\x0a\x04\0\x04\
-step\x03\0\x0d\x01r\x04\x0agrain-types\x03keys\x06methods\x04argss\x04\0\x09task\
--call\x03\0\x0f\x01p}\x01r\x02\x04heads\x04body\x11\x04\0\x0ctask-request\x03\0\x12\
-\x01q\x08\x05sleep\x01w\0\x06signal\x01s\0\x09condition\0\0\x04call\x01\x10\0\x05\
-fetch\x01\x13\0\x04body\x01w\0\x03url\x01s\0\x07respond\x01s\0\x04\0\x09wait-kin\
-d\x03\0\x14\x01r\x04\x06numberw\x04kind\x15\x07restart\x02\x0bis-shielded\x7f\x04\
-\0\x04wait\x03\0\x16\x01p\x17\x01pw\x01k\x07\x01r\x04\x05ready\x0a\x05waits\x18\x09\
-withdrawn\x19\x07outcome\x1a\x04\0\x06report\x03\0\x1b\x01@\0\0\x0e\x04\0\x09tak\
-e-step\x01\x1d\x01@\x01\x06report\x1c\x01\0\x04\0\x08end-step\x01\x1e\x03\0\x19g\
-ranary:grain/tasks@0.1.0\x05\x08\x02\x03\0\0\x0acall-error\x01B\x05\x02\x03\x02\x01\
-\x09\x04\0\x0acall-error\x03\0\0\x01j\x01s\x01\x01\x01@\0\0\x02\x04\0\x06create\x01\
-\x03\x03\0\x18granary:grain/urls@0.1.0\x05\x0a\x01B\x17\x02\x03\x02\x01\x09\x04\0\
-\x0acall-error\x03\0\0\x01m\x02\x03asc\x04desc\x04\0\x05order\x03\0\x02\x01ps\x01\
-ks\x01kw\x01r\x0b\x05indexs\x06equals\x04\x06prefix\x05\x02gt\x05\x03gte\x05\x02\
-lt\x05\x03lte\x05\x05order\x03\x05limit\x06\x06cursor\x05\x07partial\x7f\x04\0\x06\
-lookup\x03\0\x07\x01r\x02\x03keys\x03rows\x04\0\x05found\x03\0\x09\x01r\x03\x06r\
-easons\x06details\x04keys\x04\x04\0\x07missing\x03\0\x0b\x01p\x0a\x01p\x0c\x01r\x03\
-\x04rows\x0d\x06cursor\x05\x07missing\x0e\x04\0\x04page\x03\0\x0f\x01j\x01\x10\x01\
-\x01\x01@\x02\x0agrain-types\x06lookup\x08\0\x11\x04\0\x04find\x01\x12\x01j\0\x01\
-\x01\x01@\x03\x0agrain-types\x05indexs\x06values\x04\0\x13\x04\0\x05claim\x01\x14\
-\x03\0\x18granary:grain/rows@0.1.0\x05\x0b\x01B\x1d\x02\x03\x02\x01\x09\x04\0\x0a\
-call-error\x03\0\0\x01p}\x01q\x02\x04text\x01s\0\x06binary\x01\x02\0\x04\0\x07pa\
-yload\x03\0\x03\x01ps\x01k\x05\x01r\x03\x07payload\x04\x02to\x06\x06except\x05\x04\
-\0\x07message\x03\0\x07\x01ks\x01r\x03\x05states\x04user\x09\x07is-open\x7f\x04\0\
-\x06socket\x03\0\x0a\x01j\x01s\x01\x01\x01@\x02\x05offers\x05states\0\x0c\x04\0\x06\
-accept\x01\x0d\x01j\0\x01\x01\x01@\x01\x07message\x08\0\x0e\x04\0\x04send\x01\x0f\
-\x01@\x03\x02ids\x04code{\x06reasons\0\x0e\x04\0\x05close\x01\x10\x01@\x02\x02id\
-s\x05states\0\x0e\x04\0\x09set-state\x01\x11\x01k\x0b\x01j\x01\x12\x01\x01\x01@\x01\
-\x02ids\0\x13\x04\0\x03get\x01\x14\x01j\x01\x05\x01\x01\x01@\0\0\x15\x04\0\x09li\
-st-open\x01\x16\x03\0\x1bgranary:grain/sockets@0.1.0\x05\x0c\x01B\x0a\x02\x03\x02\
-\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x03\x06unseen\x07running\x04done\x04\0\
-\x08progress\x03\0\x02\x01j\x01\x03\x01\x01\x01@\x02\x02ids\x07keep-msw\0\x04\x04\
-\0\x05begin\x01\x05\x01j\0\x01\x01\x01@\x03\x02ids\x07keep-msw\x07is-done\x7f\0\x06\
-\x04\0\x03end\x01\x07\x03\0\x1cgranary:grain/webhooks@0.1.0\x05\x0d\x01B\x0e\x02\
-\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01r\x03\x07subjects\x06claimss\x0b\
-lifetime-msw\x04\0\x05grant\x03\0\x02\x01ks\x01kw\x01r\x03\x07subjects\x07sessio\
-n\x04\x0blifetime-ms\x05\x04\0\x0arevocation\x03\0\x06\x01j\x01s\x01\x01\x01@\x01\
-\x05grant\x03\0\x08\x04\0\x05issue\x01\x09\x01j\0\x01\x01\x01@\x01\x0arevocation\
-\x07\0\x0a\x04\0\x06revoke\x01\x0b\x03\0\x1agranary:grain/tokens@0.1.0\x05\x0e\x01\
-B\"\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x0a\x06digest\x04sign\x06\
-verify\x07encrypt\x07decrypt\x06derive\x08generate\x0aimport-key\x0aexport-raw\x0a\
-export-jwk\x04\0\x09operation\x03\0\x02\x01m\x09\x04hmac\x07aes-gcm\x04hkdf\x06p\
-bkdf2\x05ecdsa\x07ed25519\x11rsassa-pkcs1-v1-5\x07rsa-pss\x08rsa-oaep\x04\0\x09a\
-lgorithm\x03\0\x04\x01m\x04\x05sha-1\x07sha-256\x07sha-384\x07sha-512\x04\0\x04h\
-ash\x03\0\x06\x01m\x03\x05p-256\x05p-384\x05p-521\x04\0\x05curve\x03\0\x08\x01m\x04\
-\x03raw\x05pkcs8\x04spki\x03jwk\x04\0\x06format\x03\0\x0a\x01m\x02\x04aws4\x05wh\
-sec\x04\0\x06scheme\x03\0\x0c\x01p}\x01ks\x01k\x0d\x01r\x04\x06format\x0b\x04dat\
-a\x0e\x06secret\x0f\x06scheme\x10\x04\0\x03key\x03\0\x11\x01k\x05\x01k\x07\x01k\x09\
-\x01k\x12\x01r\x0e\x09operation\x03\x09algorithm\x13\x04hash\x14\x05curve\x15\x03\
-key\x16\x04data\x0e\x09signature\x0e\x02iv\x0e\x07context\x0e\x04salt\x0e\x0bsal\
-t-length{\x0aiterationsy\x06lengthy\x0fpublic-exponent\x0e\x04\0\x07request\x03\0\
-\x17\x01k\x0e\x01ky\x01r\x05\x05pkcs8\x19\x04spki\x19\x06length\x1a\x0emodulus-l\
-ength\x1a\x0fpublic-exponent\x19\x04\0\x08key-info\x03\0\x1b\x01q\x04\x05bytes\x01\
-\x0e\0\x07verdict\x01\x7f\0\x03key\x01\x1c\0\x03jwk\x01s\0\x04\0\x06output\x03\0\
-\x1d\x01j\x01\x1e\x01\x01\x01@\x01\x07request\x18\0\x1f\x04\0\x07perform\x01\x20\
-\x03\0\x1agranary:grain/crypto@0.1.0\x05\x0f\x01B\x04\x01m\x05\x05trace\x05debug\
-\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messag\
-es\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x10\x01B\x03\
-\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/\
-ids@0.1.0\x05\x11\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\
-\0\x01m\x05\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x11\
-activation-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\
-\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\
-\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x12\x02\x03\0\x0f\x05fault\x01B\x06\
-\x02\x03\x02\x01\x13\x04\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\0\0\x03\
-\x04\0\x04save\x01\x04\x04\0\x19granary:grain/exact@0.1.0\x05\x14\x02\x03\0\x0f\x07\
-context\x01B\x11\x02\x03\x02\x01\x15\x04\0\x07context\x03\0\0\x02\x03\x02\x01\x13\
-\x04\0\x05fault\x03\0\x02\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\x05\x01j\x01\x04\
-\x01\x03\x01@\x03\x07context\x01\x06methods\x04args\x04\0\x06\x04\0\x04call\x01\x07\
-\x01@\0\0\x06\x04\0\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07context\x01\x07ve\
-rsiony\x05state\x04\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07context\x01\0\x09\x04\
-\0\x05check\x01\x0b\x04\0\x1bgranary:grain/handler@0.1.0\x05\x16\x04\0\x20granar\
-y:grain/effect-grain@0.1.0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\0\0\0G\x09pro\
-ducers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x06\
-0.61.1";
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xe2!\x01A\x02\x01A+\x01\
+B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04call\x03\
+\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-error\x03\
+\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\x07\x01\
+p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\0\x19\
+granary:grain/calls@0.1.0\x05\0\x02\x03\0\0\x04call\x01B\x15\x02\x03\x02\x01\x01\
+\x04\0\x04call\x03\0\0\x01r\x02\x04codes\x07messages\x04\0\x07refusal\x03\0\x02\x01\
+m\x04\x05after\x02at\x05every\x04cron\x04\0\x0btiming-kind\x03\0\x04\x01r\x04\x04\
+kind\x05\x06millisw\x04crons\x04zones\x04\0\x06timing\x03\0\x06\x01j\0\x01\x03\x01\
+@\x02\x07message\x01\x08delay-msw\0\x08\x04\0\x04send\x01\x09\x01p}\x01@\x04\x04\
+names\x06timing\x07\x06methods\x04args\x0a\0\x08\x04\0\x08schedule\x01\x0b\x01j\x01\
+\x7f\x01\x03\x01@\x01\x04names\0\x0c\x04\0\x06cancel\x01\x0d\x01@\0\0\x0a\x04\0\x09\
+schedules\x01\x0e\x01@\0\0\x08\x04\0\x0bdelete-self\x01\x0f\x03\0\x1bgranary:gra\
+in/effects@0.1.0\x05\x02\x02\x03\0\x01\x07refusal\x01B\x09\x02\x03\x02\x01\x03\x04\
+\0\x07refusal\x03\0\0\x01p}\x01j\x01w\x01\x01\x01@\x04\x07request\x02\x04body\x02\
+\x08callbacks\x04args\x02\0\x03\x04\0\x05fetch\x01\x04\x01j\x01\x7f\x01\x01\x01@\
+\x01\x02idw\0\x05\x04\0\x06cancel\x01\x06\x03\0\x18granary:grain/http@0.1.0\x05\x04\
+\x01B\x03\x01ks\x01@\x01\x04names\0\0\x04\0\x03get\x01\x01\x03\0\x1agranary:grai\
+n/config@0.1.0\x05\x05\x01B\x09\x02\x03\x02\x01\x03\x04\0\x07refusal\x03\0\0\x01\
+p}\x01j\0\x01\x01\x01@\x02\x05topics\x05event\x02\0\x03\x04\0\x07publish\x01\x04\
+\x04\0\x11publish-ephemeral\x01\x04\x01@\x01\x05topics\0s\x04\0\x06cursor\x01\x05\
+\x03\0\x1agranary:grain/events@0.1.0\x05\x06\x01B\x03\x01p}\x01@\0\0\0\x04\0\x03\
+get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B\"\x01r\x02\x06metho\
+ds\x04argss\x04\0\x05start\x03\0\0\x01ks\x01ky\x01r\x04\x04codes\x07messages\x05\
+error\x02\x06status\x03\x04\0\x0atask-error\x03\0\x04\x01q\x02\x05value\x01s\0\x05\
+error\x01\x05\0\x04\0\x07outcome\x03\0\x06\x01r\x02\x06numberw\x07outcome\x07\x04\
+\0\x0aended-wait\x03\0\x08\x01ps\x01k\x01\x01p\x09\x01r\x07\x04live\x0a\x04task\x02\
+\x05start\x0b\x07results\x0c\x0cis-cancelled\x7f\x0dcancels-first\x7f\x06killed\x0a\
+\x04\0\x04step\x03\0\x0d\x01r\x04\x0agrain-types\x03keys\x06methods\x04argss\x04\
+\0\x09task-call\x03\0\x0f\x01p}\x01r\x02\x04heads\x04body\x11\x04\0\x0ctask-requ\
+est\x03\0\x12\x01q\x08\x05sleep\x01w\0\x06signal\x01s\0\x09condition\0\0\x04call\
+\x01\x10\0\x05fetch\x01\x13\0\x04body\x01w\0\x03url\x01s\0\x07respond\x01s\0\x04\
+\0\x09wait-kind\x03\0\x14\x01kw\x01r\x05\x06numberw\x04kind\x15\x07restart\x02\x0b\
+is-shielded\x7f\x09retry-for\x16\x04\0\x04wait\x03\0\x17\x01p\x18\x01pw\x01k\x07\
+\x01r\x06\x05ready\x0a\x09satisfied\x0a\x14has-passed-condition\x7f\x05waits\x19\
+\x09withdrawn\x1a\x07outcome\x1b\x04\0\x06report\x03\0\x1c\x01@\0\0\x0e\x04\0\x09\
+take-step\x01\x1e\x01@\x01\x06report\x1d\x01\0\x04\0\x08end-step\x01\x1f\x03\0\x19\
+granary:grain/tasks@0.1.0\x05\x08\x02\x03\0\0\x0acall-error\x01B\x06\x02\x03\x02\
+\x01\x09\x04\0\x0acall-error\x03\0\0\x01ks\x01j\0\x01\x01\x01@\x03\x0agrain-type\
+s\x03keys\x04task\x02\0\x03\x04\0\x06cancel\x01\x04\x03\0\x20granary:grain/cance\
+llation@0.1.0\x05\x0a\x01B\x05\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01\
+j\x01s\x01\x01\x01@\0\0\x02\x04\0\x06create\x01\x03\x03\0\x18granary:grain/urls@\
+0.1.0\x05\x0b\x01B\x17\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x02\x03\
+asc\x04desc\x04\0\x05order\x03\0\x02\x01ps\x01ks\x01kw\x01r\x0b\x05indexs\x06equ\
+als\x04\x06prefix\x05\x02gt\x05\x03gte\x05\x02lt\x05\x03lte\x05\x05order\x03\x05\
+limit\x06\x06cursor\x05\x07partial\x7f\x04\0\x06lookup\x03\0\x07\x01r\x02\x03key\
+s\x03rows\x04\0\x05found\x03\0\x09\x01r\x03\x06reasons\x06details\x04keys\x04\x04\
+\0\x07missing\x03\0\x0b\x01p\x0a\x01p\x0c\x01r\x03\x04rows\x0d\x06cursor\x05\x07\
+missing\x0e\x04\0\x04page\x03\0\x0f\x01j\x01\x10\x01\x01\x01@\x02\x0agrain-types\
+\x06lookup\x08\0\x11\x04\0\x04find\x01\x12\x01j\0\x01\x01\x01@\x03\x0agrain-type\
+s\x05indexs\x06values\x04\0\x13\x04\0\x05claim\x01\x14\x03\0\x18granary:grain/ro\
+ws@0.1.0\x05\x0c\x01B\x1d\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01p}\x01\
+q\x02\x04text\x01s\0\x06binary\x01\x02\0\x04\0\x07payload\x03\0\x03\x01ps\x01k\x05\
+\x01r\x03\x07payload\x04\x02to\x06\x06except\x05\x04\0\x07message\x03\0\x07\x01k\
+s\x01r\x03\x05states\x04user\x09\x07is-open\x7f\x04\0\x06socket\x03\0\x0a\x01j\x01\
+s\x01\x01\x01@\x02\x05offers\x05states\0\x0c\x04\0\x06accept\x01\x0d\x01j\0\x01\x01\
+\x01@\x01\x07message\x08\0\x0e\x04\0\x04send\x01\x0f\x01@\x03\x02ids\x04code{\x06\
+reasons\0\x0e\x04\0\x05close\x01\x10\x01@\x02\x02ids\x05states\0\x0e\x04\0\x09se\
+t-state\x01\x11\x01k\x0b\x01j\x01\x12\x01\x01\x01@\x01\x02ids\0\x13\x04\0\x03get\
+\x01\x14\x01j\x01\x05\x01\x01\x01@\0\0\x15\x04\0\x09list-open\x01\x16\x03\0\x1bg\
+ranary:grain/sockets@0.1.0\x05\x0d\x01B\x0a\x02\x03\x02\x01\x09\x04\0\x0acall-er\
+ror\x03\0\0\x01m\x03\x06unseen\x07running\x04done\x04\0\x08progress\x03\0\x02\x01\
+j\x01\x03\x01\x01\x01@\x02\x02ids\x07keep-msw\0\x04\x04\0\x05begin\x01\x05\x01j\0\
+\x01\x01\x01@\x03\x02ids\x07keep-msw\x07is-done\x7f\0\x06\x04\0\x03end\x01\x07\x03\
+\0\x1cgranary:grain/webhooks@0.1.0\x05\x0e\x01B\x0e\x02\x03\x02\x01\x09\x04\0\x0a\
+call-error\x03\0\0\x01r\x03\x07subjects\x06claimss\x0blifetime-msw\x04\0\x05gran\
+t\x03\0\x02\x01ks\x01kw\x01r\x03\x07subjects\x07session\x04\x0blifetime-ms\x05\x04\
+\0\x0arevocation\x03\0\x06\x01j\x01s\x01\x01\x01@\x01\x05grant\x03\0\x08\x04\0\x05\
+issue\x01\x09\x01j\0\x01\x01\x01@\x01\x0arevocation\x07\0\x0a\x04\0\x06revoke\x01\
+\x0b\x03\0\x1agranary:grain/tokens@0.1.0\x05\x0f\x01B\"\x02\x03\x02\x01\x09\x04\0\
+\x0acall-error\x03\0\0\x01m\x0a\x06digest\x04sign\x06verify\x07encrypt\x07decryp\
+t\x06derive\x08generate\x0aimport-key\x0aexport-raw\x0aexport-jwk\x04\0\x09opera\
+tion\x03\0\x02\x01m\x09\x04hmac\x07aes-gcm\x04hkdf\x06pbkdf2\x05ecdsa\x07ed25519\
+\x11rsassa-pkcs1-v1-5\x07rsa-pss\x08rsa-oaep\x04\0\x09algorithm\x03\0\x04\x01m\x04\
+\x05sha-1\x07sha-256\x07sha-384\x07sha-512\x04\0\x04hash\x03\0\x06\x01m\x03\x05p\
+-256\x05p-384\x05p-521\x04\0\x05curve\x03\0\x08\x01m\x04\x03raw\x05pkcs8\x04spki\
+\x03jwk\x04\0\x06format\x03\0\x0a\x01m\x02\x04aws4\x05whsec\x04\0\x06scheme\x03\0\
+\x0c\x01p}\x01ks\x01k\x0d\x01r\x04\x06format\x0b\x04data\x0e\x06secret\x0f\x06sc\
+heme\x10\x04\0\x03key\x03\0\x11\x01k\x05\x01k\x07\x01k\x09\x01k\x12\x01r\x0e\x09\
+operation\x03\x09algorithm\x13\x04hash\x14\x05curve\x15\x03key\x16\x04data\x0e\x09\
+signature\x0e\x02iv\x0e\x07context\x0e\x04salt\x0e\x0bsalt-length{\x0aiterations\
+y\x06lengthy\x0fpublic-exponent\x0e\x04\0\x07request\x03\0\x17\x01k\x0e\x01ky\x01\
+r\x05\x05pkcs8\x19\x04spki\x19\x06length\x1a\x0emodulus-length\x1a\x0fpublic-exp\
+onent\x19\x04\0\x08key-info\x03\0\x1b\x01q\x04\x05bytes\x01\x0e\0\x07verdict\x01\
+\x7f\0\x03key\x01\x1c\0\x03jwk\x01s\0\x04\0\x06output\x03\0\x1d\x01j\x01\x1e\x01\
+\x01\x01@\x01\x07request\x18\0\x1f\x04\0\x07perform\x01\x20\x03\0\x1agranary:gra\
+in/crypto@0.1.0\x05\x10\x01B\x04\x01m\x05\x05trace\x05debug\x04info\x04warn\x05e\
+rror\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\0\x04\0\x05wri\
+te\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x11\x01B\x03\x01o\x02ww\x01@\x01\
+\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0.1.0\x05\x12\x01\
+B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x05\x0dbad-a\
+rguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x11activation-failed\x04\
+\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07me\
+ssages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19\
+granary:grain/types@0.1.0\x05\x13\x02\x03\0\x10\x05fault\x01B\x06\x02\x03\x02\x01\
+\x14\x04\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\0\0\x03\x04\0\x04sav\
+e\x01\x04\x04\0\x19granary:grain/exact@0.1.0\x05\x15\x02\x03\0\x10\x07context\x01\
+B\x11\x02\x03\x02\x01\x16\x04\0\x07context\x03\0\0\x02\x03\x02\x01\x14\x04\0\x05\
+fault\x03\0\x02\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\x05\x01j\x01\x04\x01\x03\
+\x01@\x03\x07context\x01\x06methods\x04args\x04\0\x06\x04\0\x04call\x01\x07\x01@\
+\0\0\x06\x04\0\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07context\x01\x07version\
+y\x05state\x04\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07context\x01\0\x09\x04\0\x05\
+check\x01\x0b\x04\0\x1bgranary:grain/handler@0.1.0\x05\x17\x04\0\x20granary:grai\
+n/effect-grain@0.1.0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\0\0\0G\x09producers\
+\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61\
+.1";
         };
     };
 }
@@ -7381,9 +7603,9 @@ pub use __export_effect_grain_impl as export_world;
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 4038] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xa3\x1e\x01A\x02\x01\
-A#\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 4208] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xcd\x1f\x01A\x02\x01\
+A%\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
 \x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
@@ -7404,78 +7626,82 @@ ary:grain/config@0.1.0\x05\x05\x01B\x09\x02\x03\x02\x01\x03\x04\0\x07refusal\x03
 \0\0\x01p}\x01j\0\x01\x01\x01@\x02\x05topics\x05event\x02\0\x03\x04\0\x07publish\
 \x01\x04\x04\0\x11publish-ephemeral\x01\x04\x01@\x01\x05topics\0s\x04\0\x06curso\
 r\x01\x05\x03\0\x1agranary:grain/events@0.1.0\x05\x06\x01B\x03\x01p}\x01@\0\0\0\x04\
-\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B!\x01r\x02\x06\
+\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B\"\x01r\x02\x06\
 methods\x04argss\x04\0\x05start\x03\0\0\x01ks\x01ky\x01r\x04\x04codes\x07message\
 s\x05error\x02\x06status\x03\x04\0\x0atask-error\x03\0\x04\x01q\x02\x05value\x01\
 s\0\x05error\x01\x05\0\x04\0\x07outcome\x03\0\x06\x01r\x02\x06numberw\x07outcome\
-\x07\x04\0\x0aended-wait\x03\0\x08\x01ps\x01k\x01\x01p\x09\x01r\x06\x04live\x0a\x04\
-task\x02\x05start\x0b\x07results\x0c\x0cis-cancelled\x7f\x06killed\x0a\x04\0\x04\
-step\x03\0\x0d\x01r\x04\x0agrain-types\x03keys\x06methods\x04argss\x04\0\x09task\
--call\x03\0\x0f\x01p}\x01r\x02\x04heads\x04body\x11\x04\0\x0ctask-request\x03\0\x12\
-\x01q\x08\x05sleep\x01w\0\x06signal\x01s\0\x09condition\0\0\x04call\x01\x10\0\x05\
-fetch\x01\x13\0\x04body\x01w\0\x03url\x01s\0\x07respond\x01s\0\x04\0\x09wait-kin\
-d\x03\0\x14\x01r\x04\x06numberw\x04kind\x15\x07restart\x02\x0bis-shielded\x7f\x04\
-\0\x04wait\x03\0\x16\x01p\x17\x01pw\x01k\x07\x01r\x04\x05ready\x0a\x05waits\x18\x09\
-withdrawn\x19\x07outcome\x1a\x04\0\x06report\x03\0\x1b\x01@\0\0\x0e\x04\0\x09tak\
-e-step\x01\x1d\x01@\x01\x06report\x1c\x01\0\x04\0\x08end-step\x01\x1e\x03\0\x19g\
-ranary:grain/tasks@0.1.0\x05\x08\x02\x03\0\0\x0acall-error\x01B\x05\x02\x03\x02\x01\
-\x09\x04\0\x0acall-error\x03\0\0\x01j\x01s\x01\x01\x01@\0\0\x02\x04\0\x06create\x01\
-\x03\x03\0\x18granary:grain/urls@0.1.0\x05\x0a\x01B\x17\x02\x03\x02\x01\x09\x04\0\
-\x0acall-error\x03\0\0\x01m\x02\x03asc\x04desc\x04\0\x05order\x03\0\x02\x01ps\x01\
-ks\x01kw\x01r\x0b\x05indexs\x06equals\x04\x06prefix\x05\x02gt\x05\x03gte\x05\x02\
-lt\x05\x03lte\x05\x05order\x03\x05limit\x06\x06cursor\x05\x07partial\x7f\x04\0\x06\
-lookup\x03\0\x07\x01r\x02\x03keys\x03rows\x04\0\x05found\x03\0\x09\x01r\x03\x06r\
-easons\x06details\x04keys\x04\x04\0\x07missing\x03\0\x0b\x01p\x0a\x01p\x0c\x01r\x03\
-\x04rows\x0d\x06cursor\x05\x07missing\x0e\x04\0\x04page\x03\0\x0f\x01j\x01\x10\x01\
-\x01\x01@\x02\x0agrain-types\x06lookup\x08\0\x11\x04\0\x04find\x01\x12\x01j\0\x01\
-\x01\x01@\x03\x0agrain-types\x05indexs\x06values\x04\0\x13\x04\0\x05claim\x01\x14\
-\x03\0\x18granary:grain/rows@0.1.0\x05\x0b\x01B\x1d\x02\x03\x02\x01\x09\x04\0\x0a\
-call-error\x03\0\0\x01p}\x01q\x02\x04text\x01s\0\x06binary\x01\x02\0\x04\0\x07pa\
-yload\x03\0\x03\x01ps\x01k\x05\x01r\x03\x07payload\x04\x02to\x06\x06except\x05\x04\
-\0\x07message\x03\0\x07\x01ks\x01r\x03\x05states\x04user\x09\x07is-open\x7f\x04\0\
-\x06socket\x03\0\x0a\x01j\x01s\x01\x01\x01@\x02\x05offers\x05states\0\x0c\x04\0\x06\
-accept\x01\x0d\x01j\0\x01\x01\x01@\x01\x07message\x08\0\x0e\x04\0\x04send\x01\x0f\
-\x01@\x03\x02ids\x04code{\x06reasons\0\x0e\x04\0\x05close\x01\x10\x01@\x02\x02id\
-s\x05states\0\x0e\x04\0\x09set-state\x01\x11\x01k\x0b\x01j\x01\x12\x01\x01\x01@\x01\
-\x02ids\0\x13\x04\0\x03get\x01\x14\x01j\x01\x05\x01\x01\x01@\0\0\x15\x04\0\x09li\
-st-open\x01\x16\x03\0\x1bgranary:grain/sockets@0.1.0\x05\x0c\x01B\x0a\x02\x03\x02\
-\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x03\x06unseen\x07running\x04done\x04\0\
-\x08progress\x03\0\x02\x01j\x01\x03\x01\x01\x01@\x02\x02ids\x07keep-msw\0\x04\x04\
-\0\x05begin\x01\x05\x01j\0\x01\x01\x01@\x03\x02ids\x07keep-msw\x07is-done\x7f\0\x06\
-\x04\0\x03end\x01\x07\x03\0\x1cgranary:grain/webhooks@0.1.0\x05\x0d\x01B\x0e\x02\
-\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01r\x03\x07subjects\x06claimss\x0b\
-lifetime-msw\x04\0\x05grant\x03\0\x02\x01ks\x01kw\x01r\x03\x07subjects\x07sessio\
-n\x04\x0blifetime-ms\x05\x04\0\x0arevocation\x03\0\x06\x01j\x01s\x01\x01\x01@\x01\
-\x05grant\x03\0\x08\x04\0\x05issue\x01\x09\x01j\0\x01\x01\x01@\x01\x0arevocation\
-\x07\0\x0a\x04\0\x06revoke\x01\x0b\x03\0\x1agranary:grain/tokens@0.1.0\x05\x0e\x01\
-B\"\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x0a\x06digest\x04sign\x06\
-verify\x07encrypt\x07decrypt\x06derive\x08generate\x0aimport-key\x0aexport-raw\x0a\
-export-jwk\x04\0\x09operation\x03\0\x02\x01m\x09\x04hmac\x07aes-gcm\x04hkdf\x06p\
-bkdf2\x05ecdsa\x07ed25519\x11rsassa-pkcs1-v1-5\x07rsa-pss\x08rsa-oaep\x04\0\x09a\
-lgorithm\x03\0\x04\x01m\x04\x05sha-1\x07sha-256\x07sha-384\x07sha-512\x04\0\x04h\
-ash\x03\0\x06\x01m\x03\x05p-256\x05p-384\x05p-521\x04\0\x05curve\x03\0\x08\x01m\x04\
-\x03raw\x05pkcs8\x04spki\x03jwk\x04\0\x06format\x03\0\x0a\x01m\x02\x04aws4\x05wh\
-sec\x04\0\x06scheme\x03\0\x0c\x01p}\x01ks\x01k\x0d\x01r\x04\x06format\x0b\x04dat\
-a\x0e\x06secret\x0f\x06scheme\x10\x04\0\x03key\x03\0\x11\x01k\x05\x01k\x07\x01k\x09\
-\x01k\x12\x01r\x0e\x09operation\x03\x09algorithm\x13\x04hash\x14\x05curve\x15\x03\
-key\x16\x04data\x0e\x09signature\x0e\x02iv\x0e\x07context\x0e\x04salt\x0e\x0bsal\
-t-length{\x0aiterationsy\x06lengthy\x0fpublic-exponent\x0e\x04\0\x07request\x03\0\
-\x17\x01k\x0e\x01ky\x01r\x05\x05pkcs8\x19\x04spki\x19\x06length\x1a\x0emodulus-l\
-ength\x1a\x0fpublic-exponent\x19\x04\0\x08key-info\x03\0\x1b\x01q\x04\x05bytes\x01\
-\x0e\0\x07verdict\x01\x7f\0\x03key\x01\x1c\0\x03jwk\x01s\0\x04\0\x06output\x03\0\
-\x1d\x01j\x01\x1e\x01\x01\x01@\x01\x07request\x18\0\x1f\x04\0\x07perform\x01\x20\
-\x03\0\x1agranary:grain/crypto@0.1.0\x05\x0f\x01B\x04\x01m\x05\x05trace\x05debug\
-\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messag\
-es\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x10\x01B\x03\
-\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/\
-ids@0.1.0\x05\x11\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\
-\0\x01m\x05\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x11\
-activation-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\
-\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\
-\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x12\x04\0@granary:grain/effect-gra\
-in-with-all-of-its-exports-removed@0.1.0\x04\0\x0b2\x01\0,effect-grain-with-all-\
-of-its-exports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-co\
-mponent\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+\x07\x04\0\x0aended-wait\x03\0\x08\x01ps\x01k\x01\x01p\x09\x01r\x07\x04live\x0a\x04\
+task\x02\x05start\x0b\x07results\x0c\x0cis-cancelled\x7f\x0dcancels-first\x7f\x06\
+killed\x0a\x04\0\x04step\x03\0\x0d\x01r\x04\x0agrain-types\x03keys\x06methods\x04\
+argss\x04\0\x09task-call\x03\0\x0f\x01p}\x01r\x02\x04heads\x04body\x11\x04\0\x0c\
+task-request\x03\0\x12\x01q\x08\x05sleep\x01w\0\x06signal\x01s\0\x09condition\0\0\
+\x04call\x01\x10\0\x05fetch\x01\x13\0\x04body\x01w\0\x03url\x01s\0\x07respond\x01\
+s\0\x04\0\x09wait-kind\x03\0\x14\x01kw\x01r\x05\x06numberw\x04kind\x15\x07restar\
+t\x02\x0bis-shielded\x7f\x09retry-for\x16\x04\0\x04wait\x03\0\x17\x01p\x18\x01pw\
+\x01k\x07\x01r\x06\x05ready\x0a\x09satisfied\x0a\x14has-passed-condition\x7f\x05\
+waits\x19\x09withdrawn\x1a\x07outcome\x1b\x04\0\x06report\x03\0\x1c\x01@\0\0\x0e\
+\x04\0\x09take-step\x01\x1e\x01@\x01\x06report\x1d\x01\0\x04\0\x08end-step\x01\x1f\
+\x03\0\x19granary:grain/tasks@0.1.0\x05\x08\x02\x03\0\0\x0acall-error\x01B\x06\x02\
+\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01ks\x01j\0\x01\x01\x01@\x03\x0agr\
+ain-types\x03keys\x04task\x02\0\x03\x04\0\x06cancel\x01\x04\x03\0\x20granary:gra\
+in/cancellation@0.1.0\x05\x0a\x01B\x05\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\
+\0\0\x01j\x01s\x01\x01\x01@\0\0\x02\x04\0\x06create\x01\x03\x03\0\x18granary:gra\
+in/urls@0.1.0\x05\x0b\x01B\x17\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01\
+m\x02\x03asc\x04desc\x04\0\x05order\x03\0\x02\x01ps\x01ks\x01kw\x01r\x0b\x05inde\
+xs\x06equals\x04\x06prefix\x05\x02gt\x05\x03gte\x05\x02lt\x05\x03lte\x05\x05orde\
+r\x03\x05limit\x06\x06cursor\x05\x07partial\x7f\x04\0\x06lookup\x03\0\x07\x01r\x02\
+\x03keys\x03rows\x04\0\x05found\x03\0\x09\x01r\x03\x06reasons\x06details\x04keys\
+\x04\x04\0\x07missing\x03\0\x0b\x01p\x0a\x01p\x0c\x01r\x03\x04rows\x0d\x06cursor\
+\x05\x07missing\x0e\x04\0\x04page\x03\0\x0f\x01j\x01\x10\x01\x01\x01@\x02\x0agra\
+in-types\x06lookup\x08\0\x11\x04\0\x04find\x01\x12\x01j\0\x01\x01\x01@\x03\x0agr\
+ain-types\x05indexs\x06values\x04\0\x13\x04\0\x05claim\x01\x14\x03\0\x18granary:\
+grain/rows@0.1.0\x05\x0c\x01B\x1d\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\
+\x01p}\x01q\x02\x04text\x01s\0\x06binary\x01\x02\0\x04\0\x07payload\x03\0\x03\x01\
+ps\x01k\x05\x01r\x03\x07payload\x04\x02to\x06\x06except\x05\x04\0\x07message\x03\
+\0\x07\x01ks\x01r\x03\x05states\x04user\x09\x07is-open\x7f\x04\0\x06socket\x03\0\
+\x0a\x01j\x01s\x01\x01\x01@\x02\x05offers\x05states\0\x0c\x04\0\x06accept\x01\x0d\
+\x01j\0\x01\x01\x01@\x01\x07message\x08\0\x0e\x04\0\x04send\x01\x0f\x01@\x03\x02\
+ids\x04code{\x06reasons\0\x0e\x04\0\x05close\x01\x10\x01@\x02\x02ids\x05states\0\
+\x0e\x04\0\x09set-state\x01\x11\x01k\x0b\x01j\x01\x12\x01\x01\x01@\x01\x02ids\0\x13\
+\x04\0\x03get\x01\x14\x01j\x01\x05\x01\x01\x01@\0\0\x15\x04\0\x09list-open\x01\x16\
+\x03\0\x1bgranary:grain/sockets@0.1.0\x05\x0d\x01B\x0a\x02\x03\x02\x01\x09\x04\0\
+\x0acall-error\x03\0\0\x01m\x03\x06unseen\x07running\x04done\x04\0\x08progress\x03\
+\0\x02\x01j\x01\x03\x01\x01\x01@\x02\x02ids\x07keep-msw\0\x04\x04\0\x05begin\x01\
+\x05\x01j\0\x01\x01\x01@\x03\x02ids\x07keep-msw\x07is-done\x7f\0\x06\x04\0\x03en\
+d\x01\x07\x03\0\x1cgranary:grain/webhooks@0.1.0\x05\x0e\x01B\x0e\x02\x03\x02\x01\
+\x09\x04\0\x0acall-error\x03\0\0\x01r\x03\x07subjects\x06claimss\x0blifetime-msw\
+\x04\0\x05grant\x03\0\x02\x01ks\x01kw\x01r\x03\x07subjects\x07session\x04\x0blif\
+etime-ms\x05\x04\0\x0arevocation\x03\0\x06\x01j\x01s\x01\x01\x01@\x01\x05grant\x03\
+\0\x08\x04\0\x05issue\x01\x09\x01j\0\x01\x01\x01@\x01\x0arevocation\x07\0\x0a\x04\
+\0\x06revoke\x01\x0b\x03\0\x1agranary:grain/tokens@0.1.0\x05\x0f\x01B\"\x02\x03\x02\
+\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x0a\x06digest\x04sign\x06verify\x07enc\
+rypt\x07decrypt\x06derive\x08generate\x0aimport-key\x0aexport-raw\x0aexport-jwk\x04\
+\0\x09operation\x03\0\x02\x01m\x09\x04hmac\x07aes-gcm\x04hkdf\x06pbkdf2\x05ecdsa\
+\x07ed25519\x11rsassa-pkcs1-v1-5\x07rsa-pss\x08rsa-oaep\x04\0\x09algorithm\x03\0\
+\x04\x01m\x04\x05sha-1\x07sha-256\x07sha-384\x07sha-512\x04\0\x04hash\x03\0\x06\x01\
+m\x03\x05p-256\x05p-384\x05p-521\x04\0\x05curve\x03\0\x08\x01m\x04\x03raw\x05pkc\
+s8\x04spki\x03jwk\x04\0\x06format\x03\0\x0a\x01m\x02\x04aws4\x05whsec\x04\0\x06s\
+cheme\x03\0\x0c\x01p}\x01ks\x01k\x0d\x01r\x04\x06format\x0b\x04data\x0e\x06secre\
+t\x0f\x06scheme\x10\x04\0\x03key\x03\0\x11\x01k\x05\x01k\x07\x01k\x09\x01k\x12\x01\
+r\x0e\x09operation\x03\x09algorithm\x13\x04hash\x14\x05curve\x15\x03key\x16\x04d\
+ata\x0e\x09signature\x0e\x02iv\x0e\x07context\x0e\x04salt\x0e\x0bsalt-length{\x0a\
+iterationsy\x06lengthy\x0fpublic-exponent\x0e\x04\0\x07request\x03\0\x17\x01k\x0e\
+\x01ky\x01r\x05\x05pkcs8\x19\x04spki\x19\x06length\x1a\x0emodulus-length\x1a\x0f\
+public-exponent\x19\x04\0\x08key-info\x03\0\x1b\x01q\x04\x05bytes\x01\x0e\0\x07v\
+erdict\x01\x7f\0\x03key\x01\x1c\0\x03jwk\x01s\0\x04\0\x06output\x03\0\x1d\x01j\x01\
+\x1e\x01\x01\x01@\x01\x07request\x18\0\x1f\x04\0\x07perform\x01\x20\x03\0\x1agra\
+nary:grain/crypto@0.1.0\x05\x10\x01B\x04\x01m\x05\x05trace\x05debug\x04info\x04w\
+arn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\0\x04\0\
+\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x11\x01B\x03\x01o\x02ww\x01\
+@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0.1.0\x05\x12\
+\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x05\x0db\
+ad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x11activation-faile\
+d\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07\
+messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19\
+granary:grain/types@0.1.0\x05\x13\x04\0@granary:grain/effect-grain-with-all-of-i\
+ts-exports-removed@0.1.0\x04\0\x0b2\x01\0,effect-grain-with-all-of-its-exports-r\
+emoved\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258\
+.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

@@ -14,75 +14,78 @@ static const Type type_10 = {VARIANT, 40, 4, 10, 2, (const Part[]){{"value", &ty
 static const Type type_11 = {RECORD, 48, 8, 11, 2, (const Part[]){{"number", &type_6}, {"outcome", &type_10}}};
 static const Type type_12 = {LIST, 8, 4, 2, 1, (const Part[]){{"element", &type_11}}};
 static const Type type_13 = {BOOL, 1, 1, 1, 0, NULL};
-static const Type type_14 = {RECORD, 60, 4, 15, 6, (const Part[]){{"live", &type_2}, {"task", &type_3}, {"start", &type_5}, {"results", &type_12}, {"isCancelled", &type_13}, {"killed", &type_2}}};
+static const Type type_14 = {RECORD, 60, 4, 16, 7, (const Part[]){{"live", &type_2}, {"task", &type_3}, {"start", &type_5}, {"results", &type_12}, {"isCancelled", &type_13}, {"cancelsFirst", &type_13}, {"killed", &type_2}}};
 static const Type type_15 = {RECORD, 32, 4, 8, 4, (const Part[]){{"grainType", &type_1}, {"key", &type_1}, {"method", &type_1}, {"args", &type_1}}};
 static const Type type_16 = {BYTES, 8, 4, 2, 0, NULL};
 static const Type type_17 = {RECORD, 16, 4, 4, 2, (const Part[]){{"head", &type_1}, {"body", &type_16}}};
 static const Type type_18 = {VARIANT, 40, 8, 9, 8, (const Part[]){{"sleep", &type_6}, {"signal", &type_1}, {"condition", NULL}, {"call", &type_15}, {"fetch", &type_17}, {"body", &type_6}, {"url", &type_1}, {"respond", &type_1}}};
-static const Type type_19 = {RECORD, 64, 8, 14, 4, (const Part[]){{"number", &type_6}, {"kind", &type_18}, {"restart", &type_3}, {"isShielded", &type_13}}};
-static const Type type_20 = {LIST, 8, 4, 2, 1, (const Part[]){{"element", &type_19}}};
-static const Type type_21 = {LIST, 8, 4, 2, 1, (const Part[]){{"element", &type_6}}};
-static const Type type_22 = {OPTION, 44, 4, 11, 2, (const Part[]){{"none", NULL}, {"some", &type_10}}};
-static const Type type_23 = {RECORD, 68, 4, 17, 4, (const Part[]){{"ready", &type_2}, {"waits", &type_20}, {"withdrawn", &type_21}, {"outcome", &type_22}}};
-static const Type type_24 = {TUPLE, 68, 4, 17, 1, (const Part[]){{"report", &type_23}}};
-static const Type type_25 = {OPTION, 12, 4, 3, 2, (const Part[]){{"none", NULL}, {"some", &type_16}}};
-static const Type type_26 = {RECORD, 28, 4, 7, 3, (const Part[]){{"code", &type_1}, {"message", &type_1}, {"error", &type_25}}};
-static const Type type_27 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_1}, {"err", &type_26}}};
-static const Type type_28 = {ENUM, 1, 1, 1, 2, (const Part[]){{"asc", NULL}, {"desc", NULL}}};
-static const Type type_29 = {OPTION, 16, 8, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_6}}};
-static const Type type_30 = {RECORD, 112, 8, 26, 11, (const Part[]){{"index", &type_1}, {"equals", &type_2}, {"prefix", &type_3}, {"gt", &type_3}, {"gte", &type_3}, {"lt", &type_3}, {"lte", &type_3}, {"order", &type_28}, {"limit", &type_29}, {"cursor", &type_3}, {"partial", &type_13}}};
-static const Type type_31 = {TUPLE, 120, 8, 28, 2, (const Part[]){{"grainType", &type_1}, {"lookup", &type_30}}};
-static const Type type_32 = {RECORD, 16, 4, 4, 2, (const Part[]){{"key", &type_1}, {"row", &type_1}}};
-static const Type type_33 = {LIST, 8, 4, 2, 1, (const Part[]){{"element", &type_32}}};
-static const Type type_34 = {RECORD, 24, 4, 6, 3, (const Part[]){{"reason", &type_1}, {"detail", &type_1}, {"keys", &type_2}}};
+static const Type type_19 = {OPTION, 16, 8, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_6}}};
+static const Type type_20 = {RECORD, 80, 8, 16, 5, (const Part[]){{"number", &type_6}, {"kind", &type_18}, {"restart", &type_3}, {"isShielded", &type_13}, {"retryFor", &type_19}}};
+static const Type type_21 = {LIST, 8, 4, 2, 1, (const Part[]){{"element", &type_20}}};
+static const Type type_22 = {LIST, 8, 4, 2, 1, (const Part[]){{"element", &type_6}}};
+static const Type type_23 = {OPTION, 44, 4, 11, 2, (const Part[]){{"none", NULL}, {"some", &type_10}}};
+static const Type type_24 = {RECORD, 80, 4, 20, 6, (const Part[]){{"ready", &type_2}, {"satisfied", &type_2}, {"hasPassedCondition", &type_13}, {"waits", &type_21}, {"withdrawn", &type_22}, {"outcome", &type_23}}};
+static const Type type_25 = {TUPLE, 80, 4, 20, 1, (const Part[]){{"report", &type_24}}};
+static const Type type_26 = {TUPLE, 28, 4, 7, 3, (const Part[]){{"grainType", &type_1}, {"key", &type_1}, {"task", &type_3}}};
+static const Type type_27 = {OPTION, 12, 4, 3, 2, (const Part[]){{"none", NULL}, {"some", &type_16}}};
+static const Type type_28 = {RECORD, 28, 4, 7, 3, (const Part[]){{"code", &type_1}, {"message", &type_1}, {"error", &type_27}}};
+static const Type type_29 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", NULL}, {"err", &type_28}}};
+static const Type type_30 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_1}, {"err", &type_28}}};
+static const Type type_31 = {ENUM, 1, 1, 1, 2, (const Part[]){{"asc", NULL}, {"desc", NULL}}};
+static const Type type_32 = {RECORD, 112, 8, 26, 11, (const Part[]){{"index", &type_1}, {"equals", &type_2}, {"prefix", &type_3}, {"gt", &type_3}, {"gte", &type_3}, {"lt", &type_3}, {"lte", &type_3}, {"order", &type_31}, {"limit", &type_19}, {"cursor", &type_3}, {"partial", &type_13}}};
+static const Type type_33 = {TUPLE, 120, 8, 28, 2, (const Part[]){{"grainType", &type_1}, {"lookup", &type_32}}};
+static const Type type_34 = {RECORD, 16, 4, 4, 2, (const Part[]){{"key", &type_1}, {"row", &type_1}}};
 static const Type type_35 = {LIST, 8, 4, 2, 1, (const Part[]){{"element", &type_34}}};
-static const Type type_36 = {RECORD, 28, 4, 7, 3, (const Part[]){{"rows", &type_33}, {"cursor", &type_3}, {"missing", &type_35}}};
-static const Type type_37 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_36}, {"err", &type_26}}};
-static const Type type_38 = {TUPLE, 24, 4, 6, 3, (const Part[]){{"grainType", &type_1}, {"index", &type_1}, {"values", &type_2}}};
-static const Type type_39 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", NULL}, {"err", &type_26}}};
-static const Type type_40 = {TUPLE, 16, 4, 4, 2, (const Part[]){{"offer", &type_1}, {"state", &type_1}}};
-static const Type type_41 = {VARIANT, 12, 4, 3, 2, (const Part[]){{"text", &type_1}, {"binary", &type_16}}};
-static const Type type_42 = {OPTION, 12, 4, 3, 2, (const Part[]){{"none", NULL}, {"some", &type_2}}};
-static const Type type_43 = {RECORD, 32, 4, 8, 3, (const Part[]){{"payload", &type_41}, {"to", &type_42}, {"except", &type_2}}};
-static const Type type_44 = {TUPLE, 32, 4, 8, 1, (const Part[]){{"message", &type_43}}};
-static const Type type_45 = {UNSIGNED, 2, 2, 1, 0, NULL};
-static const Type type_46 = {TUPLE, 20, 4, 5, 3, (const Part[]){{"id", &type_1}, {"code", &type_45}, {"reason", &type_1}}};
-static const Type type_47 = {TUPLE, 16, 4, 4, 2, (const Part[]){{"id", &type_1}, {"state", &type_1}}};
-static const Type type_48 = {TUPLE, 8, 4, 2, 1, (const Part[]){{"id", &type_1}}};
-static const Type type_49 = {RECORD, 24, 4, 6, 3, (const Part[]){{"state", &type_1}, {"user", &type_3}, {"isOpen", &type_13}}};
-static const Type type_50 = {OPTION, 28, 4, 7, 2, (const Part[]){{"none", NULL}, {"some", &type_49}}};
-static const Type type_51 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_50}, {"err", &type_26}}};
-static const Type type_52 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_2}, {"err", &type_26}}};
-static const Type type_53 = {TUPLE, 16, 8, 3, 2, (const Part[]){{"id", &type_1}, {"keepMs", &type_6}}};
-static const Type type_54 = {ENUM, 1, 1, 1, 3, (const Part[]){{"unseen", NULL}, {"running", NULL}, {"done", NULL}}};
-static const Type type_55 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_54}, {"err", &type_26}}};
-static const Type type_56 = {TUPLE, 24, 8, 4, 3, (const Part[]){{"id", &type_1}, {"keepMs", &type_6}, {"isDone", &type_13}}};
-static const Type type_57 = {RECORD, 24, 8, 5, 3, (const Part[]){{"subject", &type_1}, {"claims", &type_1}, {"lifetimeMs", &type_6}}};
-static const Type type_58 = {TUPLE, 24, 8, 5, 1, (const Part[]){{"grant", &type_57}}};
-static const Type type_59 = {RECORD, 40, 8, 7, 3, (const Part[]){{"subject", &type_1}, {"session", &type_3}, {"lifetimeMs", &type_29}}};
-static const Type type_60 = {TUPLE, 40, 8, 7, 1, (const Part[]){{"revocation", &type_59}}};
-static const Type type_61 = {ENUM, 1, 1, 1, 10, (const Part[]){{"digest", NULL}, {"sign", NULL}, {"verify", NULL}, {"encrypt", NULL}, {"decrypt", NULL}, {"derive", NULL}, {"generate", NULL}, {"import-key", NULL}, {"export-raw", NULL}, {"export-jwk", NULL}}};
-static const Type type_62 = {ENUM, 1, 1, 1, 9, (const Part[]){{"hmac", NULL}, {"aes-gcm", NULL}, {"hkdf", NULL}, {"pbkdf2", NULL}, {"ecdsa", NULL}, {"ed25519", NULL}, {"rsassa-pkcs1-v1-5", NULL}, {"rsa-pss", NULL}, {"rsa-oaep", NULL}}};
-static const Type type_63 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_62}}};
-static const Type type_64 = {ENUM, 1, 1, 1, 4, (const Part[]){{"sha-1", NULL}, {"sha-256", NULL}, {"sha-384", NULL}, {"sha-512", NULL}}};
-static const Type type_65 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_64}}};
-static const Type type_66 = {ENUM, 1, 1, 1, 3, (const Part[]){{"p-256", NULL}, {"p-384", NULL}, {"p-521", NULL}}};
-static const Type type_67 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_66}}};
-static const Type type_68 = {ENUM, 1, 1, 1, 4, (const Part[]){{"raw", NULL}, {"pkcs8", NULL}, {"spki", NULL}, {"jwk", NULL}}};
-static const Type type_69 = {ENUM, 1, 1, 1, 2, (const Part[]){{"aws4", NULL}, {"whsec", NULL}}};
-static const Type type_70 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_69}}};
-static const Type type_71 = {RECORD, 28, 4, 8, 4, (const Part[]){{"format", &type_68}, {"data", &type_16}, {"secret", &type_3}, {"scheme", &type_70}}};
-static const Type type_72 = {OPTION, 32, 4, 9, 2, (const Part[]){{"none", NULL}, {"some", &type_71}}};
-static const Type type_73 = {RECORD, 100, 4, 31, 14, (const Part[]){{"operation", &type_61}, {"algorithm", &type_63}, {"hash", &type_65}, {"curve", &type_67}, {"key", &type_72}, {"data", &type_16}, {"signature", &type_16}, {"iv", &type_16}, {"context", &type_16}, {"salt", &type_16}, {"saltLength", &type_45}, {"iterations", &type_7}, {"length", &type_7}, {"publicExponent", &type_16}}};
-static const Type type_74 = {TUPLE, 100, 4, 31, 1, (const Part[]){{"request", &type_73}}};
-static const Type type_75 = {RECORD, 52, 4, 13, 5, (const Part[]){{"pkcs8", &type_25}, {"spki", &type_25}, {"length", &type_8}, {"modulusLength", &type_8}, {"publicExponent", &type_25}}};
-static const Type type_76 = {VARIANT, 56, 4, 14, 4, (const Part[]){{"bytes", &type_16}, {"verdict", &type_13}, {"key", &type_75}, {"jwk", &type_1}}};
-static const Type type_77 = {VARIANT, 60, 4, 15, 2, (const Part[]){{"ok", &type_76}, {"err", &type_26}}};
+static const Type type_36 = {RECORD, 24, 4, 6, 3, (const Part[]){{"reason", &type_1}, {"detail", &type_1}, {"keys", &type_2}}};
+static const Type type_37 = {LIST, 8, 4, 2, 1, (const Part[]){{"element", &type_36}}};
+static const Type type_38 = {RECORD, 28, 4, 7, 3, (const Part[]){{"rows", &type_35}, {"cursor", &type_3}, {"missing", &type_37}}};
+static const Type type_39 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_38}, {"err", &type_28}}};
+static const Type type_40 = {TUPLE, 24, 4, 6, 3, (const Part[]){{"grainType", &type_1}, {"index", &type_1}, {"values", &type_2}}};
+static const Type type_41 = {TUPLE, 16, 4, 4, 2, (const Part[]){{"offer", &type_1}, {"state", &type_1}}};
+static const Type type_42 = {VARIANT, 12, 4, 3, 2, (const Part[]){{"text", &type_1}, {"binary", &type_16}}};
+static const Type type_43 = {OPTION, 12, 4, 3, 2, (const Part[]){{"none", NULL}, {"some", &type_2}}};
+static const Type type_44 = {RECORD, 32, 4, 8, 3, (const Part[]){{"payload", &type_42}, {"to", &type_43}, {"except", &type_2}}};
+static const Type type_45 = {TUPLE, 32, 4, 8, 1, (const Part[]){{"message", &type_44}}};
+static const Type type_46 = {UNSIGNED, 2, 2, 1, 0, NULL};
+static const Type type_47 = {TUPLE, 20, 4, 5, 3, (const Part[]){{"id", &type_1}, {"code", &type_46}, {"reason", &type_1}}};
+static const Type type_48 = {TUPLE, 16, 4, 4, 2, (const Part[]){{"id", &type_1}, {"state", &type_1}}};
+static const Type type_49 = {TUPLE, 8, 4, 2, 1, (const Part[]){{"id", &type_1}}};
+static const Type type_50 = {RECORD, 24, 4, 6, 3, (const Part[]){{"state", &type_1}, {"user", &type_3}, {"isOpen", &type_13}}};
+static const Type type_51 = {OPTION, 28, 4, 7, 2, (const Part[]){{"none", NULL}, {"some", &type_50}}};
+static const Type type_52 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_51}, {"err", &type_28}}};
+static const Type type_53 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_2}, {"err", &type_28}}};
+static const Type type_54 = {TUPLE, 16, 8, 3, 2, (const Part[]){{"id", &type_1}, {"keepMs", &type_6}}};
+static const Type type_55 = {ENUM, 1, 1, 1, 3, (const Part[]){{"unseen", NULL}, {"running", NULL}, {"done", NULL}}};
+static const Type type_56 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_55}, {"err", &type_28}}};
+static const Type type_57 = {TUPLE, 24, 8, 4, 3, (const Part[]){{"id", &type_1}, {"keepMs", &type_6}, {"isDone", &type_13}}};
+static const Type type_58 = {RECORD, 24, 8, 5, 3, (const Part[]){{"subject", &type_1}, {"claims", &type_1}, {"lifetimeMs", &type_6}}};
+static const Type type_59 = {TUPLE, 24, 8, 5, 1, (const Part[]){{"grant", &type_58}}};
+static const Type type_60 = {RECORD, 40, 8, 7, 3, (const Part[]){{"subject", &type_1}, {"session", &type_3}, {"lifetimeMs", &type_19}}};
+static const Type type_61 = {TUPLE, 40, 8, 7, 1, (const Part[]){{"revocation", &type_60}}};
+static const Type type_62 = {ENUM, 1, 1, 1, 10, (const Part[]){{"digest", NULL}, {"sign", NULL}, {"verify", NULL}, {"encrypt", NULL}, {"decrypt", NULL}, {"derive", NULL}, {"generate", NULL}, {"import-key", NULL}, {"export-raw", NULL}, {"export-jwk", NULL}}};
+static const Type type_63 = {ENUM, 1, 1, 1, 9, (const Part[]){{"hmac", NULL}, {"aes-gcm", NULL}, {"hkdf", NULL}, {"pbkdf2", NULL}, {"ecdsa", NULL}, {"ed25519", NULL}, {"rsassa-pkcs1-v1-5", NULL}, {"rsa-pss", NULL}, {"rsa-oaep", NULL}}};
+static const Type type_64 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_63}}};
+static const Type type_65 = {ENUM, 1, 1, 1, 4, (const Part[]){{"sha-1", NULL}, {"sha-256", NULL}, {"sha-384", NULL}, {"sha-512", NULL}}};
+static const Type type_66 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_65}}};
+static const Type type_67 = {ENUM, 1, 1, 1, 3, (const Part[]){{"p-256", NULL}, {"p-384", NULL}, {"p-521", NULL}}};
+static const Type type_68 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_67}}};
+static const Type type_69 = {ENUM, 1, 1, 1, 4, (const Part[]){{"raw", NULL}, {"pkcs8", NULL}, {"spki", NULL}, {"jwk", NULL}}};
+static const Type type_70 = {ENUM, 1, 1, 1, 2, (const Part[]){{"aws4", NULL}, {"whsec", NULL}}};
+static const Type type_71 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_70}}};
+static const Type type_72 = {RECORD, 28, 4, 8, 4, (const Part[]){{"format", &type_69}, {"data", &type_16}, {"secret", &type_3}, {"scheme", &type_71}}};
+static const Type type_73 = {OPTION, 32, 4, 9, 2, (const Part[]){{"none", NULL}, {"some", &type_72}}};
+static const Type type_74 = {RECORD, 100, 4, 31, 14, (const Part[]){{"operation", &type_62}, {"algorithm", &type_64}, {"hash", &type_66}, {"curve", &type_68}, {"key", &type_73}, {"data", &type_16}, {"signature", &type_16}, {"iv", &type_16}, {"context", &type_16}, {"salt", &type_16}, {"saltLength", &type_46}, {"iterations", &type_7}, {"length", &type_7}, {"publicExponent", &type_16}}};
+static const Type type_75 = {TUPLE, 100, 4, 31, 1, (const Part[]){{"request", &type_74}}};
+static const Type type_76 = {RECORD, 52, 4, 13, 5, (const Part[]){{"pkcs8", &type_27}, {"spki", &type_27}, {"length", &type_8}, {"modulusLength", &type_8}, {"publicExponent", &type_27}}};
+static const Type type_77 = {VARIANT, 56, 4, 14, 4, (const Part[]){{"bytes", &type_16}, {"verdict", &type_13}, {"key", &type_76}, {"jwk", &type_1}}};
+static const Type type_78 = {VARIANT, 60, 4, 15, 2, (const Part[]){{"ok", &type_77}, {"err", &type_28}}};
 
 __attribute__((import_module("granary:grain/tasks@0.1.0"), import_name("take-step"))) void import_tasks_take_step(uint32_t);
 static void call_tasks_take_step(const uint64_t *flat) { import_tasks_take_step(flat[0]); }
 __attribute__((import_module("granary:grain/tasks@0.1.0"), import_name("end-step"))) void import_tasks_end_step(uint32_t);
 static void call_tasks_end_step(const uint64_t *flat) { import_tasks_end_step(flat[0]); }
+__attribute__((import_module("granary:grain/cancellation@0.1.0"), import_name("cancel"))) void import_cancellation_cancel(uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t);
+static void call_cancellation_cancel(const uint64_t *flat) { import_cancellation_cancel(flat[0], flat[1], flat[2], flat[3], flat[4], flat[5], flat[6], flat[7]); }
 __attribute__((import_module("granary:grain/urls@0.1.0"), import_name("create"))) void import_urls_create(uint32_t);
 static void call_urls_create(const uint64_t *flat) { import_urls_create(flat[0]); }
 __attribute__((import_module("granary:grain/rows@0.1.0"), import_name("find"))) void import_rows_find(uint32_t, uint32_t);
@@ -114,19 +117,20 @@ static void call_crypto_perform(const uint64_t *flat) { import_crypto_perform(fl
 
 static const Function functions[] = {
     {"tasks.take-step", &type_0, &type_14, call_tasks_take_step},
-    {"tasks.end-step", &type_24, NULL, call_tasks_end_step},
-    {"urls.create", &type_0, &type_27, call_urls_create},
-    {"rows.find", &type_31, &type_37, call_rows_find},
-    {"rows.claim", &type_38, &type_39, call_rows_claim},
-    {"sockets.accept", &type_40, &type_27, call_sockets_accept},
-    {"sockets.send", &type_44, &type_39, call_sockets_send},
-    {"sockets.close", &type_46, &type_39, call_sockets_close},
-    {"sockets.set-state", &type_47, &type_39, call_sockets_set_state},
-    {"sockets.get", &type_48, &type_51, call_sockets_get},
-    {"sockets.list-open", &type_0, &type_52, call_sockets_list_open},
-    {"webhooks.begin", &type_53, &type_55, call_webhooks_begin},
-    {"webhooks.end", &type_56, &type_39, call_webhooks_end},
-    {"tokens.issue", &type_58, &type_27, call_tokens_issue},
-    {"tokens.revoke", &type_60, &type_39, call_tokens_revoke},
-    {"crypto.perform", &type_74, &type_77, call_crypto_perform},
+    {"tasks.end-step", &type_25, NULL, call_tasks_end_step},
+    {"cancellation.cancel", &type_26, &type_29, call_cancellation_cancel},
+    {"urls.create", &type_0, &type_30, call_urls_create},
+    {"rows.find", &type_33, &type_39, call_rows_find},
+    {"rows.claim", &type_40, &type_29, call_rows_claim},
+    {"sockets.accept", &type_41, &type_30, call_sockets_accept},
+    {"sockets.send", &type_45, &type_29, call_sockets_send},
+    {"sockets.close", &type_47, &type_29, call_sockets_close},
+    {"sockets.set-state", &type_48, &type_29, call_sockets_set_state},
+    {"sockets.get", &type_49, &type_52, call_sockets_get},
+    {"sockets.list-open", &type_0, &type_53, call_sockets_list_open},
+    {"webhooks.begin", &type_54, &type_56, call_webhooks_begin},
+    {"webhooks.end", &type_57, &type_29, call_webhooks_end},
+    {"tokens.issue", &type_59, &type_30, call_tokens_issue},
+    {"tokens.revoke", &type_61, &type_29, call_tokens_revoke},
+    {"crypto.perform", &type_75, &type_78, call_crypto_perform},
 };

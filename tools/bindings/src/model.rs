@@ -6,11 +6,11 @@ use wit_bindgen_core::wit_parser::abi::{AbiVariant, WasmType};
 use wit_bindgen_core::wit_parser::{self as wit, Docs, Resolve, SizeAlign, TypeDefKind, TypeOwner, WorldId, WorldItem};
 
 /// The interfaces that a turn answers. Each becomes a trait that the grain engine implements.
-const OF_TURNS: [&str; 5] = ["urls", "rows", "sockets", "webhooks", "tokens"];
+const OF_TURNS: [&str; 6] = ["cancellation", "urls", "rows", "sockets", "webhooks", "tokens"];
 /// The interfaces that are answered by whoever runs the instance.
 const OF_INSTANCES: [&str; 2] = ["tasks", "crypto"];
 /// The functions that wait for other hosts.
-const WAITING: [&str; 3] = ["rows.find", "rows.claim", "tokens.revoke"];
+const WAITING: [&str; 4] = ["cancellation.cancel", "rows.find", "rows.claim", "tokens.revoke"];
 
 /// The first line of each generated file, after its comment marker.
 pub(crate) const NOTICE: &str = "`cargo run -p bindings` writes this file from `wit/`.";

@@ -20,22 +20,23 @@ export type Output = { kind: 'bytes'; value: Uint8Array } | { kind: 'verdict'; v
 export type Page = { rows: readonly Found[]; cursor?: string | undefined; missing: readonly Missing[] };
 export type Payload = { kind: 'text'; value: string } | { kind: 'binary'; value: Uint8Array };
 export type Progress = 'unseen' | 'running' | 'done';
-export type Report = { ready: readonly string[]; waits: readonly Wait[]; withdrawn: readonly number[]; outcome?: Outcome | undefined };
+export type Report = { ready: readonly string[]; satisfied: readonly string[]; hasPassedCondition: boolean; waits: readonly Wait[]; withdrawn: readonly number[]; outcome?: Outcome | undefined };
 export type Request = { operation: Operation; algorithm?: Algorithm | undefined; hash?: Hash | undefined; curve?: Curve | undefined; key?: Key | undefined; data: Uint8Array; signature: Uint8Array; iv: Uint8Array; context: Uint8Array; salt: Uint8Array; saltLength: number; iterations: number; length: number; publicExponent: Uint8Array };
 export type Revocation = { subject: string; session?: string | undefined; lifetimeMs?: number | undefined };
 export type Scheme = 'aws4' | 'whsec';
 export type Socket = { state: string; user?: string | undefined; isOpen: boolean };
 export type Start = { method: string; args: string };
-export type Step = { live: readonly string[]; task?: string | undefined; start?: Start | undefined; results: readonly EndedWait[]; isCancelled: boolean; killed: readonly string[] };
+export type Step = { live: readonly string[]; task?: string | undefined; start?: Start | undefined; results: readonly EndedWait[]; isCancelled: boolean; cancelsFirst: boolean; killed: readonly string[] };
 export type TaskCall = { grainType: string; key: string; method: string; args: string };
 export type TaskError = { code: string; message: string; error?: string | undefined; status?: number | undefined };
 export type TaskRequest = { head: string; body: Uint8Array };
-export type Wait = { number: number; kind: WaitKind; restart?: string | undefined; isShielded: boolean };
+export type Wait = { number: number; kind: WaitKind; restart?: string | undefined; isShielded: boolean; retryFor?: number | undefined };
 export type WaitKind = { kind: 'sleep'; value: number } | { kind: 'signal'; value: string } | { kind: 'condition'; value?: undefined } | { kind: 'call'; value: TaskCall } | { kind: 'fetch'; value: TaskRequest } | { kind: 'body'; value: number } | { kind: 'url'; value: string } | { kind: 'respond'; value: string };
 
 export interface Functions {
   'tasks.take-step'(): Step;
   'tasks.end-step'(report: Report): undefined;
+  'cancellation.cancel'(grainType: string, key: string, task: string | undefined): { kind: 'ok'; value?: undefined } | { kind: 'err'; value: CallError };
   'urls.create'(): { kind: 'ok'; value: string } | { kind: 'err'; value: CallError };
   'rows.find'(grainType: string, lookup: Lookup): { kind: 'ok'; value: Page } | { kind: 'err'; value: CallError };
   'rows.claim'(grainType: string, index: string, values: readonly string[]): { kind: 'ok'; value?: undefined } | { kind: 'err'; value: CallError };
@@ -70,13 +71,13 @@ const TASK_ERROR: Layout = { kind: 'record', size: 36, align: 4, flat: 9, member
 const OUTCOME: Layout = { kind: 'variant', size: 40, align: 4, flat: 10, members: [['value', TEXT], ['error', TASK_ERROR]] };
 const ENDED_WAIT: Layout = { kind: 'record', size: 48, align: 8, flat: 11, members: [['number', U64], ['outcome', OUTCOME]] };
 const BOOL: Layout = { kind: 'bool', size: 1, align: 1, flat: 1, members: [] };
-const STEP: Layout = { kind: 'record', size: 60, align: 4, flat: 15, members: [['live', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }], ['task', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['start', { kind: 'option', size: 20, align: 4, flat: 5, members: [['none'], ['some', START]] }], ['results', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', ENDED_WAIT]] }], ['isCancelled', BOOL], ['killed', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }]] };
+const STEP: Layout = { kind: 'record', size: 60, align: 4, flat: 16, members: [['live', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }], ['task', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['start', { kind: 'option', size: 20, align: 4, flat: 5, members: [['none'], ['some', START]] }], ['results', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', ENDED_WAIT]] }], ['isCancelled', BOOL], ['cancelsFirst', BOOL], ['killed', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }]] };
 const TASK_CALL: Layout = { kind: 'record', size: 32, align: 4, flat: 8, members: [['grainType', TEXT], ['key', TEXT], ['method', TEXT], ['args', TEXT]] };
 const BYTES: Layout = { kind: 'bytes', size: 8, align: 4, flat: 2, members: [] };
 const TASK_REQUEST: Layout = { kind: 'record', size: 16, align: 4, flat: 4, members: [['head', TEXT], ['body', BYTES]] };
 const WAIT_KIND: Layout = { kind: 'variant', size: 40, align: 8, flat: 9, members: [['sleep', U64], ['signal', TEXT], ['condition'], ['call', TASK_CALL], ['fetch', TASK_REQUEST], ['body', U64], ['url', TEXT], ['respond', TEXT]] };
-const WAIT: Layout = { kind: 'record', size: 64, align: 8, flat: 14, members: [['number', U64], ['kind', WAIT_KIND], ['restart', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['isShielded', BOOL]] };
-const REPORT: Layout = { kind: 'record', size: 68, align: 4, flat: 17, members: [['ready', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }], ['waits', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', WAIT]] }], ['withdrawn', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', U64]] }], ['outcome', { kind: 'option', size: 44, align: 4, flat: 11, members: [['none'], ['some', OUTCOME]] }]] };
+const WAIT: Layout = { kind: 'record', size: 80, align: 8, flat: 16, members: [['number', U64], ['kind', WAIT_KIND], ['restart', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['isShielded', BOOL], ['retryFor', { kind: 'option', size: 16, align: 8, flat: 2, members: [['none'], ['some', U64]] }]] };
+const REPORT: Layout = { kind: 'record', size: 80, align: 4, flat: 20, members: [['ready', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }], ['satisfied', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }], ['hasPassedCondition', BOOL], ['waits', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', WAIT]] }], ['withdrawn', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', U64]] }], ['outcome', { kind: 'option', size: 44, align: 4, flat: 11, members: [['none'], ['some', OUTCOME]] }]] };
 const CALL_ERROR: Layout = { kind: 'record', size: 28, align: 4, flat: 7, members: [['code', TEXT], ['message', TEXT], ['error', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', BYTES]] }]] };
 const ORDER: Layout = { kind: 'enum', size: 1, align: 1, flat: 1, members: [['asc'], ['desc']] };
 const LOOKUP: Layout = { kind: 'record', size: 112, align: 8, flat: 26, members: [['index', TEXT], ['equals', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }], ['prefix', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['gt', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['gte', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['lt', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['lte', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['order', ORDER], ['limit', { kind: 'option', size: 16, align: 8, flat: 2, members: [['none'], ['some', U64]] }], ['cursor', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['partial', BOOL]] };
@@ -103,7 +104,8 @@ const OUTPUT: Layout = { kind: 'variant', size: 56, align: 4, flat: 14, members:
 
 export const LAYOUTS: Record<keyof Functions, [params: Layout, result?: Layout]> = {
   'tasks.take-step': [{ kind: 'tuple', size: 0, align: 1, flat: 0, members: [] }, STEP],
-  'tasks.end-step': [{ kind: 'tuple', size: 68, align: 4, flat: 17, members: [['report', REPORT]] }],
+  'tasks.end-step': [{ kind: 'tuple', size: 80, align: 4, flat: 20, members: [['report', REPORT]] }],
+  'cancellation.cancel': [{ kind: 'tuple', size: 28, align: 4, flat: 7, members: [['grainType', TEXT], ['key', TEXT], ['task', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }]] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok'], ['err', CALL_ERROR]] }],
   'urls.create': [{ kind: 'tuple', size: 0, align: 1, flat: 0, members: [] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok', TEXT], ['err', CALL_ERROR]] }],
   'rows.find': [{ kind: 'tuple', size: 120, align: 8, flat: 28, members: [['grainType', TEXT], ['lookup', LOOKUP]] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok', PAGE], ['err', CALL_ERROR]] }],
   'rows.claim': [{ kind: 'tuple', size: 24, align: 4, flat: 6, members: [['grainType', TEXT], ['index', TEXT], ['values', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }]] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok'], ['err', CALL_ERROR]] }],

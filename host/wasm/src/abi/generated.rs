@@ -22,6 +22,7 @@ pub(crate) const IMPORTS: &[(&str, &str, &str)] = &[
     ("granary:grain/caller@0.1.0", "get", "i"),
     ("granary:grain/tasks@0.1.0", "take-step", "i"),
     ("granary:grain/tasks@0.1.0", "end-step", "i"),
+    ("granary:grain/cancellation@0.1.0", "cancel", "iiiiiiii"),
     ("granary:grain/urls@0.1.0", "create", "i"),
     ("granary:grain/rows@0.1.0", "find", "ii"),
     ("granary:grain/rows@0.1.0", "claim", "iiiiiii"),
@@ -121,7 +122,7 @@ impl Value for wit::tasks::EndedWait {
 impl Value for wit::tasks::Step {
     const SIZE: usize = 60;
     const ALIGN: usize = 4;
-    const FLAT: usize = 15;
+    const FLAT: usize = 16;
 
     fn lift(reader: &mut Reader<'_>) -> Lifted<Self> {
         Ok(Self {
@@ -130,6 +131,7 @@ impl Value for wit::tasks::Step {
             start: reader.read()?,
             results: reader.read()?,
             is_cancelled: reader.read()?,
+            cancels_first: reader.read()?,
             killed: reader.read()?,
         })
     }
@@ -140,6 +142,7 @@ impl Value for wit::tasks::Step {
         writer.write(self.start);
         writer.write(self.results);
         writer.write(self.is_cancelled);
+        writer.write(self.cancels_first);
         writer.write(self.killed);
     }
 }
@@ -217,9 +220,9 @@ impl Value for wit::tasks::WaitKind {
 }
 
 impl Value for wit::tasks::Wait {
-    const SIZE: usize = 64;
+    const SIZE: usize = 80;
     const ALIGN: usize = 8;
-    const FLAT: usize = 14;
+    const FLAT: usize = 16;
 
     fn lift(reader: &mut Reader<'_>) -> Lifted<Self> {
         Ok(Self {
@@ -227,6 +230,7 @@ impl Value for wit::tasks::Wait {
             kind: reader.read()?,
             restart: reader.read()?,
             is_shielded: reader.read()?,
+            retry_for: reader.read()?,
         })
     }
 
@@ -235,17 +239,20 @@ impl Value for wit::tasks::Wait {
         writer.write(self.kind);
         writer.write(self.restart);
         writer.write(self.is_shielded);
+        writer.write(self.retry_for);
     }
 }
 
 impl Value for wit::tasks::Report {
-    const SIZE: usize = 68;
+    const SIZE: usize = 80;
     const ALIGN: usize = 4;
-    const FLAT: usize = 17;
+    const FLAT: usize = 20;
 
     fn lift(reader: &mut Reader<'_>) -> Lifted<Self> {
         Ok(Self {
             ready: reader.read()?,
+            satisfied: reader.read()?,
+            has_passed_condition: reader.read()?,
             waits: reader.read()?,
             withdrawn: reader.read()?,
             outcome: reader.read()?,
@@ -254,6 +261,8 @@ impl Value for wit::tasks::Report {
 
     fn lower(self, writer: &mut Writer) {
         writer.write(self.ready);
+        writer.write(self.satisfied);
+        writer.write(self.has_passed_condition);
         writer.write(self.waits);
         writer.write(self.withdrawn);
         writer.write(self.outcome);

@@ -23,6 +23,7 @@ fn step(call: &'static str) -> Result<Report, TurnFailure> {
         start: None,
         results: Vec::new(),
         is_cancelled: false,
+        cancels_first: false,
         killed: Vec::new(),
     };
     run(guest.start(&engine()).step(TestHost::new(), "key", "request", step)).map(Result::unwrap)
@@ -40,9 +41,12 @@ fn nested_values_survive_lowering_and_lifting() {
         kind,
         restart: Some("[é]".into()),
         is_shielded: true,
+        retry_for: Some(3_600_000),
     };
     let report = Report {
         ready: vec![String::new(), "a".into()],
+        satisfied: vec!["c".to_owned()],
+        has_passed_condition: true,
         waits: kinds.map(wait).into(),
         withdrawn: vec![3, 4],
         outcome: Some(Outcome::Error(TaskError {

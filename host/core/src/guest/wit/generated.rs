@@ -69,6 +69,8 @@ pub mod tasks {
         pub results: Vec<EndedWait>,
         /// Whether that task has been asked to cancel.
         pub is_cancelled: bool,
+        /// Whether the guest has to deliver that cancellation before it runs any other code of the task.
+        pub cancels_first: bool,
         /// The IDs of killed tasks whose destructors the guest may run now. The host sends this once after a kill, in a
         /// poll that is a turn of its own and may have a step's effects.
         pub killed: Vec<String>,
@@ -137,8 +139,11 @@ pub mod tasks {
         /// after an upgrade.
         pub restart: Option<String>,
         /// Whether cancellation must leave the wait alone. The host then does not cancel the task that a call has
-        /// started.
+        /// started, and goes on repeating a call or request. Otherwise one that is between two attempts fails with
+        /// `cancelled`.
         pub is_shielded: bool,
+        /// For `call` and `fetch` in edition 3: for how many milliseconds the host repeats it after a failure.
+        pub retry_for: Option<u64>,
     }
 
     /// What a step or a poll has done.
@@ -146,9 +151,12 @@ pub mod tasks {
     #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Report {
-        /// The other live tasks that can continue: a condition holds, or this turn has woken them. The guest repeats an
-        /// ID until its task has run.
+        /// The other live tasks that this turn has woken. The guest repeats an ID until its task has run.
         pub ready: Vec<String>,
+        /// Those with a condition that holds now. The host runs the oldest, whose step may make the others false.
+        pub satisfied: Vec<String>,
+        /// Whether a condition of the task has ended in this step.
+        pub has_passed_condition: bool,
         /// The new waits that are still pending.
         pub waits: Vec<Wait>,
         /// The numbers of earlier waits that the task has given up, or that the guest has ended by itself. A result that
@@ -157,6 +165,23 @@ pub mod tasks {
         /// Present if the task has ended. That ends all its waits, but the host still makes its calls and requests.
         pub outcome: Option<Outcome>,
     }
+}
+
+/// Cancels the tasks of any grain.
+pub mod cancellation {
+    /// The host's side of this interface.
+    pub trait Host {
+        /// Asks a task to cancel, or the grain's workflow if there is no `task`. Like a message, the request commits with this
+        /// turn and follows its earlier ones. It does nothing to a task that has ended, and becomes a dead letter if the
+        /// grain has no such task.
+        fn cancel(&self, grain_type: String, key: String, task: Option<String>) -> crate::guest::Answering<'_, ()>;
+    }
+
+    /// [`Host::cancel`].
+    pub const CANCEL: crate::guest::Function<dyn super::Functions, (String, String, Option<String>), ()> = crate::guest::Function {
+        name: crate::guest::FunctionName { interface: "cancellation", function: "cancel", waits: true },
+        run: |host, (grain_type, key, task)| Host::cancel(host, grain_type, key, task),
+    };
 }
 
 /// The single-use URLs of tasks.
@@ -628,14 +653,15 @@ pub mod crypto {
 }
 
 /// All functions that a turn answers.
-pub trait Functions: urls::Host + rows::Host + sockets::Host + webhooks::Host + tokens::Host + Sync {}
+pub trait Functions: cancellation::Host + urls::Host + rows::Host + sockets::Host + webhooks::Host + tokens::Host + Sync {}
 
-impl<T: urls::Host + rows::Host + sockets::Host + webhooks::Host + tokens::Host + Sync> Functions for T {}
+impl<T: cancellation::Host + urls::Host + rows::Host + sockets::Host + webhooks::Host + tokens::Host + Sync> Functions for T {}
 
 /// Evaluates an expression for each [`Function`](crate::guest::Function) that a turn answers.
 #[macro_export]
 macro_rules! for_each_function {
     (|$function:ident| $body:expr) => {
+        { let $function = $crate::guest::wit::cancellation::CANCEL; $body; }
         { let $function = $crate::guest::wit::urls::CREATE; $body; }
         { let $function = $crate::guest::wit::rows::FIND; $body; }
         { let $function = $crate::guest::wit::rows::CLAIM; $body; }
