@@ -39,6 +39,10 @@ pub enum Rule {
     OneResponse,
     /// A task's call that fails for good gets a reply.
     ReplyToFailures,
+    /// Only the refusal of a call's current attempt leads to another one.
+    CountAttempts,
+    /// A task's call waits until its earlier ones to the same grain cannot be repeated any more.
+    CallsInOrder,
     /// A waiting task keeps its grain on its revision.
     Pin,
     /// A task that starts again gives its waits new IDs.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use granary_core::api::CallFailure;
+use granary_core::api::{CallFailure, Code};
 use granary_core::system::{
     Attempted, CallRecord, DEAD_LETTER_LIMIT, DeadLetter, Edit, OUTBOX_BYTE_LIMIT, RecordedCall, Retry, Schedule,
     TRAP_LIMIT, Verdict, trim,
@@ -12,14 +12,60 @@ use super::attempts::RETRY_BYTE_LIMIT;
 use super::{Delivery, Origin, attempts};
 use crate::ledger::Ledger;
 use crate::messages::lanes::backoff_ms;
-use crate::messages::marks;
+use crate::messages::{marks, outbox};
 use crate::requests::pending;
 use crate::rules::Rule;
 use crate::schedules::{runs, timing};
-use crate::tasks::replies;
+use crate::tasks::{backoff, replies, signals};
 
 /// Characters kept of a dead letter's failure.
 const DETAIL_LIMIT: usize = 1024;
+
+/// Whether a delivery is refused for good with this code, whatever its turn says.
+pub(crate) fn is_refusal(code: Code, has_run: bool) -> bool {
+    // Before a turn, a deadlock is a task that its own group would await.
+    matches!(
+        code,
+        Code::UnknownTask | Code::TaskExists | Code::TaskEnded | Code::Duplicate
+    ) || (code == Code::Deadlock && !has_run)
+}
+
+/// The failure of a call that may have changed something, as its task gets it.
+pub(crate) fn for_task(delivery: &Delivery, failure: CallFailure) -> CallFailure {
+    match delivery.message.repeatable_attempt().is_some() && !backoff::is_decided(failure.code) {
+        true => backoff::partly_applied(&failure),
+        false => failure,
+    }
+}
+
+/// Like [`fail`], except that a task of edition 3 gets its call back if that has changed nothing, and that a signal after its
+/// workflow's end is only noted.
+pub(crate) fn fail_attempt(
+    ledger: &mut Ledger,
+    delivery: &Delivery,
+    (failure, has_run): (CallFailure, bool),
+    (verdict, calls): (Verdict, Option<Vec<RecordedCall>>),
+) -> bool {
+    let is_decided =
+        verdict == Verdict::Final && (backoff::is_decided(failure.code) || is_refusal(failure.code, has_run));
+    // Edition 1 keeps no record, so any turn of it that has run may have made calls.
+    let is_untouched = calls
+        .as_ref()
+        .map_or(!has_run, |calls| !calls.iter().any(RecordedCall::has_effect))
+        && delivery.record.as_ref().is_none_or(|record| !record.has_effects())
+        && traps_of(ledger, &delivery.origin) == 0;
+    match delivery.awaited_by() {
+        None if failure.code == Code::TaskEnded && !has_run => signals::note_late(ledger, &delivery.message.method),
+        Some(caller) if delivery.message.repeatable_attempt().is_some() && is_untouched && !is_decided => {
+            outbox::send(ledger, replies::refusal(caller, failure, &delivery.message));
+        }
+        _ if is_decided => return fail(ledger, delivery, &failure, (verdict, calls)),
+        _ => return fail(ledger, delivery, &for_task(delivery, failure), (verdict, calls)),
+    }
+    attempts::end_retry(ledger, &delivery.origin);
+    skip(ledger, &delivery.origin);
+    true
+}
 
 /// Records a failed attempt, or a dead letter if there is to be no other. Returns whether the delivery is finished.
 ///

@@ -110,6 +110,7 @@ pub(crate) fn without_arguments(message: &Message) -> Arc<Message> {
             Some(_) => Arc::default(),
             None => caller.clone(),
         }),
+        attempt: None,
         ..*message
     })
 }

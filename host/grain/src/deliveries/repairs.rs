@@ -6,12 +6,12 @@ use std::sync::Arc;
 use granary_core::api::{CallFailure, Code};
 use granary_core::system::{
     Attempted, CallRecord, Control, DeadLetter, Edit, Message, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, Resolution, Resolved,
-    Retry, RetryKey, Sender, TaskId,
+    Retry, RetryKey, Sender,
 };
 
 use crate::ledger::{Ledger, is_abandoned};
 use crate::messages::outbox;
-use crate::tasks::{controls, results};
+use crate::tasks::{controls, reports, results};
 
 /// Removes the selected dead letters, and sends them to the grain again if they are to be retried.
 pub(crate) fn resolve(ledger: &mut Ledger, resolution: &Resolution) -> Result<Resolved, CallFailure> {
@@ -23,12 +23,16 @@ pub(crate) fn resolve(ledger: &mut Ledger, resolution: &Resolution) -> Result<Re
         method.as_ref().is_none_or(|method| *method == dead.message.method)
             && code.as_ref().is_none_or(|code| *code == dead.code)
     };
+    let is_unfinished = |task| state.tasks().is_some_and(|tasks| tasks.is_unfinished(task));
     // A retry without force repeats no call, so selecting the code is enough. It would complete cancelled work, though.
     let is_skipped = |dead: &DeadLetter| {
         let is_bulk = resolution.retries && id.is_none() && !resolution.is_forced;
         let is_partial = &*dead.code == Code::PartlyApplied.as_str() && (code.is_none() || is_abandoned(dead));
-        // Tidying up dead letters must not kill a task.
-        is_bulk && is_partial || !resolution.retries && paused_task(dead).is_some()
+        // Tidying up dead letters must not kill a task, and retrying them must not run one again from the top.
+        is_bulk && is_partial
+            || dead
+                .task()
+                .is_some_and(|task| is_unfinished(task) != resolution.retries)
     };
     let letters = state.dead_letters.range(id.unwrap_or(0)..=id.unwrap_or(u64::MAX));
     let (skipped, letters): (Vec<_>, Vec<_>) = letters
@@ -38,9 +42,16 @@ pub(crate) fn resolve(ledger: &mut Ledger, resolution: &Resolution) -> Result<Re
     if let Some(task) = skipped
         .first()
         .filter(|_| id.is_some())
-        .and_then(|(_, dead, _)| paused_task(dead))
+        .and_then(|(_, dead, _)| dead.task())
     {
-        let detail = format!("this dead letter stands for the paused task {task}: use `granary tasks retry` or `kill`");
+        let detail = match resolution.retries {
+            true => {
+                format!("this dead letter stands for the failed task {task}: use `granary tasks rerun`, or drop it")
+            }
+            false => format!(
+                "this dead letter stands for the paused or stalled task {task}: use `granary tasks retry` or `kill`"
+            ),
+        };
         return Err(CallFailure::before(Code::BadArguments, detail));
     }
     let bytes: usize = letters.iter().map(|(_, dead, _)| dead.message.cost()).sum();
@@ -50,13 +61,19 @@ pub(crate) fn resolve(ledger: &mut Ledger, resolution: &Resolution) -> Result<Re
         return Err(CallFailure::before(Code::OutboxFull, detail));
     }
     for (id, dead, attempted) in &letters {
+        // Such a letter goes when its task has got on.
+        if let Some(task) = dead.task() {
+            match resolution.retries {
+                true => _ = controls::apply_control(ledger, task, Control::Retry),
+                false => reports::remove_report(ledger, task),
+            }
+            continue;
+        }
         ledger.edit(Edit::DeadLetter(*id, None));
         if attempted.is_some() {
             ledger.edit(Edit::DeadCalls(*id, None));
         }
-        if let Some(task) = paused_task(dead) {
-            controls::apply_control(ledger, task, Control::Retry);
-        } else if resolution.retries {
+        if resolution.retries {
             resend(ledger, dead, attempted.as_ref(), resolution);
         }
     }
@@ -131,8 +148,4 @@ fn key_of_own(ledger: &mut Ledger, message: &Message, number: u64) -> RetryKey {
         generation: ledger.state_mut().header.generation,
     };
     RetryKey::Message(sender, number)
-}
-
-fn paused_task(dead: &DeadLetter) -> Option<TaskId> {
-    Some(dead.message.reply_to.filter(|wait| wait.number == 0)?.task)
 }

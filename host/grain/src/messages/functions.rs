@@ -64,6 +64,7 @@ fn message_to(
         on_behalf_of: None,
         reply_to: None,
         nonce: 0,
+        attempt: None,
     })
 }
 

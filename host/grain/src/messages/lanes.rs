@@ -23,6 +23,8 @@ const LAZY_BYTES: usize = 16 << 10;
 const BACKOFF_FIRST_MS: u64 = 200;
 /// Bounds how long messages keep waiting after their receiver has recovered.
 const BACKOFF_MOST_MS: u64 = 10_000;
+/// Their pauses add up to a minute. Fewer are normal in a fail-over or an upgrade.
+const STALL_FAILURES: u32 = 11;
 
 /// A batch for the driver to deliver. It must report the outcome with
 /// [`Input::Delivered`](crate::activation::Input::Delivered).
@@ -120,6 +122,13 @@ impl Lanes {
             .values()
             .filter(|lane| lane.failures > 0)
             .flat_map(|lane| &lane.queue);
+        queued.filter_map(|(_, message, _)| message.reply_to.filter(|_| message.is_awaited()))
+    }
+
+    /// The waits of the calls that `target` has not taken for about a minute.
+    pub(crate) fn stalled_calls(&self, target: &GrainName) -> impl Iterator<Item = WaitId> {
+        let lane = self.lanes.get(target).filter(|lane| lane.failures >= STALL_FAILURES);
+        let queued = lane.into_iter().flat_map(|lane| &lane.queue);
         queued.filter_map(|(_, message, _)| message.reply_to.filter(|_| message.is_awaited()))
     }
 
@@ -264,6 +273,7 @@ mod tests {
             on_behalf_of: None,
             reply_to,
             nonce: 0,
+            attempt: None,
         };
         let (mut lanes, task) = (Lanes::new(0), TaskId(1));
         for number in 1..=600 {

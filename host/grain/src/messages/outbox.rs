@@ -10,6 +10,7 @@ use super::lanes::Shipment;
 use super::releases::Release;
 use crate::ledger::Ledger;
 use crate::rules::Rule;
+use crate::tasks::repeats;
 
 /// Delayed messages that one commit makes sendable.
 const PROMOTIONS: usize = 1024;
@@ -58,7 +59,10 @@ pub(crate) fn waits_for(ledger: &Ledger) -> Option<Lsn> {
 }
 
 pub(crate) fn delivered(ledger: &mut Ledger, target: GrainName, receipt: Option<Receipt>) {
-    ledger.lanes.delivered(target, receipt);
+    ledger.lanes.delivered(target.clone(), receipt);
+    let stalled = ledger.lanes.stalled_calls(&target);
+    let unmarked = Vec::from_iter(stalled.filter(|wait| repeats::changes_delivery(ledger, *wait, true)));
+    ledger.undelivered.extend(unmarked);
 }
 
 /// Whether a mark for messages to `target` is still needed.
@@ -81,14 +85,17 @@ pub(crate) fn remove_acknowledged(ledger: &mut Ledger) {
     let numbers = ledger.lanes.take_acknowledged();
     let is_workflow = !numbers.is_empty() && ledger.tasks().and_then(Tasks::workflow).is_some();
     for number in numbers {
-        let Some(message) = ledger.state().and_then(|state| state.outbox.get(&number)) else {
+        let Some(message) = ledger.state().and_then(|state| state.outbox.get(&number).cloned()) else {
             continue;
         };
         // Replies leave no mark. Other messages are acknowledged in order, so none before this one is left.
         if is_workflow && message.replies_to().is_none() {
             ledger.releases.uncommitted.insert(message.target.clone(), number);
         }
+        let wait = message.reply_to.filter(|_| message.is_awaited());
         ledger.edit(Edit::Outbox(number, None));
+        wait.into_iter()
+            .for_each(|wait| repeats::set_undelivered(ledger, wait, false));
     }
 }
 

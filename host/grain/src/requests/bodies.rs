@@ -8,7 +8,7 @@ use super::pending;
 use super::pending::broken;
 use crate::ledger::Ledger;
 use crate::rules::Rule;
-use crate::tasks::results;
+use crate::tasks::{repeats, results};
 
 /// Ends a task's request with the result of a sender. `first` is the wait that has made the request.
 pub(crate) fn end_response(ledger: &mut Ledger, number: u64, first: WaitId, result: &[u8]) {
@@ -17,7 +17,7 @@ pub(crate) fn end_response(ledger: &mut Ledger, number: u64, first: WaitId, resu
         let is_failure = result.starts_with(br#"{"Err""#);
         pending::body_wait(ledger, number).filter(|_| is_failure)
     } else {
-        Some(first)
+        Some(first).filter(|first| !repeats::repeats_request(ledger, *first, number, result))
     };
     if let Some(wait) = wait {
         results::end_wait(ledger, wait, Ok(result.into()));

@@ -14,7 +14,7 @@ use crate::staged::TurnEffects;
 use crate::turn::scope::Scope;
 
 pub(crate) fn fetch(scope: &Scope, effects: &mut TurnEffects, fetch: GuestFetch<'_>) -> Result<u64, Refusal> {
-    let origin = check(scope, fetch.head, fetch.body, false)?;
+    let origin = check(scope, fetch.head, fetch.body, None)?;
     let (_, method) = scope.running.method_for(Principal::Grain, fetch.callback)?;
     let bad_arguments = |why| CallFailure::before(Code::BadArguments, format!("`{}`: {why}", fetch.callback));
     let mut args: Vec<&RawValue> = serde_json::from_slice(fetch.args)
@@ -33,11 +33,16 @@ pub(crate) fn fetch(scope: &Scope, effects: &mut TurnEffects, fetch: GuestFetch<
 }
 
 /// Returns the origin of a request that the turn may make. The sending host checks again, but only here can the guest's
-/// caller be told.
-pub(crate) fn check(scope: &Scope, head: &[u8], body: &[u8], is_awaited: bool) -> Result<Arc<str>, Refusal> {
+/// caller be told. `retry_for_ms` is set for a task's request.
+pub(crate) fn check(scope: &Scope, head: &[u8], body: &[u8], retry_for_ms: Option<u64>) -> Result<Arc<str>, Refusal> {
     scope.check_commits()?;
     scope.config().grant_request(head, body, &|options| {
-        if options.is_in_parts && !is_awaited {
+        if options.is_at_most_once && retry_for_ms > Some(0) {
+            return Err(
+                CallFailure::before(Code::BadRequest, "`atMostOnce` and `retryFor` contradict each other").into(),
+            );
+        }
+        if options.is_in_parts && retry_for_ms.is_none() {
             return Err(CallFailure::before(Code::BadRequest, "only a task can take a response in parts").into());
         }
         Ok(options.stream_to.map_or(Ok(()), |topic| check_topic(scope, topic))?)

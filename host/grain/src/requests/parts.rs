@@ -6,7 +6,7 @@ use granary_core::system::{Edit, FetchProgress, Part, PartReceipt, WaitId};
 use super::pending;
 use crate::deliveries::{Delivery, Origin, waking};
 use crate::ledger::Ledger;
-use crate::tasks::{due, results, table};
+use crate::tasks::{due, repeats, results, table};
 
 /// Answers a part, unless it has to be committed.
 pub(crate) fn answer_part(ledger: &Ledger, part: &Part) -> Option<PartReceipt> {
@@ -19,6 +19,10 @@ pub(crate) fn accept_part(ledger: &mut Ledger, part: &Part) -> PartReceipt {
         Ok(wait) => wait,
         Err(receipt) => return receipt,
     };
+    if part.index == 0 && repeats::repeats_request(ledger, wait, part.id.number, &part.value) {
+        pending::remove_fetch(ledger, part.id.number);
+        return PartReceipt::Unwanted;
+    }
     let (claim, traps) = (part.claim, part.next_index());
     ledger.edit(Edit::FetchProgress(
         part.id.number,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use granary_core::api::Code;
 use granary_core::system::{
-    Agenda, Edit, Fetch, FetchId, FetchProgress, PendingFetch, TaskError, TaskResult, WaitId, WaitKind,
+    Agenda, Edit, FETCH_LIMIT, Fetch, FetchId, FetchProgress, PendingFetch, TaskError, TaskResult, WaitId, WaitKind,
 };
 
 use super::StagedFetches;
@@ -34,7 +34,8 @@ pub(crate) fn accept_fetches(ledger: &mut Ledger, staged: StagedFetches) {
 /// Lists the requests for a wake-up's reply. Its receiver then sees each of them through, without waking the grain.
 pub(crate) fn list_fetches(ledger: &mut Ledger) -> Vec<PendingFetch> {
     let Some(state) = &ledger.state else { return Vec::new() };
-    ledger.listed = state.counters.last_number;
+    let first_queued = state.fetches.keys().nth(FETCH_LIMIT);
+    ledger.listed = first_queued.map_or(state.counters.last_number, |number| number - 1);
     let pending = |(&number, fetch): (&u64, &Arc<Fetch>)| PendingFetch {
         id: FetchId {
             generation: state.header.generation,
@@ -43,12 +44,20 @@ pub(crate) fn list_fetches(ledger: &mut Ledger) -> Vec<PendingFetch> {
         origin: fetch.origin.clone(),
         claim: progress_of_request(ledger, number).map(|progress| progress.claim),
     };
-    state.fetches.iter().map(pending).collect()
+    state.fetches.iter().take(FETCH_LIMIT).map(pending).collect()
 }
 
 pub(crate) fn has_unlisted_fetches(ledger: &Ledger) -> bool {
-    let newest = ledger.state().and_then(|state| state.fetches.last_key_value());
-    newest.is_some_and(|(number, _)| *number > ledger.listed)
+    let Some(fetches) = ledger.state().map(|state| &state.fetches) else {
+        return false;
+    };
+    // Beyond the limit, one listing for every response would take quadratic time.
+    let is_worth_listing =
+        || fetches.len() <= FETCH_LIMIT || fetches.range(..=ledger.listed).count() <= FETCH_LIMIT * 3 / 4;
+    fetches
+        .last_key_value()
+        .is_some_and(|(number, _)| *number > ledger.listed)
+        && is_worth_listing()
 }
 
 /// Adds the wake-up that pending requests, present users and sockets need to the agenda of a commit.

@@ -32,6 +32,15 @@ pub(crate) fn record_claim(ledger: &mut Ledger, request: &ClaimFetch) -> Claimed
     answer_claim(ledger, request).expect("the claim is recorded, or the request is gone")
 }
 
+/// Removes a claim, so that the next sender knows that the request has never left. Returns whether it was the latest.
+pub(crate) fn release_claim(ledger: &mut Ledger, request: &ClaimFetch) -> bool {
+    let is_held = matches!(answer_claim(ledger, request), Some(Claimed::Granted(_)));
+    if is_held {
+        ledger.edit(Edit::FetchProgress(request.id.number, None));
+    }
+    is_held
+}
+
 /// The callback to run, unless its request is gone.
 pub(crate) fn callback_of(ledger: &Ledger, complete: &CompleteFetch) -> Option<Delivery> {
     let nonce = pending::find(ledger, complete.id)?.callback.nonce;

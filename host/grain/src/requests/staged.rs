@@ -12,7 +12,8 @@ impl TurnEffects {
     pub fn fetch(&mut self, fetch: Fetch) -> Result<u64, CallFailure> {
         let base = self.base.as_ref();
         let (committed, last_number) = base.map_or((0, 0), |base| (base.fetches.len(), base.counters.last_number));
-        if committed + self.fetches.added.len() - self.fetches.removed.len() >= FETCH_LIMIT {
+        let is_awaited = fetch.callback.reply_to.is_some();
+        if !is_awaited && committed + self.fetches.added.len() - self.fetches.removed.len() >= FETCH_LIMIT {
             let detail = format!(
                 "the grain already has {FETCH_LIMIT} pending HTTP requests: retry later, or cancel the bodies that are unread"
             );

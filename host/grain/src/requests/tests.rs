@@ -87,6 +87,7 @@ fn fetch() -> Fetch {
             on_behalf_of: None,
             reply_to: None,
             nonce: 0,
+            attempt: None,
         },
         result_param: "result".into(),
     }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use granary_core::api::{Code, PROPAGATED, ROLLED_BACK};
+use granary_core::api::{CallFailure, Code, PROPAGATED, ROLLED_BACK};
 use granary_core::id::GrainName;
-use granary_core::system::{Batch, Edit, Encoding, Message, Task, TaskEdit, TaskError, TaskId, TaskResult, WaitId};
+use granary_core::system::{Batch, Edit, Encoding, Message, Task, TaskError, TaskId, TaskResult, WaitId};
 
-use super::{results, table};
+use super::{repeats, results, table};
 use crate::ledger::Ledger;
 use crate::messages::outbox;
 use crate::rules::Rule;
@@ -42,15 +42,40 @@ pub(crate) fn add_caller(ledger: &mut Ledger, id: TaskId, caller: (GrainName, Wa
     if let Some((_, result)) = &progress.end {
         return send_outcome(ledger, caller, result, &task.call);
     }
-    let mut task = Task::clone(&task);
-    task.callers.push(caller);
-    table::edit_tasks(ledger, TaskEdit::Task(id, Some(Arc::new(task))));
+    table::update_task(ledger, id, |task| task.callers.push(caller));
+}
+
+/// The unfinished task that a caller waits for.
+pub(crate) fn awaited_by(ledger: &Ledger, caller: &(GrainName, WaitId)) -> Option<(TaskId, Arc<Task>)> {
+    let tasks = ledger.tasks()?;
+    let id = *tasks.by_caller.get(caller).filter(|id| tasks.is_unfinished(**id))?;
+    Some((id, tasks.tasks.get(&id)?.clone()))
+}
+
+/// Fails a caller's wait for a task, which goes on.
+pub(crate) fn remove_caller(ledger: &mut Ledger, caller: &(GrainName, WaitId), error: &TaskError) {
+    if let Some((id, task)) = awaited_by(ledger, caller) {
+        table::update_task(ledger, id, |task| task.callers.retain(|other| other != caller));
+        send_reply(ledger, caller.clone(), &Err(error.clone()), &task.call);
+    }
+}
+
+/// The reply which says that this attempt of a call has committed nothing, and may be repeated.
+pub(crate) fn refusal(caller: (GrainName, WaitId), failure: CallFailure, call: &Message) -> Message {
+    Message {
+        attempt: call.attempt.clone(),
+        ..call.reply(caller, &Err(failure.for_guest(true).into()))
+    }
 }
 
 /// Whether a reply in the batch would end a wait.
 pub(crate) fn has_new_replies(ledger: &Ledger, batch: &Batch) -> bool {
-    let mut replies = batch.messages.iter().filter_map(|(_, message)| message.replies_to());
-    replies.any(|wait| table::wait_of(ledger, wait).is_some_and(|wait| wait.end.is_none()))
+    let mut messages = batch.messages.iter().map(|(_, message)| message);
+    messages.any(|message| {
+        message
+            .replies_to()
+            .is_some_and(|wait| repeats::is_expected(ledger, wait, message))
+    })
 }
 
 /// Whether there is also room for those replies.
@@ -77,11 +102,11 @@ pub(crate) fn accept_replies(ledger: &mut Ledger, batch: &Batch) {
                 format!("invalid reply: {error}"),
             ))
         };
-        results::end_wait(
-            ledger,
-            wait,
-            TaskResult::from_bytes(&message.args).unwrap_or_else(invalid),
-        );
+        match TaskResult::from_bytes(&message.args).unwrap_or_else(invalid) {
+            _ if !repeats::is_expected(ledger, wait, message) => {}
+            Err(failure) if message.repeatable_attempt().is_some() => repeats::fail_call(ledger, wait, failure),
+            result => results::end_wait(ledger, wait, result),
+        }
     }
 }
 

@@ -14,23 +14,30 @@ pub(crate) fn end_wait(ledger: &mut Ledger, id: WaitId, result: TaskResult) {
         return;
     };
     if wait.is_withdrawn {
-        if let Some(error) = error_text(&result) {
+        // A cancellation is what the task itself has asked for.
+        let is_news = result
+            .as_ref()
+            .is_err_and(|error| *error.code != *Code::Cancelled.as_str());
+        if let Some(error) = error_text(&result).filter(|_| is_news) {
             table::note(ledger, id.task, EventKind::Unheard, label(&wait), Some(&error));
         }
-        return remove_wait(ledger, id, None);
-    }
-    let end = Some((ledger.wall_ms, Arc::new(result)));
-    table::edit_tasks(
-        ledger,
-        TaskEdit::Wait(
+        remove_wait(ledger, id, None);
+    } else {
+        let (repeats, end) = (None, Some((ledger.wall_ms, Arc::new(result))));
+        table::set_wait(
+            ledger,
             id,
-            Some(Arc::new(Wait {
+            Wait {
+                repeats,
                 end,
                 ..Wait::clone(&wait)
-            })),
-        ),
-    );
-    table::wake(ledger, id.task);
+            },
+        );
+    }
+    // Later calls may be waiting for this one.
+    if !wait.is_withdrawn || wait.repeats.is_some() {
+        table::wake(ledger, id.task);
+    }
 }
 
 /// Ends a wait whose call or request is no more.

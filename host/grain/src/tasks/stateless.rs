@@ -11,6 +11,9 @@ use granary_core::message::{Envelope, Once, Principal, Work};
 use granary_core::system::{Batch, Message};
 use granary_core::time::Time;
 
+use granary_schema::description::{Method, MethodKind};
+
+use super::{backoff, replies};
 use crate::arguments::by_position;
 use crate::deployed::Deployed;
 use crate::routing::envelope;
@@ -39,20 +42,38 @@ fn work_of(callee: &Deployed, message: &Message) -> Result<Work, CallFailure> {
 
 /// The batch that hands the result of that call to its sender, whose receipt then covers the call. Fails if the call has to be
 /// tried again.
-pub fn reply_to(batch: Batch, result: Result<Vec<u8>, CallFailure>) -> Result<Batch, CallFailure> {
-    let result = match result {
-        // Only a method that has not run is retried. One that has may write something else each time.
-        Err(failure) if failure.code == Code::Overloaded && failure.committed == Committed::No => {
-            return Err(failure);
-        }
-        result => result.map(Box::from).map_err(|failure| failure.for_guest(true).into()),
-    };
+pub fn reply_to(callee: &Deployed, batch: Batch, result: Result<Vec<u8>, CallFailure>) -> Result<Batch, CallFailure> {
+    // Only a method that has not run is retried. One that has may write something else each time.
+    if let Err(failure) = &result
+        && (failure.code, failure.committed) == (Code::Overloaded, Committed::No)
+    {
+        return Err(failure.clone());
+    }
     let reply = |(number, call, wait): (_, &Message, _)| {
-        (
-            number,
-            Arc::new(call.reply((batch.sender.grain.clone(), wait), &result)),
-        )
+        let caller = (batch.sender.grain.clone(), wait);
+        let result = match result {
+            Err(failure) if call.repeatable_attempt().is_some() && !backoff::is_decided(failure.code) => {
+                if cannot_write(callee, call) {
+                    return (number, Arc::new(replies::refusal(caller, failure, call)));
+                }
+                Err(backoff::partly_applied(&failure))
+            }
+            result => result,
+        };
+        let result = result.map(Box::from).map_err(|failure| failure.for_guest(true).into());
+        (number, Arc::new(call.reply(caller, &result)))
     };
     let messages = Vec::from_iter(batch.first_call().map(reply));
     Ok(Batch { messages, ..batch })
+}
+
+/// An atomic method of a stateless type may write only within a transaction.
+fn cannot_write(callee: &Deployed, call: &Message) -> bool {
+    let is_harmless =
+        |method: &Method| method.kind == MethodKind::Read || callee.contract.has_atomic_methods() && !method.non_atomic;
+    work_of(callee, call).is_err()
+        || callee
+            .contract
+            .method(&call.method)
+            .is_some_and(|(_, method)| is_harmless(method))
 }
