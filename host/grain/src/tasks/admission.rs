@@ -7,14 +7,18 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::Revision;
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Request, Work};
-use granary_core::system::{ARGUMENT_LIMIT, Message, TASK_METHOD, Task, TaskId, Tasks};
+use granary_core::system::{
+    ARGUMENT_LIMIT, EarlySignal, Message, Place, TASK_METHOD, Task, TaskId, TaskKey, TaskRun, Tasks,
+};
 use granary_schema::description::{Method, TaskOptions};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::groups;
 use crate::arguments::{by_name, by_position, is_still_authorized};
 use crate::deployed::Deployed;
 use crate::environment::Environment;
+use crate::staged::TurnEffects;
 use crate::turn::host::Imports;
 use crate::turn::translate::translate;
 
@@ -32,9 +36,9 @@ pub(crate) enum Plan {
     /// Run a method.
     Ordinary,
     /// Run a method, and send this value or else its result to the task.
-    Signal(TaskId, Option<Box<[u8]>>),
-    /// Run the task's next step on this revision.
-    Step(TaskId, Revision),
+    Signal(TaskId, Option<Box<[u8]>>, Option<Arc<EarlySignal>>),
+    /// Run the task's next step.
+    Step(TaskId),
     /// Free the memory of these killed tasks.
     Drop(Vec<String>),
 }
@@ -43,7 +47,7 @@ pub(crate) async fn admit(imports: &Imports, request: Request, is_new: bool) -> 
     let (env, running) = (&*imports.scope.env, &*imports.scope.running);
     let step = imports.effects().step;
     if let Some(task) = step.filter(|task| imports.effects().is_live(*task)) {
-        return Ok(Admitted::Runs(request, Some(Plan::Step(task, running.revision))));
+        return Ok(Admitted::Runs(request, Some(Plan::Step(task))));
     }
     // Only the host makes this call: a contract has no such method, so every other caller is refused earlier.
     if let (TASK_METHOD, killed, _) = call_of(&request) {
@@ -53,9 +57,13 @@ pub(crate) async fn admit(imports: &Imports, request: Request, is_new: bool) -> 
         let killed = serde_json::from_slice(killed).map_err(|error| bad_arguments(error.to_string()))?;
         return Ok(Admitted::Runs(request, Some(Plan::Drop(killed))));
     }
-    if step.is_none()
-        && let Some(task) = queue(env, imports, &request, running).await?
-    {
+    let first = key_of(&request).map_or(Ok(None), |key| imports.effects().attach_by_key(&key))?;
+    let referred = match (step, first) {
+        (Some(task), _) => defer(imports, task).then_some(task),
+        (None, Some(_)) => first,
+        (None, None) => queue(env, imports, &request, running).await?,
+    };
+    if let Some(task) = referred {
         return Ok(Admitted::Refers(task));
     }
     if step.is_some_and(|task| !imports.effects().has_started(task)) {
@@ -65,40 +73,96 @@ pub(crate) async fn admit(imports: &Imports, request: Request, is_new: bool) -> 
     let (name, args, _) = call_of(&request);
     let method = running.contract.method(name).map(|(_, method)| method);
     let plan = match (step, method.zip(running.contract.tasks)) {
-        (Some(task), Some((method, _))) if method.task => Plan::Step(task, running.revision),
+        (Some(task), Some((method, _))) if method.task => Plan::Step(task),
         (Some(_), _) => {
             let detail = format!("`{name}` is not a task in revision {}", running.revision.0);
             return Err(CallFailure::before(Code::UnknownMethod, detail));
         }
-        (None, Some((method, options))) if method.task => {
-            let args = by_name(args, method).map_err(bad_arguments)?;
-            let mut task = new_task(env, &request, (method, args), (running.revision, options))?;
-            let mut effects = imports.effects();
-            let workflow = effects.workflow().filter(|_| is_own(env, &request.identity));
-            if workflow == Some(&method.name) && !effects.is_awaited {
-                let detail = format!(
-                    "`{}` has already been started, and a workflow runs once per key",
-                    method.name
-                );
-                return Err(CallFailure::before(Code::TaskExists, detail));
-            }
-            let is_inner = workflow.is_some();
-            task.is_workflow = running.contract.description.workflow && !is_inner;
-            if task.is_workflow
-                && let Some(first) = effects.attach(|first| is_same(first, &task.call))?
-            {
-                return Ok(Admitted::Refers(first));
-            }
-            // The first step gets the request from this turn, and nothing starts a handler again. Its cookies need not be stored.
-            if method.http && !task.is_workflow && task.call.args.len() <= ARGUMENT_LIMIT {
-                Arc::make_mut(&mut task.call).args = Box::default();
-            }
-            Plan::Step(effects.create_task(task)?, running.revision)
-        }
-        (None, Some((method, _))) if method.signal => signal(imports, method, args)?,
+        (None, Some((method, options))) if method.task => match start(imports, &request, method, options)? {
+            (task, true) => return Ok(Admitted::Refers(task)),
+            (task, false) => Plan::Step(task),
+        },
+        (None, Some((method, options))) if method.signal => signal(imports, &request, (method, args), options)?,
         (None, _) => Plan::Ordinary,
     };
     Ok(Admitted::Runs(request, Some(plan)))
+}
+
+/// Creates a task or attaches to the grain's workflow. Also returns whether the turn has no step to run.
+fn start(
+    imports: &Imports,
+    request: &Request,
+    method: &Method,
+    options: TaskOptions,
+) -> Result<(TaskId, bool), CallFailure> {
+    let (env, running) = (&*imports.scope.env, &*imports.scope.running);
+    let args = by_name(call_of(request).1, method).map_err(bad_arguments)?;
+    let (mut task, place) = new_task(imports, request, (method, args), (running, options))?;
+    let mut effects = imports.effects();
+    let workflow = effects.workflow().filter(|_| is_own(env, &request.identity));
+    if workflow == Some(&method.name) && !effects.is_awaited {
+        let detail = format!(
+            "`{}` has already been started, and a workflow runs once per key",
+            method.name
+        );
+        return Err(CallFailure::before(Code::TaskExists, detail));
+    }
+    if running.contract.description.workflow && workflow.is_none() {
+        (task.is_workflow, task.retention_ms) = (true, options.workflow_ms);
+        if let Some(first) = effects.attach(|first| is_same(first, &task.call))? {
+            return Ok((first, true));
+        }
+    }
+    // The first step gets the request from this turn, and nothing starts a handler again. Its cookies need not be stored.
+    if method.http && place.is_none() && !task.is_workflow && task.call.args.len() <= ARGUMENT_LIMIT {
+        Arc::make_mut(&mut task.call).args = Box::default();
+    }
+    effects.create_task(task, place)
+}
+
+/// Whether tasks keep the grain from its type's current revision, so that a drain could help.
+fn is_behind(imports: &Imports) -> bool {
+    let (env, running) = (&*imports.scope.env, &*imports.scope.running);
+    env.current().module != running.module
+        && !running.contract.description.workflow
+        && imports.effects().tasks().is_some_and(Tasks::is_pinned)
+}
+
+/// Until when a task that is about to start has to wait for the grain's upgrade, if it has to. `may_drain` is false for one
+/// that has waited once already.
+fn drain(effects: &TurnEffects, is_awaited: bool, may_drain: bool, drain_ms: u64, now_ms: u64) -> Option<Option<u64>> {
+    match effects.is_drained() {
+        // Only the search for cycles can tell whether an old task waits for this one.
+        true if is_awaited => Some(None),
+        // It looks again after that time, in case the deploy has been rolled back.
+        true => Some(Some(now_ms + drain_ms)),
+        false => (may_drain && effects.is_draining(drain_ms, now_ms)).then_some(Some(now_ms + drain_ms)),
+    }
+}
+
+/// Queues a task again instead of starting it: it has just got its place in a group, or an operator drains the grain.
+fn defer(imports: &Imports, id: TaskId) -> bool {
+    let Some(options) = imports.scope.running.contract.tasks.filter(|_| is_behind(imports)) else {
+        return false;
+    };
+    let mut effects = imports.effects();
+    let entry = effects
+        .tasks()
+        .and_then(|tasks| tasks.entry(id))
+        .filter(|(.., progress)| progress.steps == 0);
+    let until = entry.and_then(|(_, task, progress)| {
+        let is_child = task.callers.iter().any(|(caller, _)| *caller == task.call.target);
+        let may_drain = progress.standing.place.is_some() && !progress.awaits_upgrade;
+        drain(
+            &effects,
+            !task.callers.is_empty(),
+            may_drain,
+            options.drain_ms,
+            imports.scope.env.wall_ms(),
+        )
+        .filter(|_| !is_child)
+    });
+    until.map(|until_ms| effects.queue_task(id, until_ms)).is_some()
 }
 
 /// Queues a new task if it would keep a grain on old code that is about to be free of it, or if only the new code has it.
@@ -108,8 +172,7 @@ async fn queue(
     request: &Request,
     running: &Deployed,
 ) -> Result<Option<TaskId>, CallFailure> {
-    let is_behind = env.current().module != running.module && !running.contract.description.workflow;
-    if !is_behind || !imports.effects().tasks().is_some_and(Tasks::is_pinned) {
+    if !is_behind(imports) {
         return Ok(None);
     }
     let (name, args, revision) = call_of(request);
@@ -127,14 +190,21 @@ async fn queue(
     let is_allowed = request.identity.user().is_none() || is_still_authorized(&meant.contract, &running.contract, name);
     let here = running.contract.counterpart(name, method);
     let fits = is_allowed && here.is_some_and(|(_, here)| here.task && by_position(&args, here).is_ok());
-    let (mut effects, now_ms) = (imports.effects(), env.wall_ms());
-    // The task that holds the upgrade back may be the one that waits for this one.
-    let is_child = effects.is_awaited && is_own(env, &request.identity);
-    if fits && (is_child || !effects.is_draining(options.drain_ms, now_ms)) {
+    let until = {
+        let effects = imports.effects();
+        // The task that holds the upgrade back may be the one that waits for this one.
+        let is_child = effects.is_awaited && is_own(env, &request.identity);
+        drain(&effects, effects.is_awaited, true, options.drain_ms, env.wall_ms()).filter(|_| !is_child)
+    };
+    let Some(until_ms) = (if fits { until } else { Some(None) }) else {
         return Ok(None);
+    };
+    let (task, place) = new_task(imports, request, (method, args), (meant, options))?;
+    let mut effects = imports.effects();
+    let (task, is_in_line) = effects.create_task(task, place)?;
+    if !is_in_line {
+        effects.queue_task(task, until_ms);
     }
-    let task = effects.create_task(new_task(env, request, (method, args), (revision, options))?)?;
-    effects.queue_task(fits.then_some(now_ms + options.drain_ms));
     Ok(Some(task))
 }
 
@@ -153,11 +223,11 @@ async fn check_user(env: &dyn Environment, request: &Request, running: &Deployed
 }
 
 fn new_task(
-    env: &dyn Environment,
+    imports: &Imports,
     request: &Request,
     (method, args): (&Method, Vec<u8>),
-    (revision, options): (Revision, TaskOptions),
-) -> Result<Task, CallFailure> {
+    (meant, options): (&Deployed, TaskOptions),
+) -> Result<(Task, Option<Place>), CallFailure> {
     if request.caller != Caller::Effect && !request.chain.is_empty() {
         let detail = format!(
             "`{}` is a task, which an ordinary method cannot wait for: send it as a message, or call it from a task",
@@ -165,7 +235,41 @@ fn new_task(
         );
         return Err(CallFailure::before(Code::EffectNotAllowed, detail));
     }
-    let call = Message {
+    let (env, effects, place) = (&*imports.scope.env, imports.effects(), groups::place_for(method));
+    let run = TaskRun {
+        edition: meant.contract.description.edition,
+        parent: None,
+        key: key_of(request),
+        is_handler: method.http,
+        groups: effects
+            .attempt
+            .as_ref()
+            .map_or_else(Vec::new, |attempt| attempt.groups.clone()),
+    };
+    place
+        .iter()
+        .try_for_each(|place| groups::check_callers(env.name(), place, &run.groups))?;
+    // The nonce stands for format level 4, which the other two need for their deploy.
+    let is_extended = effects.nonce != 0 || run.edition >= 3 || place.is_some();
+    let task = Task {
+        call: stored_call(env, request, (method, args), meant.revision),
+        first_call: None,
+        callers: Vec::new(),
+        created_ms: env.wall_ms(),
+        retention_ms: options.retention_ms,
+        is_workflow: false,
+        run: is_extended.then(|| Arc::new(run)),
+    };
+    Ok((task, place))
+}
+
+fn stored_call(
+    env: &dyn Environment,
+    request: &Request,
+    (method, args): (&Method, Vec<u8>),
+    revision: Revision,
+) -> Arc<Message> {
+    Arc::new(Message {
         target: env.name().clone(),
         method: method.name.as_str().into(),
         args: args.into(),
@@ -175,19 +279,30 @@ fn new_task(
         on_behalf_of: Some(Arc::new(request.identity.clone())),
         reply_to: None,
         nonce: 0,
-    };
-    Ok(Task {
-        call: Arc::new(call),
-        first_call: None,
-        callers: Vec::new(),
-        created_ms: env.wall_ms(),
-        retention_ms: options.retention_ms,
-        is_workflow: false,
+        attempt: None,
     })
 }
 
-fn signal(imports: &Imports, method: &Method, args: &[u8]) -> Result<Plan, CallFailure> {
-    let args: Vec<&RawValue> = serde_json::from_slice(args).map_err(|error| bad_arguments(error.to_string()))?;
+/// The idempotency key of a client's call.
+fn key_of(request: &Request) -> Option<TaskKey> {
+    let once = request
+        .once
+        .filter(|_| request.caller != Caller::Effect && request.chain.is_empty())?;
+    Some(TaskKey {
+        call: once.call,
+        fingerprint: once.fingerprint,
+        exact: once.exact,
+    })
+}
+
+fn signal(
+    imports: &Imports,
+    request: &Request,
+    (method, given): (&Method, &[u8]),
+    options: TaskOptions,
+) -> Result<Plan, CallFailure> {
+    let (env, running) = (&*imports.scope.env, &*imports.scope.running);
+    let args: Vec<&RawValue> = serde_json::from_slice(given).map_err(|error| bad_arguments(error.to_string()))?;
     let named = method.params.iter().position(|param| param.name == "task");
     let named = named.and_then(|at| args.get(at)).filter(|json| json.get() != "null");
     let id = |json: &&RawValue| {
@@ -195,13 +310,21 @@ fn signal(imports: &Imports, method: &Method, args: &[u8]) -> Result<Plan, CallF
         text.parse()
             .map_err(|why| bad_arguments(format!("invalid argument `task`: {why}")))
     };
-    let task = imports
-        .effects()
-        .signal_target(&method.name, named.map(id).transpose()?)?;
+    let (effects, is_shared) = (
+        imports.effects(),
+        running.contract.description.workflow && running.contract.has_atomic_methods(),
+    );
+    let task = effects.signal_target(&method.name, named.map(id).transpose()?, is_shared)?;
+    let early = (task == TaskId::ANY && effects.workflow().is_none()).then(|| by_name(given, method));
+    let early = early.transpose().map_err(bad_arguments)?.map(|args| EarlySignal {
+        expires_ms: env.wall_ms() + options.retention_ms,
+        call: stored_call(env, request, (method, args), running.revision),
+    });
     let first = args.first().map_or("null", |json| json.get()).as_bytes();
     Ok(Plan::Signal(
         task,
         (method.result["type"] == "null").then(|| first.into()),
+        early.map(Arc::new),
     ))
 }
 

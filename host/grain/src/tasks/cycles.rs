@@ -1,4 +1,4 @@
-//! Finds calls that wait for an upgrade which in turn waits for them.
+//! Finds calls that wait for an upgrade which in turn waits for them, and tasks that wait for each other.
 //!
 //! A task waits for its calls. A *held* call needs its callee's new code, so it waits for the tasks that pin that grain.
 //! Each attempt of a held call makes its host collect the [`WaitGraph`]s on the way and [`search`] them. Of the held
@@ -7,9 +7,10 @@
 //! The graphs are read at different times. A cycle stays as it is, so only one that is just dissolving can be misjudged.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use granary_core::id::GrainName;
-use granary_core::system::{Held, TaskId, WaitGraph, WaitId, WaitingTask};
+use granary_core::system::{Held, SystemWork, TaskId, WaitGraph, WaitId, WaitingTask};
 
 /// Tasks that an error names.
 const SHOWN: usize = 8;
@@ -26,6 +27,56 @@ pub enum Search {
 /// A held call, ordered by age. All messages between two grains are one, since the first holds up the others.
 type Edge<'a> = (u64, &'a GrainName, Result<TaskId, &'a GrainName>);
 type Node<'a> = (&'a GrainName, &'a WaitingTask);
+
+/// The request with which `grain` breaks a cycle through `held`, and its explanation. Otherwise the grains whose graphs are
+/// needed to go on, if there are any.
+pub fn remedy(
+    grain: &GrainName,
+    held: &Held,
+    graphs: &BTreeMap<GrainName, WaitGraph>,
+) -> Result<(SystemWork, Arc<str>), BTreeSet<GrainName>> {
+    let mut own = graphs.get(grain).into_iter().flat_map(|graph| &graph.tasks);
+    if let Some(task) = own.find(|task| Ok(task.id) == key_of(held) && task.held_since_ms.is_none()) {
+        return search_waits((grain, task), graphs);
+    }
+    match search(grain, key_of(held), graphs) {
+        Search::Needs(needed) => Err(needed),
+        Search::Cycle(cycle) => {
+            let detail: Arc<str> = describe(grain, &cycle).into();
+            Ok((SystemWork::BreakCycle(held.clone(), detail.clone()), detail))
+        }
+    }
+}
+
+/// Looks for a task that `origin` waits for, and that waits for `origin`.
+fn search_waits<'a>(
+    origin: Node<'a>,
+    graphs: &'a BTreeMap<GrainName, WaitGraph>,
+) -> Result<(SystemWork, Arc<str>), BTreeSet<GrainName>> {
+    let mut walk = Walk::new(graphs);
+    walk.enter(origin, None);
+    for at in 0.. {
+        let Some(&((here, task), _)) = walk.reached.get(at) else {
+            break;
+        };
+        for call in &task.calls {
+            let wait = WaitId {
+                task: task.id,
+                number: call.number,
+            };
+            match walk.started.get(&(here, wait)).copied() {
+                Some((grain, callee)) if (grain, callee.id) == (origin.0, origin.1.id) => {
+                    let detail: Arc<str> =
+                        format!("these tasks would wait for each other: {}", listed(&walk.path(at))).into();
+                    return Ok((SystemWork::BreakWait((here.clone(), wait), detail.clone()), detail));
+                }
+                Some(child) => walk.enter(child, Some(at)),
+                None => _ = walk.graph(&call.callee),
+            }
+        }
+    }
+    Err(walk.missing)
+}
 
 /// Looks for a cycle through a call that `grain` holds, in which that is the newest held call. The call is a queued
 /// task, or else the next message of a sender.
@@ -157,7 +208,14 @@ pub fn key_of(held: &Held) -> Result<TaskId, &GrainName> {
 }
 
 /// Says why a call that `grain` holds has to fail.
-pub fn describe(grain: &GrainName, cycle: &[(GrainName, TaskId)]) -> String {
+fn describe(grain: &GrainName, cycle: &[(GrainName, TaskId)]) -> String {
+    format!(
+        "the call needs the new revision of {grain}, whose upgrade waits for it: {}",
+        listed(cycle)
+    )
+}
+
+fn listed(cycle: &[(GrainName, TaskId)]) -> String {
     let mut tasks: Vec<_> = cycle
         .iter()
         .map(|(grain, id)| format!("task {id} of {grain}"))
@@ -165,10 +223,7 @@ pub fn describe(grain: &GrainName, cycle: &[(GrainName, TaskId)]) -> String {
     if tasks.len() > SHOWN {
         tasks.splice(SHOWN - 1..tasks.len() - 1, ["…".to_owned()]);
     }
-    format!(
-        "the call needs the new revision of {grain}, whose upgrade waits for it: {}",
-        tasks.join(" → ")
-    )
+    tasks.join(" → ")
 }
 
 #[cfg(test)]

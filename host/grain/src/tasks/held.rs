@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::system::{
-    Held, PendingCall, Progress, Sender, Task, TaskId, Verdict, WAIT_LIMIT, WaitGraph, WaitingTask,
+    Held, PendingCall, Progress, Sender, Task, TaskError, TaskId, Tasks, Verdict, WAIT_LIMIT, WaitGraph, WaitId,
+    WaitKind, WaitingTask,
 };
 
-use super::{endings, table};
+use granary_core::id::GrainName;
+
+use super::{endings, replies, table};
 use crate::deliveries::failures;
 use crate::ledger::Ledger;
 use crate::messages::{inbox, marks};
@@ -41,9 +44,87 @@ pub(crate) fn wait_graph(ledger: &Ledger, is_held: bool) -> WaitGraph {
             calls,
         }
     };
-    let tasks = tasks.unfinished().map(describe).collect();
+    let in_line = tasks
+        .in_line()
+        .filter(|(_, task, _)| !task.callers.is_empty())
+        .take(WAIT_LIMIT);
+    let mut waiting: Vec<_> = tasks.unfinished().chain(in_line).map(describe).collect();
+    link_lines(tasks, &mut waiting);
     let held_senders = held_messages(ledger).map(|(sender, _)| sender.grain.clone()).collect();
-    WaitGraph { tasks, held_senders }
+    WaitGraph {
+        tasks: waiting,
+        held_senders,
+    }
+}
+
+/// Shows each task in line as calling the one whose place it needs.
+fn link_lines(tasks: &Tasks, waiting: &mut [WaitingTask]) {
+    let (running, in_line) = waiting.split_at_mut(tasks.unfinished.len().min(waiting.len()));
+    for waiter in in_line {
+        let Some(((_, task, _), holder)) = tasks.entry(waiter.id).zip(sole_holder(tasks, waiter.id)) else {
+            continue;
+        };
+        let (callee, wait) = (
+            task.call.target.clone(),
+            WaitId {
+                task: waiter.id,
+                number: 0,
+            },
+        );
+        let holder = running.iter_mut().find(|it| it.id == holder);
+        holder
+            .into_iter()
+            .for_each(|it| it.callers.push((callee.clone(), wait)));
+        waiter.calls.push(PendingCall {
+            number: 0,
+            callee,
+            since_ms: task.created_ms,
+            is_stuck: false,
+        });
+    }
+}
+
+/// The task that one in line waits for, if its group has only one place. Of several, any may become free.
+fn sole_holder(tasks: &Tasks, id: TaskId) -> Option<TaskId> {
+    let progress = tasks.progress.get(&id).filter(|progress| progress.is_in_line())?;
+    let place = progress.standing.place.as_ref().filter(|place| place.limit == 1)?;
+    tasks.groups.running(&place.group).next()
+}
+
+/// Whether a task may be waiting for one of its own callers, so that a search is worthwhile. A child's call begins a chain,
+/// so only one that attaches to a workflow, or gets in line, can close it.
+pub(crate) fn may_await_itself(tasks: &Tasks, id: TaskId) -> bool {
+    let Some((task, run)) = tasks.tasks.get(&id).and_then(|task| Some((task, task.run.as_ref()?))) else {
+        return false;
+    };
+    let awaits_task = |id| {
+        tasks
+            .awaited(id)
+            .any(|wait| wait.kind == WaitKind::Task && wait.end.is_none())
+    };
+    let is_attached = task.callers.iter().any(|caller| Some(caller) != run.parent.as_ref());
+    (is_attached && awaits_task(id)) || (!run.groups.is_empty() && sole_holder(tasks, id).is_some_and(awaits_task))
+}
+
+/// Has a new activation search from its workflow and from the head of each line.
+pub(crate) fn resume_searches(ledger: &mut Ledger) {
+    let Some(tasks) = ledger.tasks() else { return };
+    let heads = tasks
+        .unfinished()
+        .filter_map(|(.., it)| tasks.groups.head(&it.standing.place.as_ref()?.group));
+    let origins = BTreeSet::from_iter(heads.chain(tasks.workflow().map(|(id, _)| id)));
+    ledger.suspects = origins.into_iter().filter(|id| may_await_itself(tasks, *id)).collect();
+}
+
+/// Fails a caller's wait for a task that waits for it. One that is still in line has no other reason to run.
+pub(crate) fn break_wait(ledger: &mut Ledger, caller: &(GrainName, WaitId), detail: &str) {
+    let error = TaskError::new(Code::Deadlock.as_str(), detail);
+    match replies::awaited_by(ledger, caller) {
+        Some((id, _)) if table::progress_of(ledger, id).is_some_and(|it| it.is_in_line()) => {
+            endings::end_task(ledger, id, Err(error), true);
+        }
+        _ => replies::remove_caller(ledger, caller, &error),
+    }
 }
 
 /// Notes that a sender's next message needs the new code.

@@ -1,18 +1,20 @@
-//! What a running turn does to its grain's tasks: it starts one, runs a step, sends a signal, or wakes some.
+//! What a running turn does to its grain's tasks: it starts one, runs a step, or wakes some.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainName, Revision};
+use granary_core::id::Revision;
 use granary_core::identity::Identity;
 use granary_core::rng::Rng;
 use granary_core::system::{
-    ARGUMENT_LIMIT, Ended, Message, SIGNAL_LIMIT, Signal, TASK_BYTE_LIMIT, TASK_LIMIT, Task, TaskId, TaskResult, Tasks,
-    USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitId, WaitKind,
+    Ended, Message, Place, Progress, QUEUE_BYTE_LIMIT, QUEUE_LIMIT, Submitter, TASK_BYTE_LIMIT, TASK_LIMIT, Task,
+    TaskId, TaskKey, TaskResult, Tasks, USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitId, Withholding,
 };
+use granary_schema::description::Contract;
 
-use super::{StagedStep, StagedTasks};
+use super::cancellation::is_cancellation;
+use super::{StagedStep, StagedTasks, groups, table};
 use crate::staged::{TurnEffects, check_arguments};
 
 /// Bytes of results after which a step gets no further one. The guest has to hold all of them at once.
@@ -21,6 +23,8 @@ const STEP_BYTES: usize = 1 << 20;
 const STEP_RESULTS: usize = 256;
 /// Tasks that may wait for one workflow.
 const CALLER_LIMIT: usize = 256;
+/// The groups of the tasks above it that a task knows. The search for cycles has to find a deadlock with any other.
+const GROUP_DEPTH: usize = 32;
 
 /// What a step starts with.
 #[derive(Debug)]
@@ -31,6 +35,10 @@ pub struct StepInput {
     pub is_start: bool,
     /// Whether the task has been asked to cancel.
     pub is_cancelled: bool,
+    /// Whether it gets nothing but that cancellation.
+    pub cancels_first: bool,
+    /// See [`Standing::must_wait`](granary_core::system::Standing::must_wait).
+    pub must_wait: bool,
     /// The waits that have ended, by the guest's numbers, oldest first.
     pub results: Vec<(u64, Arc<TaskResult>)>,
 }
@@ -82,27 +90,88 @@ impl TurnEffects {
         Ok(Some(id))
     }
 
-    /// Adds a task. The turn must then run its first step, or queue it.
-    pub fn create_task(&mut self, task: Task) -> Result<TaskId, CallFailure> {
-        check_arguments(&task.call)?;
-        if let Some(tasks) = self.tasks() {
-            check_room(tasks, &task)?;
+    /// Makes the turn's call attach to the task that an earlier call with the same idempotency key has started.
+    pub(super) fn attach_by_key(&mut self, key: &TaskKey) -> Result<Option<TaskId>, CallFailure> {
+        let found = self
+            .tasks()
+            .and_then(|tasks| tasks.entry(*tasks.by_key.get(&key.call)?));
+        let Some((id, first)) = found.and_then(|(id, task, _)| Some((id, task.run.as_ref()?.key?))) else {
+            return Ok(None);
+        };
+        if !first
+            .exact
+            .zip(key.exact)
+            .map_or(first.fingerprint == key.fingerprint, |(a, b)| a == b)
+        {
+            let detail = "this idempotency-key was used with a different method or arguments: use a new key";
+            return Err(CallFailure::before(Code::IdempotencyMismatch, detail));
         }
+        self.staged_tasks().called = Some(id);
+        Ok(Some(id))
+    }
+
+    /// The previous run of a repeating schedule, if that is still in line.
+    fn previous_run(&self, task: &Task) -> Option<TaskId> {
+        let (tasks, submitter) = (self.tasks()?, Submitter::of(task)?);
+        let repeats =
+            matches!(&submitter, Submitter::Schedule(name) if self.schedules.get(name).is_some_and(Option::is_some));
+        let is_same = |id: &TaskId| {
+            tasks
+                .tasks
+                .get(id)
+                .is_some_and(|it| (&it.call.method, &it.call.args) == (&task.call.method, &task.call.args))
+        };
+        tasks
+            .groups
+            .in_line_for(&submitter)
+            .take_while(|_| repeats)
+            .find(is_same)
+    }
+
+    /// Adds a task, and returns whether it has to wait for its `place`. Otherwise the turn must run its first step, or queue it.
+    pub fn create_task(&mut self, task: Task, mut place: Option<Place>) -> Result<(TaskId, bool), CallFailure> {
+        check_arguments(&task.call)?;
+        let is_in_line = place
+            .as_ref()
+            .zip(self.tasks())
+            .is_some_and(|(it, tasks)| tasks.groups.is_full(&it.group, it.limit));
+        if let Some(previous) = self.previous_run(&task).filter(|_| is_in_line) {
+            return Ok((previous, true));
+        }
+        if let Some(tasks) = self.tasks() {
+            check_room(tasks, &task, is_in_line)?;
+        }
+        place
+            .iter_mut()
+            .for_each(|place| place.since_ms = (!is_in_line).then_some(task.created_ms));
         let id = TaskId(Rng::new(!self.salt).draw());
         let staged = self.staged_tasks();
-        (staged.called, staged.created) = (Some(id), Some(task));
-        Ok(id)
+        (staged.called, staged.created, staged.place) = (Some(id), Some(task), place);
+        Ok((id, is_in_line))
     }
 
-    /// Whether a new task should wait for the grain's upgrade. It need not if a task has outlasted the drain already.
+    /// Whether a new task should wait for the grain's upgrade. It need not if that may take longer than the drain.
     pub fn is_draining(&self, drain_ms: u64, now_ms: u64) -> bool {
-        let oldest = self.tasks().and_then(Tasks::oldest_pin);
-        oldest.is_some_and(|(_, task)| now_ms.saturating_sub(task.created_ms) < drain_ms)
+        let is_brief = |(_, task, progress): (_, &Task, &Progress)| {
+            let since_ms = progress.standing.place.as_ref().and_then(|place| place.since_ms);
+            !progress.standing.is_streaming && now_ms.saturating_sub(since_ms.unwrap_or(task.created_ms)) < drain_ms
+        };
+        self.pins().next().is_some() && self.pins().all(is_brief)
     }
 
-    /// Lets the new task start when no task pins the grain, or at `until_ms` on the code that runs by then.
-    pub fn queue_task(&mut self, until_ms: Option<u64>) {
-        self.staged_tasks().queued = Some(until_ms);
+    /// Whether an operator holds new tasks back, and the upgrade can come.
+    pub fn is_drained(&self) -> bool {
+        self.pins().any(|(.., it)| it.standing.is_drained) && !self.pins().any(|(.., it)| it.standing.is_streaming)
+    }
+
+    fn pins(&self) -> impl Iterator<Item = (TaskId, &Task, &Progress)> {
+        let tasks = self.tasks().into_iter();
+        tasks.flat_map(|tasks| tasks.pinning.iter().filter_map(|id| tasks.entry(*id)))
+    }
+
+    /// Lets a task start when none pins the grain, or at `until_ms` on the code that runs by then.
+    pub fn queue_task(&mut self, task: TaskId, until_ms: Option<u64>) {
+        self.staged_tasks().queued = Some((task, until_ms));
     }
 
     /// Begins a step of the new task or of a committed one.
@@ -115,9 +184,18 @@ impl TurnEffects {
             call: created.or_else(|| Some(tasks?.tasks.get(&task)?.call.clone()))?,
             is_start: !self.is_live(task),
             is_cancelled: progress.is_some_and(|progress| progress.is_cancelled),
+            cancels_first: progress.is_some_and(|progress| progress.standing.withholding == Withholding::Active),
+            must_wait: progress.is_some_and(|progress| progress.standing.must_wait),
             results: Vec::new(),
         };
         let (mut offered, mut bytes) = (tasks.map_or_else(Vec::new, |it| it.ended_waits(task, now_ms)), 0);
+        if input.cancels_first {
+            offered.retain(|ended| {
+                tasks
+                    .and_then(|it| it.waits.get(&ended.wait))
+                    .is_some_and(|it| is_cancellation(it))
+            });
+        }
         for ended in offered.iter().take(STEP_RESULTS) {
             if bytes >= STEP_BYTES {
                 break;
@@ -130,6 +208,9 @@ impl TurnEffects {
         self.staged_tasks().step = Some(StagedStep {
             task,
             revision,
+            edition: 2,
+            limit: None,
+            repeated: Vec::new(),
             wait_base,
             offered,
             waits: Vec::new(),
@@ -139,21 +220,55 @@ impl TurnEffects {
         Some(input)
     }
 
+    /// Notes what the running code says of the step's method, and what the step has done to earlier calls and requests.
+    pub(super) fn update_step(&mut self, contract: &Contract, method: &str, repeated: Vec<(WaitId, Wait)>) {
+        let Some(step) = &mut self.staged_tasks().step else {
+            return;
+        };
+        let place = contract
+            .method(method)
+            .and_then(|(_, method)| groups::place_for(method));
+        (step.edition, step.limit, step.repeated) = (contract.description.edition, place.map(|it| it.limit), repeated);
+    }
+
     /// The task whose step is running.
     pub fn running_task(&self) -> Option<TaskId> {
         Some(self.tasks.as_ref()?.step.as_ref()?.task)
     }
 
-    /// The grains that have yet to reply to the calls of the running step's task.
-    pub fn callees(&self) -> BTreeSet<GrainName> {
-        let step = self.tasks.as_ref().and_then(|staged| staged.step.as_ref());
-        let waits = self
-            .tasks()
-            .zip(step)
+    /// The running task's pending calls and requests, unless the step has nothing to do with them.
+    pub(super) fn pending_calls(&self, has_new_calls: bool) -> Vec<(WaitId, Arc<Wait>)> {
+        let tasks = self.tasks().filter(|tasks| has_new_calls || tasks.unsent_bytes > 0);
+        let waits = tasks
+            .zip(self.running_task())
             .into_iter()
-            .flat_map(|(tasks, step)| tasks.waits_of(step.task));
-        let pending = waits.filter(|(_, wait)| wait.end.is_none());
-        pending.filter_map(|(_, wait)| wait.callee.clone()).collect()
+            .flat_map(|(tasks, id)| tasks.waits_of(id));
+        let pending = waits.filter(|(_, wait)| wait.end.is_none() && !wait.is_passive());
+        pending.map(|(id, wait)| (id, wait.clone())).collect()
+    }
+
+    /// The groups in which the running task, or one that awaits it, has a place.
+    pub(super) fn held_groups(&self) -> Vec<u64> {
+        let Some(staged) = &self.tasks else { return Vec::new() };
+        let stored = self
+            .tasks()
+            .zip(self.running_task())
+            .and_then(|(tasks, id)| tasks.entry(id));
+        let stored = stored.map(|(_, task, progress)| (task, &progress.standing.place));
+        let Some((task, place)) = stored.or(staged.created.as_ref().map(|task| (task, &staged.place))) else {
+            return Vec::new();
+        };
+        let inherited = task
+            .run
+            .iter()
+            .flat_map(|run| run.groups.iter().rev().take(GROUP_DEPTH).rev().copied());
+        inherited
+            .chain(
+                place
+                    .as_ref()
+                    .map(|place| groups::hash(&task.call.target, &place.group)),
+            )
+            .collect()
     }
 
     /// The ID of the running step's wait with this number.
@@ -184,11 +299,13 @@ impl TurnEffects {
             return Err("the task has used a wait's number twice".to_owned());
         }
         if !waits.is_empty() && ids.len() - step.offered.len() > WAIT_LIMIT {
-            return Err(format!("a task can wait for at most {WAIT_LIMIT} things at once"));
+            return Err(format!(
+                "a task can wait for at most {WAIT_LIMIT} things at once: work in batches"
+            ));
         }
         let added: usize = waits.iter().map(|(_, wait)| wait.cost()).sum();
         // Higher than the limit on results, so that the step which would remove them still fits.
-        if tasks.map_or(0, |tasks| tasks.bytes) + added > 3 * TASK_BYTE_LIMIT {
+        if tasks.map_or(0, Tasks::bytes) + added > 3 * TASK_BYTE_LIMIT {
             return Err(format!(
                 "the grain's tasks would hold more than {} bytes",
                 3 * TASK_BYTE_LIMIT
@@ -198,65 +315,17 @@ impl TurnEffects {
         Ok(())
     }
 
-    /// The task that gets a signal: the one that the sender names, the oldest that waits for it, or the only one.
-    pub fn signal_target(&self, name: &str, named: Option<TaskId>) -> Result<TaskId, CallFailure> {
-        let unknown = |detail: String| CallFailure::before(Code::UnknownTask, detail);
-        let none = || unknown(format!("the grain has no unfinished task that could get `{name}`"));
-        let tasks = self.tasks().ok_or_else(none)?;
-        let unfinished: Vec<TaskId> = tasks.unfinished().map(|(id, ..)| id).collect();
-        // A transaction may send several.
-        let unread = |id: TaskId| {
-            let staged = self
-                .tasks
-                .iter()
-                .flat_map(|it| &it.signals)
-                .filter(move |(task, _)| *task == id);
-            (tasks.signals_of(id).map(|(_, it)| &it.name)).chain(staged.map(|(_, it)| &it.name))
-        };
-        // A wait that an earlier signal has ended does not count, although its task may not have run yet.
-        let is_waiting = |id: &&TaskId| {
-            let is_for_it = |wait: &Wait| wait.kind == WaitKind::Signal && *wait.name == *name;
-            let waits = tasks.waits_of(**id).filter(|(_, wait)| is_for_it(wait)).count();
-            waits > unread(**id).filter(|it| ***it == *name).count()
-        };
-        let target = match (named, unfinished.iter().find(is_waiting), &unfinished[..]) {
-            (Some(id), ..) if !unfinished.contains(&id) => {
-                return Err(unknown(format!("the grain has no unfinished task {id}")));
-            }
-            (Some(id), ..) | (None, Some(&id), _) | (None, None, &[id]) => id,
-            (None, None, []) => return Err(none()),
-            (None, None, _) => {
-                return Err(unknown(format!(
-                    "none of the grain's {} tasks is waiting for `{name}`: name one in the argument `task`",
-                    unfinished.len()
-                )));
-            }
-        };
-        if unread(target).count() >= SIGNAL_LIMIT || tasks.bytes >= TASK_BYTE_LIMIT {
-            return Err(full(format!(
-                "task {target} has too many unread signals ({SIGNAL_LIMIT}, or {TASK_BYTE_LIMIT} bytes in its grain)"
-            )));
-        }
-        Ok(target)
-    }
-
-    /// Queues a signal for the task from [`TurnEffects::signal_target`]. If this fails, the turn must not commit.
-    pub fn signal(&mut self, task: TaskId, signal: Signal) -> Result<(), String> {
-        if signal.value.len() > ARGUMENT_LIMIT {
-            return Err(format!("a signal may carry at most {ARGUMENT_LIMIT} bytes"));
-        }
-        self.staged_tasks().signals.push((task, signal));
-        Ok(())
-    }
-
-    /// Notes that the guest wants to run these tasks.
-    pub fn wake_tasks(&mut self, woken: Vec<TaskId>) {
+    /// Notes that the guest wants to run the `woken` tasks, and one of those whose conditions are `satisfied`.
+    pub fn wake_tasks(&mut self, mut woken: Vec<TaskId>, satisfied: Vec<TaskId>) {
+        let satisfied = BTreeSet::from_iter(satisfied);
+        let tasks = self.tasks().filter(|_| !satisfied.is_empty());
+        woken.extend(tasks.and_then(|tasks| table::oldest_able(tasks, |id| satisfied.contains(&id))));
         if !woken.is_empty() {
             self.staged_tasks().woken = woken;
         }
     }
 
-    fn staged_tasks(&mut self) -> &mut StagedTasks {
+    pub(super) fn staged_tasks(&mut self) -> &mut StagedTasks {
         self.tasks.get_or_insert_default()
     }
 }
@@ -269,26 +338,37 @@ fn result_of(tasks: &Tasks, ended: &Ended) -> Option<Arc<TaskResult>> {
     })
 }
 
-fn check_room(tasks: &Tasks, new: &Task) -> Result<(), CallFailure> {
-    if tasks.unfinished.len() >= TASK_LIMIT {
-        return Err(full(format!("the grain already has {TASK_LIMIT} unfinished tasks")));
+fn check_room(tasks: &Tasks, new: &Task, is_in_line: bool) -> Result<(), CallFailure> {
+    let (what, used @ [(count, count_limit), (bytes, byte_limit)]) = match is_in_line {
+        true => (
+            "queued",
+            [
+                (tasks.groups.in_line().len(), QUEUE_LIMIT),
+                (tasks.groups.bytes(), QUEUE_BYTE_LIMIT),
+            ],
+        ),
+        false => (
+            "unfinished",
+            [(tasks.unfinished.len(), TASK_LIMIT), (tasks.bytes(), TASK_BYTE_LIMIT)],
+        ),
+    };
+    if count >= count_limit {
+        return Err(full(format!("the grain already has {count_limit} {what} tasks")));
     }
-    if tasks.bytes + new.call.cost() > TASK_BYTE_LIMIT {
-        return Err(full(format!("the grain's tasks already hold {TASK_BYTE_LIMIT} bytes")));
+    if bytes + new.call.cost() > byte_limit {
+        return Err(full(format!("the grain's tasks already hold {byte_limit} bytes")));
     }
     let caller = new.call.on_behalf_of.as_deref().and_then(Identity::user);
-    let used = [(tasks.unfinished.len(), TASK_LIMIT), (tasks.bytes, TASK_BYTE_LIMIT)];
     if caller.is_some_and(|user| used.iter().any(|(used, limit)| user.must_leave_room(*used, *limit))) {
         return Err(full("the grain has no room for further tasks of visitors".into()));
     }
-    let account = |task: &Task| {
-        let user = task.call.on_behalf_of.as_deref().and_then(Identity::user);
-        user.map(|user| user.account().clone())
+    let Some(user @ Submitter::User(_)) = Submitter::of(new) else {
+        return Ok(());
     };
-    let Some(user) = account(new) else { return Ok(()) };
-    let own = tasks
+    let running = tasks
         .unfinished()
-        .filter(|(_, it, _)| account(it).as_ref() == Some(&user));
+        .filter(|(_, it, _)| Submitter::of(it).as_ref() == Some(&user));
+    let own = running.chain(tasks.groups.in_line_for(&user).filter_map(|id| tasks.entry(id)));
     let (count, bytes) = own.fold((0, 0), |(count, bytes), (_, it, _)| (count + 1, bytes + it.call.cost()));
     if count >= USER_TASK_LIMIT {
         return Err(full(format!(
@@ -303,6 +383,6 @@ fn check_room(tasks: &Tasks, new: &Task) -> Result<(), CallFailure> {
     Ok(())
 }
 
-fn full(cause: String) -> CallFailure {
+pub(super) fn full(cause: String) -> CallFailure {
     CallFailure::before(Code::TooManyTasks, format!("{cause}: retry later"))
 }
