@@ -1,16 +1,17 @@
-//! How a task ends or starts again, and when its result expires.
+//! How a task ends, and when its result expires.
 
 use std::sync::Arc;
 
 use granary_core::api::Code;
 use granary_core::system::{
-    EventKind, Message, TASK_BYTE_LIMIT, Task, TaskEdit, TaskError, TaskId, TaskResult, Tasks, Wait, WaitId, WaitKind,
+    CANCEL, EventKind, TASK_BYTE_LIMIT, TIME_LIMIT_MS, TaskError, TaskId, TaskResult, Tasks, Wait, WaitId, WaitKind,
 };
 
 use super::table::{error_text, label};
-use super::{replies, results, table};
+use super::{groups, repeats, replies, reports, results, signals, table};
 use crate::deliveries::listing::without_arguments;
 use crate::ledger::Ledger;
+use crate::messages::outbox;
 use crate::requests::{bodies, pending};
 use crate::rules::Rule;
 
@@ -23,27 +24,18 @@ const RESULT_LEAST_MS: u64 = 60_000;
 
 /// Gives a task its result. Its calls go on, and so do its requests unless it `is_killed`.
 pub(crate) fn end_task(ledger: &mut Ledger, id: TaskId, result: TaskResult, is_killed: bool) {
-    let (Some(task), Some(tasks)) = (table::task_of(ledger, id), ledger.tasks()) else {
+    let Some((task, before)) = table::task_of(ledger, id).zip(table::progress_of(ledger, id)) else {
         return;
     };
-    let waits: Vec<WaitId> = tasks.waits_of(id).map(|(id, _)| id).collect();
-    let signals: Vec<_> = tasks.signals_of(id).map(|(id, it)| (id, it.name.clone())).collect();
-    waits.into_iter().for_each(|wait| withdraw(ledger, wait, is_killed));
-    bodies::close_bodies(ledger, id);
-    if let Some((_, name)) = signals.first() {
-        let error = format!("the task has ended with {} unread signals", signals.len());
-        table::note(
-            ledger,
-            id,
-            EventKind::Unheard,
-            format!("signal {name}").into(),
-            Some(&error),
-        );
+    // A task that has failed keeps what a rerun needs.
+    let may_rerun = result.is_err() && task.run.as_ref().is_some_and(|run| !run.is_handler);
+    release_waits(ledger, id, is_killed);
+    signals::note_unread(ledger, id, id);
+    if !may_rerun {
+        table::remove_signals(ledger, id);
     }
-    signals
-        .into_iter()
-        .for_each(|(id, _)| table::edit_tasks(ledger, TaskEdit::Signal(id, None)));
     table::unpause(ledger, id);
+    reports::remove_report(ledger, id);
     table::note(
         ledger,
         id,
@@ -54,6 +46,9 @@ pub(crate) fn end_task(ledger: &mut Ledger, id: TaskId, result: TaskResult, is_k
     for caller in &task.callers {
         replies::send_outcome(ledger, caller.clone(), &result, &task.call);
     }
+    if let Err(error) = &result {
+        reports::report_failure(ledger, id, &task, error);
+    }
     let wall_ms = ledger.wall_ms;
     table::update(ledger, id, |progress| {
         (
@@ -62,113 +57,127 @@ pub(crate) fn end_task(ledger: &mut Ledger, id: TaskId, result: TaskResult, is_k
             progress.is_ready,
             progress.awaits_upgrade,
         ) = Default::default();
+        if may_rerun && !before.is_live {
+            progress.standing.resume_ms.get_or_insert(wall_ms);
+        }
         progress.due_ms = Some(wall_ms.saturating_add(task.retention_ms));
         progress.end = Some((wall_ms, Arc::new(result)));
     });
+    if let Some(place) = &before.standing.place {
+        groups::fill_places(ledger, &place.group, place.limit);
+    }
+    end_run(ledger);
     if task.is_workflow {
         return;
     }
-    if task.call.args.len() > KEPT_ARGUMENTS {
-        let (call, callers) = (without_arguments(&task.call), Vec::new());
-        table::edit_tasks(
-            ledger,
-            TaskEdit::Task(
-                id,
-                Some(Arc::new(Task {
-                    call,
-                    callers,
-                    ..Task::clone(&task)
-                })),
-            ),
-        );
+    if task.call.args.len() > KEPT_ARGUMENTS && !may_rerun {
+        table::update_task(ledger, id, |task| {
+            (task.call, task.callers) = (without_arguments(&task.call), Vec::new())
+        });
     }
     make_room(ledger);
     // The other results are too young to go. If this one stayed, no task could start, and so none would make room.
-    if ledger.tasks().is_some_and(|tasks| tasks.bytes > TASK_BYTE_LIMIT / 2) {
+    if ledger.tasks().is_some_and(|tasks| tasks.bytes() > TASK_BYTE_LIMIT / 2) {
         table::update(ledger, id, |it| {
             it.due_ms = it.due_ms.min(Some(wall_ms + RESULT_LEAST_MS))
         });
     }
 }
 
-/// Kills all tasks, because the memory that they are in goes. The key is then free for another workflow.
-pub(crate) fn kill_tasks(ledger: &mut Ledger, why: &str) {
+/// After the last task of a workflow, notes the signals that none has taken. They stay for a rerun if it has failed.
+fn end_run(ledger: &mut Ledger) {
+    let Some(tasks) = ledger.tasks().filter(|tasks| tasks.unfinished.is_empty()) else {
+        return;
+    };
+    let Some((id, _, progress)) = tasks.workflow().and_then(|(id, _)| tasks.entry(id)) else {
+        return;
+    };
+    let has_completed = progress.end.as_ref().is_some_and(|(_, result)| result.is_ok());
+    signals::note_unread(ledger, TaskId::ANY, id);
+    if has_completed {
+        table::remove_signals(ledger, TaskId::ANY);
+    }
+}
+
+/// Gives up all waits of a task, because its function is gone.
+pub(super) fn release_waits(ledger: &mut Ledger, id: TaskId, cancels_requests: bool) {
+    if table::task_of(ledger, id).is_some_and(|task| table::edition_of(&task) >= 3) {
+        cancel_children(ledger, id);
+    }
+    let waits = ledger.tasks().into_iter().flat_map(|tasks| tasks.waits_of(id));
+    for (id, wait) in Vec::from_iter(waits.map(|(id, wait)| (id, wait.clone()))) {
+        match wait.is_unsent() {
+            true => repeats::abandon(ledger, id, &wait, None),
+            false => withdraw(ledger, id, cancels_requests),
+        }
+    }
+    bodies::close_bodies(ledger, id);
+}
+
+/// Asks the callees of a task's unshielded waits to cancel the tasks that those are for.
+pub(super) fn cancel_children(ledger: &mut Ledger, id: TaskId) {
+    let (Some(task), Some(tasks)) = (table::task_of(ledger, id), ledger.tasks()) else {
+        return;
+    };
+    let is_callee =
+        |wait: &Wait| wait.kind == WaitKind::Task && !wait.is_shielded && wait.end.is_none() && !wait.is_unsent();
+    let callees = tasks.waits_of(id).filter(|(_, wait)| is_callee(wait));
+    let callees: Vec<_> = callees.filter_map(|(id, it)| Some((id, it.callee.clone()?))).collect();
+    for (wait, callee) in callees {
+        outbox::send(ledger, task.call.about(wait, (callee, CANCEL, Vec::new())));
+    }
+}
+
+/// Kills all tasks, because the memory that they are in goes. The key is then free for another workflow, except in edition 3
+/// if the grain stays.
+pub(crate) fn kill_tasks(ledger: &mut Ledger, why: &str, is_deleted: bool) {
     let Some(tasks) = ledger.tasks().filter(|_| Rule::EndWithMemory.holds()) else {
         return;
     };
-    let all: Vec<_> = tasks.tasks.iter().map(|(id, task)| (*id, task.clone())).collect();
+    // Those in line first, or each would get the place of the one before.
+    let mut all: Vec<_> = tasks.tasks.iter().map(|(id, task)| (*id, task.clone())).collect();
+    all.sort_by_key(|(id, _)| !tasks.progress.get(id).is_some_and(|progress| progress.is_in_line()));
     let least_ms = ledger.wall_ms + RESULT_LEAST_MS;
     for (id, task) in all {
         if table::progress_of(ledger, id).is_some_and(|progress| progress.end.is_none()) {
             end_task(ledger, id, Err(TaskError::new(Code::Killed.as_str(), why)), true);
         }
-        if task.is_workflow {
-            let is_workflow = false;
-            let task = Task {
-                is_workflow,
-                ..Task::clone(&task)
-            };
-            table::edit_tasks(ledger, TaskEdit::Task(id, Some(Arc::new(task))));
+        if task.is_workflow && table::edition_of(&task) >= 3 && !is_deleted {
+            continue;
         }
+        table::update_task(ledger, id, |task| task.is_workflow = false);
+        reports::remove_report(ledger, id);
         table::update(ledger, id, |progress| {
             progress.due_ms = progress.due_ms.min(Some(least_ms))
         });
     }
-}
-
-/// Queues the tasks that wait at restart points, for the commit that moves the grain to other code.
-pub(crate) fn restart_tasks(ledger: &mut Ledger) {
-    let Some(tasks) = ledger.tasks() else { return };
-    let point = |(id, task, _): (TaskId, &Task, _)| Some((id, task.clone(), tasks.restart_point(id)?.clone()));
-    for (id, task, point) in tasks.unfinished().filter_map(point).collect::<Vec<_>>() {
-        let Some(restart) = &point.restart else { continue };
-        let call = Arc::new(Message {
-            on_behalf_of: task.call.on_behalf_of.clone(),
-            ..Message::clone(restart)
-        });
-        let first_call = task.is_workflow.then(|| task.first_call().clone());
-        table::edit_tasks(
-            ledger,
-            TaskEdit::Task(
-                id,
-                Some(Arc::new(Task {
-                    call,
-                    first_call,
-                    ..task
-                })),
-            ),
-        );
-        let waits = ledger.tasks().into_iter().flat_map(|tasks| tasks.waits_of(id));
-        for wait in waits.map(|(id, _)| id).collect::<Vec<_>>() {
-            withdraw(ledger, wait, false);
-        }
-        bodies::close_bodies(ledger, id);
-        table::unpause(ledger, id);
-        let due_ms = if point.kind == WaitKind::Sleep {
-            point.number
-        } else {
-            ledger.wall_ms
-        };
-        table::update(ledger, id, |progress| {
-            (progress.is_live, progress.pins, progress.is_ready) = (false, false, false);
-            progress.due_ms = Some(due_ms);
-            if Rule::FreshWaitIds.holds() {
-                progress.wait_base = progress.last_wait;
-            }
-        });
-        table::note(ledger, id, EventKind::Restarted, restart.method.clone(), None);
+    if is_deleted {
+        signals::keep_early(ledger);
+        table::remove_signals(ledger, TaskId::ANY);
     }
 }
 
 /// Lets the tasks that wait for an upgrade start, once nothing holds it back. Their wake-up brings it about.
 pub(crate) fn release_queued_tasks(ledger: &mut Ledger) {
-    let Some(tasks) = ledger.tasks().filter(|tasks| !tasks.is_pinned()) else {
-        return;
-    };
+    if ledger.tasks().is_some_and(|tasks| !tasks.is_pinned()) {
+        release_all(ledger);
+    }
+}
+
+/// Lets them try on whichever code the grain runs.
+pub(super) fn release_all(ledger: &mut Ledger) {
     let wall_ms = ledger.wall_ms;
-    for id in tasks.awaiting_upgrade.clone() {
+    for id in ledger
+        .tasks()
+        .map(|tasks| tasks.awaiting_upgrade.clone())
+        .unwrap_or_default()
+    {
         table::update(ledger, id, |it| {
-            (it.awaits_upgrade, it.is_ready, it.due_ms) = (false, true, Some(wall_ms))
+            (it.awaits_upgrade, it.is_ready, it.due_ms) = (false, true, Some(wall_ms));
+            // A rerun of a task that was asleep at a restart point.
+            if it.standing.resume_ms > it.due_ms {
+                (it.is_ready, it.due_ms) = (false, it.standing.resume_ms);
+            }
         });
     }
 }
@@ -181,19 +190,24 @@ pub(crate) fn expire_tasks(ledger: &mut Ledger) -> bool {
     let (wall_ms, is_busy, mut is_over) = (ledger.wall_ms, !tasks.unfinished.is_empty(), false);
     let expired = tasks.ended.range(..=(wall_ms, TaskId(u64::MAX))).map(|(_, id)| *id);
     for id in expired.collect::<Vec<_>>() {
-        let is_workflow = table::task_of(ledger, id).is_some_and(|task| task.is_workflow);
-        if is_workflow && is_busy {
+        let workflow = table::task_of(ledger, id).filter(|task| task.is_workflow);
+        let is_reported = table::progress_of(ledger, id).is_some_and(|it| it.standing.report.is_some());
+        let is_workflow = workflow.is_some();
+        if is_reported && workflow.is_some_and(|task| table::edition_of(&task) >= 3) {
+            table::update(ledger, id, |progress| progress.due_ms = Some(TIME_LIMIT_MS));
+        } else if is_workflow && is_busy {
             table::update(ledger, id, |progress| progress.due_ms = Some(wall_ms + RESULT_LEAST_MS));
         } else {
             is_over |= is_workflow;
             table::remove_task(ledger, id);
         }
     }
+    signals::expire_early(ledger);
     is_over
 }
 
 fn make_room(ledger: &mut Ledger) {
-    let is_full = |tasks: &&Tasks| tasks.ended.len() > ENDED_LIMIT || tasks.bytes > TASK_BYTE_LIMIT / 2;
+    let is_full = |tasks: &&Tasks| tasks.ended.len() > ENDED_LIMIT || tasks.bytes() > TASK_BYTE_LIMIT / 2;
     while let Some(tasks) = ledger.tasks().filter(is_full) {
         let is_old = |id: &TaskId| {
             let end = tasks.progress.get(id).and_then(|progress| progress.end.as_ref());
@@ -217,7 +231,10 @@ pub(crate) fn withdraw(ledger: &mut Ledger, id: WaitId, cancels_request: bool) {
     // The rest of a response is of no use without the part that this wait would get, or has got.
     let is_unwanted = wait.end.is_none() && cancels_request || pending::has_parts(ledger, wait.number);
     let cancels = wait.kind == WaitKind::Body || wait.kind == WaitKind::Fetch && is_unwanted;
-    if cancels && pending::request_of(ledger, wait.number).is_some_and(|request| request.task == id.task) {
+    if cancels
+        && !wait.is_unsent()
+        && pending::request_of(ledger, wait.number).is_some_and(|request| request.task == id.task)
+    {
         pending::remove_fetch(ledger, wait.number);
     }
     if wait.is_passive() || wait.is_exchange() || wait.end.is_some() || cancels {
@@ -230,6 +247,6 @@ pub(crate) fn withdraw(ledger: &mut Ledger, id: WaitId, cancels_request: bool) {
             is_withdrawn,
             ..Wait::clone(&wait)
         };
-        table::edit_tasks(ledger, TaskEdit::Wait(id, Some(Arc::new(wait))));
+        table::set_wait(ledger, id, wait);
     }
 }
