@@ -58,6 +58,7 @@ impl Config for OneType {
         })?;
         check(RequestOptions {
             is_in_parts: request.is_in_parts(),
+            is_at_most_once: request.is_at_most_once(),
             stream_to: request.stream_to(),
         })?;
         Ok(request.origin().as_str().into())

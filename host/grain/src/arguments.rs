@@ -88,7 +88,7 @@ fn reorder(args: &[u8], meant: &Method, found: &Method) -> Result<Vec<u8>, Strin
 }
 
 /// A message's arguments, given as a JSON array or object, as the object that is stored.
-pub(crate) fn by_name(args: &[u8], method: &Method) -> Result<Vec<u8>, String> {
+pub fn by_name(args: &[u8], method: &Method) -> Result<Vec<u8>, String> {
     let invalid = |error| {
         format!(
             "the arguments of `{}` must be a JSON array or object: {error}",

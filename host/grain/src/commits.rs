@@ -16,7 +16,7 @@ use crate::schedules::{clock_steps, runs, timing};
 use crate::sockets::table;
 use crate::staged::TurnEffects;
 use crate::tasks::table::without_superseded;
-use crate::tasks::{endings, steps};
+use crate::tasks::{endings, repeats, steps};
 use crate::transactions::decisions;
 
 /// What a turn starts with. A schedule's own turn sees it as already advanced, so it can cancel or replace it.
@@ -33,6 +33,7 @@ pub(crate) fn begin_turn(ledger: &Ledger, delivery: Option<&Delivery>) -> TurnEf
         turn.step = Some(*task);
     }
     turn.is_awaited = delivery.is_some_and(|delivery| delivery.message.reply_to.is_some());
+    turn.attempt = delivery.and_then(|delivery| delivery.message.attempt.clone());
     turn
 }
 
@@ -102,7 +103,7 @@ pub(crate) fn close_sockets(ledger: &mut Ledger, code: u16, reason: &str) {
 /// Prepares the grain's deletion, which ends its tasks, schedules, HTTP requests, topics, presence, sockets and row.
 pub(crate) fn vacate(ledger: &mut Ledger) {
     committed::set_row(ledger, None, false);
-    endings::kill_tasks(ledger, "the task's grain was deleted");
+    endings::kill_tasks(ledger, "the task's grain was deleted", true);
     pending::remove_fetches(ledger);
     topics::remove_topics(ledger);
     presence::remove_presence(ledger);
@@ -129,6 +130,7 @@ pub(crate) fn reset_streams(ledger: &mut Ledger) {
 pub(crate) fn wants_commit(ledger: &Ledger, is_busy: bool, exists: bool) -> bool {
     ledger.lanes.wants_commit(is_busy, exists)
         || committed::has_wanted(ledger)
+        || !ledger.undelivered.is_empty()
         || (!exists && !ledger.applied.is_empty())
         // Otherwise roots that are evicted at once, as in a stop, would activate each other forever.
         || ledger.recovered.iter().any(|id| ledger.applied.contains(id))
@@ -136,6 +138,9 @@ pub(crate) fn wants_commit(ledger: &Ledger, is_busy: bool, exists: bool) -> bool
 
 /// The change for the next commit. `is_vacant` says that the grain has no memory after it.
 pub(crate) fn take_change(ledger: &mut Ledger, is_vacant: bool) -> Option<Box<EffectsChange>> {
+    std::mem::take(&mut ledger.undelivered)
+        .into_iter()
+        .for_each(|wait| repeats::set_undelivered(ledger, wait, true));
     outbox::remove_acknowledged(ledger);
     decisions::remove_applied(ledger);
     // This commit replaces the stamp that shows the step.

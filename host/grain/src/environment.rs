@@ -185,11 +185,13 @@ pub trait Config: Send + Sync {
     ) -> Result<Arc<str>, Refusal>;
 }
 
-/// Where the response to an HTTP request is to go.
+/// What a turn has to know of an HTTP request.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestOptions<'a> {
     /// Whether a task reads it in parts.
     pub is_in_parts: bool,
+    /// Whether it must not be sent twice.
+    pub is_at_most_once: bool,
     /// The topic that gets its parts.
     pub stream_to: Option<&'a str>,
 }

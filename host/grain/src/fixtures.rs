@@ -19,6 +19,7 @@ pub(crate) fn message(reply_to: Option<WaitId>) -> Message {
         on_behalf_of: None,
         reply_to,
         nonce: 0,
+        attempt: None,
     }
 }
 
@@ -31,12 +32,13 @@ pub(crate) fn task() -> Task {
         created_ms: 0,
         retention_ms: 1000,
         is_workflow: false,
+        run: None,
     }
 }
 
 /// Starts a task that makes a request. Returns it with the request's number.
 pub(crate) fn start_fetching(turn: &mut TurnEffects) -> (TaskId, u64) {
-    let task = turn.create_task(task()).unwrap();
+    let task = turn.create_task(task(), None).unwrap().0;
     turn.begin_step(task, Revision(1), 0).unwrap();
     let id = turn.wait_id(1).unwrap();
     let fetch = Fetch {

@@ -21,7 +21,7 @@ use granary_core::api::Code;
 use granary_core::id::{CallId, Lsn};
 use granary_core::rng::Rng;
 use granary_core::system::{
-    Attempted, DeadLetter, Edit, Effects, EffectsChange, Publication, RetryKey, Row, Sender, TaskId, Tasks,
+    Attempted, DeadLetter, Edit, Effects, EffectsChange, Publication, RetryKey, Row, Sender, TaskId, Tasks, WaitId,
 };
 
 use crate::messages::lanes::Lanes;
@@ -47,6 +47,10 @@ pub(crate) struct Ledger {
     /// The last message of each sender that was refused because it needs the new code.
     pub(crate) held: BTreeMap<Sender, u64>,
     pub(crate) releases: Releases,
+    /// The calls that the next commit marks as undelivered.
+    pub(crate) undelivered: Vec<WaitId>,
+    /// The tasks from which to search for a cycle.
+    pub(crate) suspects: Vec<TaskId>,
     /// Decisions that all participants have applied, and that the next commit drops.
     pub(crate) applied: Vec<CallId>,
     /// The decisions that an earlier activation has left.
@@ -77,6 +81,8 @@ impl Ledger {
             lanes: Lanes::new(state.as_ref().map_or(0, |state| state.counters.last_number)),
             held: BTreeMap::new(),
             releases: Releases::default(),
+            undelivered: Vec::new(),
+            suspects: Vec::new(),
             applied: Vec::new(),
             recovered: state.iter().flat_map(|state| state.decisions.keys().copied()).collect(),
             state,

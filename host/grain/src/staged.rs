@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::CallId;
-use granary_core::system::{ARGUMENT_LIMIT, Effects, Message, OUTBOX_BYTE_LIMIT, Row, Schedule, TaskId, Webhook};
+use granary_core::system::{
+    ARGUMENT_LIMIT, Attempt, Effects, Message, OUTBOX_BYTE_LIMIT, Row, Schedule, TaskId, Webhook,
+};
 
 use crate::events::StagedEvents;
 use crate::requests::StagedFetches;
@@ -33,6 +35,8 @@ pub struct TurnEffects {
     pub step: Option<TaskId>,
     /// Whether the turn is for a message whose result a task waits for.
     pub is_awaited: bool,
+    /// What that task says of its call.
+    pub(crate) attempt: Option<Arc<Attempt>>,
     /// Whether webhooks' IDs expire at their exact times, as a test expects, instead of in groups.
     pub has_exact_expiries: bool,
     /// Differs between the turns that commit. The epochs of new topics derive from it.
@@ -67,6 +71,11 @@ impl TurnEffects {
             && self.webhooks.is_empty()
             && self.row.is_none()
             && !self.deletes
+    }
+
+    /// Whether the turn has sent anything to another grain or a server.
+    pub(crate) fn has_messages_or_requests(&self) -> bool {
+        !self.messages.is_empty() || !self.fetches.added.is_empty()
     }
 
     /// How many entries a copy has. It shares their contents with the original.

@@ -3,7 +3,7 @@
 //! **Not here:** when that happens ([`activation`](crate::activation)), and converting the state, which takes instances.
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::system::Tasks;
+use granary_core::system::{Tasks, restart_obstacle};
 use granary_schema::compat;
 
 use crate::activation::{Activation, UpgradeEnd, Upgraded};
@@ -37,7 +37,9 @@ pub fn plan(activation: &Activation, from: &Deployed, to: &Deployed, was_deleted
         _ if activation.exists() && was_deleted => UpgradePlan::Delete,
         _ if from.module == to.module => UpgradePlan::Renumber,
         Some((id, task)) => {
-            let detail = format!("task {id} (`{}`) has to finish on its code", task.call.method);
+            let mut detail = format!("task {id} (`{}`) has to finish on its code", task.call.method);
+            let obstacle = activation.tasks().and_then(|tasks| restart_obstacle(tasks.awaited(id)));
+            detail.extend(obstacle.map(|why| format!("; {why}")));
             UpgradePlan::HoldBack(CallFailure::before(Code::HeldBack, detail))
         }
         None if activation.exists() => UpgradePlan::Convert,

@@ -8,7 +8,7 @@ use granary_core::system::{Awake, Batch, Held, Receipt, Sender, SystemWork};
 use granary_grain::activation::Input;
 use granary_grain::messages::lanes::Shipment;
 use granary_grain::messages::releases::Release;
-use granary_grain::tasks::cycles::{self, Search};
+use granary_grain::tasks::cycles;
 use granary_grain::tasks::stateless;
 
 use crate::events::Event;
@@ -128,7 +128,7 @@ impl Shared {
                 Ok(envelope) => self.serve(envelope).await.result,
                 Err(failure) => Err(failure),
             };
-            let (sender, reply) = (batch.sender.grain.clone(), stateless::reply_to(batch, result)?);
+            let (sender, reply) = (batch.sender.grain.clone(), stateless::reply_to(&callee, batch, result)?);
             return self.system(&sender, SystemWork::Deliver(reply)).await;
         }
         if !batch.has_only_replies() {
@@ -147,11 +147,11 @@ impl Shared {
     /// Fails a call that waits for an upgrade which waits for it.
     async fn search(&self, grain: &GrainName, held: Held) {
         let mut graphs = BTreeMap::new();
-        let cycle = loop {
-            match cycles::search(grain, cycles::key_of(&held), &graphs) {
-                Search::Cycle(cycle) => break cycle,
-                Search::Needs(needed) if needed.is_empty() => return,
-                Search::Needs(needed) => {
+        let work = loop {
+            match cycles::remedy(grain, &held, &graphs) {
+                Ok((work, _)) => break work,
+                Err(needed) if needed.is_empty() => return,
+                Err(needed) => {
                     for other in needed {
                         let graph = self.system(&other, SystemWork::WaitGraph).await;
                         graphs.insert(other, graph.unwrap_or_default());
@@ -159,7 +159,6 @@ impl Shared {
                 }
             }
         };
-        let work = SystemWork::BreakCycle(held, cycles::describe(grain, &cycle).into());
         // The call's next attempt repeats the search after a failure.
         _ = self.system_request(grain, work).await;
         self.lock().end_backoff(grain);

@@ -28,7 +28,7 @@ use crate::messages::{marks, outbox};
 use crate::rows::claims::Claims;
 use crate::rules::Rule;
 use crate::staged::TurnEffects;
-use crate::tasks::{controls, due, replies, steps};
+use crate::tasks::{controls, due, held, replies, steps};
 use crate::turn::{Ended, Start};
 
 /// How long one request runs turns before it reports its progress. A host that stops waits for this.
@@ -138,6 +138,10 @@ impl Activation {
             (self.seed, self.nonce) = (seed, nonce);
             let ledger = effects.map(|effects| Ledger::new(Some(effects), lsn, seed).with_nonce(nonce));
             self.effects = ledger.map(ActiveEffects::new);
+            // The host that was searching for a cycle may have crashed.
+            self.effects
+                .iter_mut()
+                .for_each(|active| held::resume_searches(&mut active.ledger));
         }
     }
 
@@ -156,6 +160,7 @@ impl Activation {
     pub(super) fn ship(&mut self, now: Now, out: &mut Vec<Output>) {
         if let Some(active) = self.effects.as_mut().filter(|_| !matches!(self.phase, Phase::Gone)) {
             due::forget_synced_steps(&mut active.ledger, now.durable);
+            out.extend(active.ledger.suspects.drain(..).map(|id| Output::Held(Ok(id))));
             out.extend(
                 std::iter::from_fn(|| outbox::next_shipment(&mut active.ledger, now.durable, now.time))
                     .map(Output::Send),
@@ -195,8 +200,12 @@ impl Activation {
         out: &mut Vec<Output>,
     ) -> bool {
         request.deadline = request.deadline.min(now.time.plus_nanos(REQUEST_NANOS));
-        if controls::complete_for_task(self.ledger(now), &delivery) {
+        if let Some(completed) = controls::complete_for_task(self.ledger(now), &delivery) {
             let running = Running::of(Some(&request));
+            if let Err(failure) = completed {
+                self.delivery_failed(now, running, (delivery, request), (failure, false), out);
+                return true;
+            }
             let reply = self.active().after(now, &delivery, request);
             self.record(now, running, reply, out);
             return true;
@@ -263,12 +272,8 @@ impl Activation {
                 // Unless a task waits for the method's result, the driver has logged an error.
                 if let Some(caller) = caller {
                     let result = outcome.into_result().map(Box::from);
-                    replies::send_reply(
-                        ledger,
-                        caller,
-                        &result.map_err(|it| it.for_guest(true).into()),
-                        &delivery.message,
-                    );
+                    let result = result.map_err(|it| failures::for_task(&delivery, it).for_guest(true).into());
+                    replies::send_reply(ledger, caller, &result, &delivery.message);
                 }
                 if let Origin::Message(sender, number) = &delivery.origin {
                     marks::advance_mark(ledger, sender, *number, 0);
@@ -326,7 +331,8 @@ impl Activation {
         }
         // Tasks that wait for room in each other's tables would wait forever.
         let is_full = failure.code == Code::TooManyTasks && delivery.awaited_by().is_some();
-        let is_refused = is_full || matches!(failure.code, Code::UnknownTask | Code::TaskExists | Code::Duplicate);
+        let is_late = !has_run && delivery.message.has_expired(now.wall_ms);
+        let is_refused = is_full || is_late || failures::is_refusal(failure.code, has_run);
         let (verdict, calls) = match failure.aftermath.take().map(|aftermath| *aftermath) {
             Some(Aftermath::Undone(verdict, calls)) => (Some(verdict), Some(calls)),
             _ if is_misfit || is_refused => (Some(Verdict::Final), None),
@@ -345,7 +351,7 @@ impl Activation {
             return self.reply(now, running, progress.ok_or(failure), RestsOn::State, 0, out);
         }
         let verdict = verdict.unwrap_or(Verdict::Transient(u64::MAX));
-        let is_finished = failures::fail(self.ledger(now), &delivery, &failure, (verdict, calls));
+        let is_finished = failures::fail_attempt(self.ledger(now), &delivery, (failure, has_run), (verdict, calls));
         let reply = match progress {
             Some(receipt) if !is_finished => receipt,
             _ => self.active().after(now, &delivery, request),

@@ -36,7 +36,7 @@ impl Activation {
         self.exists = true;
         self.backoff.succeeded();
         commits::reset_streams(self.ledger(now));
-        endings::kill_tasks(self.ledger(now), "the state of the task's grain was replaced");
+        endings::kill_tasks(self.ledger(now), "the state of the task's grain was replaced", false);
         self.commit_memory(order, upgraded, out);
     }
 }

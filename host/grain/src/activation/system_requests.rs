@@ -10,6 +10,7 @@ use super::{Activation, Now, Output, Running};
 use crate::commits;
 use crate::deliveries::{attempts, listing, repairs, waking};
 use crate::events::{declarations, topics};
+use crate::ledger::Ledger;
 use crate::messages::{inbox, marks, outbox};
 use crate::requests::{parts, senders};
 use crate::rules::Rule;
@@ -36,12 +37,7 @@ impl Activation {
             SystemWork::Tasks(request) => controls::serve_tasks(ledger, request, false).to_bytes(),
             SystemWork::Deliver(batch) => match inbox::next_message(ledger, batch) {
                 Ok(_) => return false,
-                Err(ticket @ Receipt::Ticket(_)) => {
-                    // A ticket promises nothing, so it waits for no commit and no quorum.
-                    let (whom, reply) = ((Some(request.token), Caller::Grain), Ok(ticket.to_bytes()));
-                    self.answer(now, whom, reply, RestsOn::Nothing, 0, out);
-                    return true;
-                }
+                Err(ticket @ Receipt::Ticket(_)) => return self.answer_with_ticket(now, request, &ticket, out),
                 Err(receipt) => receipt.to_bytes(),
             },
             SystemWork::Wake => match waking::asleep(ledger) {
@@ -91,9 +87,19 @@ impl Activation {
             | SystemWork::DropMessages(_)
             | SystemWork::Declare(_)
             | SystemWork::WaitGraph
+            | SystemWork::Rerun(_)
+            | SystemWork::BreakWait(..)
+            | SystemWork::ReleaseFetch(_)
             | SystemWork::BreakCycle(..) => return false,
         };
         self.reply(now, Running::of(Some(request)), Ok(reply), RestsOn::State, 0, out);
+        true
+    }
+
+    /// A ticket promises nothing, so it waits for no commit and no quorum.
+    fn answer_with_ticket(&mut self, now: Now, request: &Request, ticket: &Receipt, out: &mut Vec<Output>) -> bool {
+        let (whom, reply) = ((Some(request.token), Caller::Grain), Ok(ticket.to_bytes()));
+        self.answer(now, whom, reply, RestsOn::Nothing, 0, out);
         true
     }
 
@@ -117,12 +123,12 @@ impl Activation {
                 self.active().unfinished = Some(request);
                 Ok(Vec::new())
             }
-            SystemWork::Tasks(request) => Ok(controls::serve_tasks(ledger, request, is_held).to_bytes()),
-            SystemWork::WaitGraph => Ok(held::wait_graph(ledger, is_held).to_bytes()),
-            SystemWork::BreakCycle(held, detail) => {
-                is_held.then(|| held::break_cycle(ledger, held, detail));
-                Ok(Vec::new())
-            }
+            SystemWork::Tasks(_)
+            | SystemWork::Rerun(_)
+            | SystemWork::WaitGraph
+            | SystemWork::BreakCycle(..)
+            | SystemWork::BreakWait(..) => serve_tasks(ledger, &work, exists, is_held),
+            SystemWork::ReleaseFetch(claim) => Ok(senders::release_claim(ledger, claim).to_bytes()),
             SystemWork::Deliver(batch) => {
                 ledger.witness(batch.clock);
                 let delivery = inbox::next_message(ledger, batch).expect("otherwise the request has been answered");
@@ -208,4 +214,16 @@ impl Activation {
         self.record(now, running, reply, out);
         true
     }
+}
+
+fn serve_tasks(ledger: &mut Ledger, work: &SystemWork, exists: bool, is_held: bool) -> Result<Vec<u8>, CallFailure> {
+    match work {
+        SystemWork::Tasks(request) => return Ok(controls::serve_tasks(ledger, request, is_held).to_bytes()),
+        SystemWork::Rerun(rerun) => return Ok(controls::rerun(ledger, rerun, exists, is_held)?.to_bytes()),
+        SystemWork::WaitGraph => return Ok(held::wait_graph(ledger, is_held).to_bytes()),
+        SystemWork::BreakCycle(held, detail) if is_held => held::break_cycle(ledger, held, detail),
+        SystemWork::BreakWait(caller, detail) => held::break_wait(ledger, caller, detail),
+        _ => {}
+    }
+    Ok(Vec::new())
 }

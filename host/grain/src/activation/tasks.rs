@@ -12,7 +12,7 @@ use crate::deliveries::{Delivery, Origin, repairs};
 use crate::messages::outbox;
 use crate::requests::parts;
 use crate::rules::Rule;
-use crate::tasks::{endings, held, replies};
+use crate::tasks::{endings, held, replies, restarts};
 use crate::transactions::decisions;
 
 impl Activation {
@@ -53,9 +53,10 @@ impl Activation {
         held == Some(now.target) && now.target != self.revision && self.is_pinned()
     }
 
-    /// Reports the queued tasks whose time for a search has come.
+    /// Reports the queued tasks whose time for a search has come, and frees those that can be restarted now.
     pub(super) fn recheck_held(&mut self, now: Now, out: &mut Vec<Output>) {
         if self.is_held(now) {
+            restarts::unpin_due(self.ledger(now));
             let due = held::recheck_held(self.ledger(now));
             if self.tasks_await_calls() {
                 out.extend(due.into_iter().map(|id| Output::Held(Ok(id))));
@@ -95,7 +96,7 @@ impl Activation {
             return false;
         }
         let ledger = self.ledger(now);
-        endings::kill_tasks(ledger, "the task's type was deleted");
+        endings::kill_tasks(ledger, "the task's type was deleted", true);
         outbox::remove_acknowledged(ledger);
         decisions::remove_applied(ledger);
         if !replies::owes_replies(ledger) && !ledger.state().is_some_and(|state| state.has_transactions()) {

@@ -13,7 +13,7 @@ use super::departing::departing;
 use super::pipeline::Pending;
 use super::{Activation, Makes, Now, Output, Phase, Running, UpgradeEnd, Upgraded};
 use crate::commits;
-use crate::tasks::endings;
+use crate::tasks::restarts;
 
 /// A begun upgrade to another revision.
 #[derive(Debug)]
@@ -114,7 +114,7 @@ impl Activation {
                     commits::close_sockets(self.ledger(now), 1012, "the application has changed: reconnect");
                 }
                 if self.tasks().is_some() {
-                    endings::restart_tasks(self.ledger(now));
+                    restarts::restart_tasks(self.ledger(now));
                 }
                 self.commit_memory(order, upgraded, out);
             }

@@ -35,6 +35,7 @@ fn message(bytes: usize) -> Message {
         on_behalf_of: None,
         reply_to: None,
         nonce: 0,
+        attempt: None,
     }
 }
 

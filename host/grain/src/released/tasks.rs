@@ -157,9 +157,12 @@ pub(super) fn decode(json: &[u8]) -> Result<Report, TurnFailure> {
         },
         restart: new.restart,
         is_shielded: new.shielded,
+        retry_for: None,
     });
     Ok(Report {
         ready: reply.ready,
+        satisfied: Vec::new(),
+        has_passed_condition: false,
         waits: waits.collect(),
         withdrawn: reply.withdrawn,
         outcome: reply.outcome.map(|ending| match ending {

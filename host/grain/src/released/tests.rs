@@ -2,7 +2,7 @@
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::wit::tasks::{EndedWait, Outcome, Start, Step, TaskError};
-use granary_core::guest::wit::{rows, sockets, tokens, urls, webhooks};
+use granary_core::guest::wit::{cancellation, rows, sockets, tokens, urls, webhooks};
 use granary_core::guest::{Answering, GuestCallError};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -71,6 +71,12 @@ impl tokens::Host for Echo {
     }
 
     fn revoke(&self, _: tokens::Revocation) -> Answering<'_, ()> {
+        unreachable!("`#host` has no such function")
+    }
+}
+
+impl cancellation::Host for Echo {
+    fn cancel(&self, _: String, _: String, _: Option<String>) -> Answering<'_, ()> {
         unreachable!("`#host` has no such function")
     }
 }
@@ -151,6 +157,7 @@ fn a_step_keeps_its_json() {
         }),
         results: outcomes.map(|outcome| EndedWait { number: 7, outcome }).into(),
         is_cancelled: true,
+        cancels_first: false,
         killed: vec!["c".into()],
     };
     let results = json!([{"wait": 7, "value": "1"}, {"wait": 7, "error": {"code": "quota", "message": "no"}}]);

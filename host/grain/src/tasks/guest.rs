@@ -13,6 +13,9 @@ use super::{protocol, waits};
 use crate::environment::{Guest, Stepped};
 use crate::turn::host::Imports;
 
+const ACTS_EARLY: &str = "the task was restarted while it waited for a signal or a condition, and would now make a call or a \
+                          request before that has come: its method has to wait first when it gets the arguments of that restart point";
+
 /// The guest of one turn.
 pub(crate) struct TaskGuest<'a, G> {
     imports: &'a Arc<Imports>,
@@ -50,8 +53,8 @@ impl<'a, G: Guest> TaskGuest<'a, G> {
     /// Carries out the plan for a call of `method`.
     pub(crate) async fn run(mut self, plan: Plan, method: &str, args: &[u8]) -> Result<Answer, TurnFailure> {
         let signal = match plan {
-            Plan::Step(task, revision) => return self.step(task, revision, (method, args)).await,
-            Plan::Signal(task, value) => Some((task, value)),
+            Plan::Step(task) => return self.step(task, (method, args)).await,
+            Plan::Signal(task, value, early) => Some((task, value, early)),
             Plan::Ordinary => None,
             Plan::Drop(killed) => {
                 self.imports.calls().is_in_step = true;
@@ -62,7 +65,7 @@ impl<'a, G: Guest> TaskGuest<'a, G> {
         };
         let answer = self.call(method, args).await?;
         match (&answer, signal) {
-            (Ok(result), Some((task, value))) => {
+            (Ok(result), Some((task, value, early))) => {
                 let signal = Signal {
                     name: method.into(),
                     value: value.unwrap_or_else(|| result[..].into()),
@@ -70,7 +73,7 @@ impl<'a, G: Guest> TaskGuest<'a, G> {
                 };
                 self.imports
                     .effects()
-                    .signal(task, signal)
+                    .signal(task, signal, early)
                     .map_err(TurnFailure::TooLarge)?;
             }
             (Err(fault), _) if !matches!(fault.kind, FaultKind::GuestError | FaultKind::CallFailed) => {
@@ -86,16 +89,21 @@ impl<'a, G: Guest> TaskGuest<'a, G> {
         let live = self.imports.effects().live_tasks();
         if !live.is_empty() || !killed.is_empty() {
             let report = protocol::report(self.enter(protocol::poll(&live, killed)).await?)?;
-            self.imports.effects().wake_tasks(protocol::ready(&report)?);
+            let (ready, satisfied) = (protocol::ids(&report.ready)?, protocol::ids(&report.satisfied)?);
+            self.imports.effects().wake_tasks(ready, satisfied);
         }
         Ok(())
     }
 
-    async fn step(&mut self, task: TaskId, revision: Revision, call: (&str, &[u8])) -> Result<Answer, TurnFailure> {
+    async fn step(&mut self, task: TaskId, call: (&str, &[u8])) -> Result<Answer, TurnFailure> {
         let (input, live) = {
             let mut effects = self.imports.effects();
             (
-                effects.begin_step(task, revision, self.imports.scope.env.wall_ms()),
+                effects.begin_step(
+                    task,
+                    self.imports.scope.running.revision,
+                    self.imports.scope.env.wall_ms(),
+                ),
                 effects.live_tasks(),
             )
         };
@@ -109,13 +117,20 @@ impl<'a, G: Guest> TaskGuest<'a, G> {
             }
             answer => protocol::report(answer)?,
         };
-        let waits = waits::begin(self.imports, &input.call, std::mem::take(&mut report.waits)).await?;
+        let has_sent = self.imports.effects().has_messages_or_requests();
+        let (new, is_ending) = (std::mem::take(&mut report.waits), report.outcome.is_some());
+        let waits = waits::begin(self.imports, &input.call, new, is_ending).await?;
+        if input.must_wait && (has_sent || waits.has_acted) && !report.has_passed_condition {
+            let (message, code) = (ACTS_EARLY.to_owned(), "restart");
+            return Err(TurnFailure::Trap { message, code });
+        }
         let mut effects = self.imports.effects();
         let withdrawn = report.withdrawn.iter();
         let withdrawn = withdrawn.filter_map(|number| effects.wait_id((*number).try_into().ok()?));
         let withdrawn = withdrawn.collect();
-        effects.wake_tasks(protocol::ready(&report)?);
-        let ended = effects.end_step(waits, withdrawn, report.outcome.map(protocol::result).transpose()?);
+        effects.wake_tasks(protocol::ids(&report.ready)?, protocol::ids(&report.satisfied)?);
+        effects.update_step(&self.imports.scope.running.contract, &input.call.method, waits.repeated);
+        let ended = effects.end_step(waits.new, withdrawn, report.outcome.map(protocol::result).transpose()?);
         ended.map(|()| Ok(started(task))).map_err(TurnFailure::TooLarge)
     }
 

@@ -17,6 +17,7 @@ pub(super) fn poll(live: &[TaskId], killed: Vec<String>) -> Step {
         start: None,
         results: Vec::new(),
         is_cancelled: false,
+        cancels_first: false,
         killed,
     }
 }
@@ -53,6 +54,7 @@ pub(super) fn step(live: &[TaskId], task: TaskId, input: &StepInput, (method, ar
         start: input.is_start.then(start),
         results: results.collect(),
         is_cancelled: input.is_cancelled,
+        cancels_first: input.cancels_first,
         ..poll(live, Vec::new())
     }
 }
@@ -61,8 +63,8 @@ pub(super) fn report(stepped: Stepped) -> Result<Report, TurnFailure> {
     stepped.map_err(|fault| invalid(format_args!("it is the error {:.200}", fault.message)))
 }
 
-pub(super) fn ready(report: &Report) -> Result<Vec<TaskId>, TurnFailure> {
-    report.ready.iter().map(|id| id.parse().map_err(invalid)).collect()
+pub(super) fn ids(tasks: &[String]) -> Result<Vec<TaskId>, TurnFailure> {
+    tasks.iter().map(|id| id.parse().map_err(invalid)).collect()
 }
 
 pub(super) fn result(outcome: Outcome) -> Result<TaskResult, TurnFailure> {

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use granary_core::system::{
-    Edit, EventKind, Progress, TASK_BYTE_LIMIT, Task, TaskEdit, TaskEvent, TaskId, TaskResult, Wait, WaitId,
+    Edit, EventKind, Progress, TASK_BYTE_LIMIT, Task, TaskEdit, TaskError, TaskEvent, TaskId, TaskResult, Tasks, Wait,
+    WaitId,
 };
 
 use crate::ledger::Ledger;
@@ -26,7 +27,7 @@ pub(crate) fn wait_of(ledger: &Ledger, id: WaitId) -> Option<Arc<Wait>> {
 }
 
 pub(crate) fn takes_results(ledger: &Ledger) -> bool {
-    ledger.tasks().is_none_or(|tasks| tasks.bytes < 2 * TASK_BYTE_LIMIT)
+    ledger.tasks().is_none_or(|tasks| tasks.bytes() < 2 * TASK_BYTE_LIMIT)
 }
 
 pub(crate) fn has_ended_waits(ledger: &Ledger, id: TaskId) -> bool {
@@ -46,6 +47,48 @@ pub(crate) fn update(ledger: &mut Ledger, id: TaskId, change: impl FnOnce(&mut P
     if new != *old {
         edit_tasks(ledger, TaskEdit::Progress(id, Some(Arc::new(new))));
     }
+}
+
+pub(crate) fn update_task(ledger: &mut Ledger, id: TaskId, change: impl FnOnce(&mut Task)) {
+    let Some(old) = task_of(ledger, id) else { return };
+    let mut new = Task::clone(&old);
+    change(&mut new);
+    if new != *old {
+        edit_tasks(ledger, TaskEdit::Task(id, Some(Arc::new(new))));
+    }
+}
+
+pub(crate) fn set_wait(ledger: &mut Ledger, id: WaitId, wait: Wait) {
+    edit_tasks(ledger, TaskEdit::Wait(id, Some(Arc::new(wait))));
+}
+
+/// The edition whose rules a task follows.
+pub(crate) fn edition_of(task: &Task) -> u32 {
+    task.run.as_ref().map_or(2, |run| run.edition)
+}
+
+/// The oldest of the wanted tasks that can run now. One that is paused or backing off must not hold the others up.
+pub(crate) fn oldest_able(tasks: &Tasks, is_wanted: impl Fn(TaskId) -> bool) -> Option<TaskId> {
+    let mut able = tasks.unfinished().filter(|(.., it)| it.is_live && it.traps == 0);
+    able.find(|(id, ..)| is_wanted(*id)).map(|(id, ..)| id)
+}
+
+/// Wakes that task. `is_wanted` also gets the time.
+pub(crate) fn wake_oldest(ledger: &mut Ledger, is_wanted: impl Fn(&Tasks, TaskId, u64) -> bool) {
+    let wall_ms = ledger.wall_ms;
+    let oldest = ledger
+        .tasks()
+        .and_then(|tasks| oldest_able(tasks, |id| is_wanted(tasks, id, wall_ms)));
+    oldest.into_iter().for_each(|id| wake(ledger, id));
+}
+
+/// Makes a task's next step due, even if it is paused.
+pub(crate) fn resume(ledger: &mut Ledger, id: TaskId) {
+    unpause(ledger, id);
+    let wall_ms = ledger.wall_ms;
+    update(ledger, id, |progress| {
+        (progress.is_ready, progress.due_ms) = (true, Some(wall_ms))
+    });
 }
 
 /// Makes a live task's next step due. One that has failed keeps its backoff.
@@ -73,8 +116,19 @@ pub(crate) fn remove_task(ledger: &mut Ledger, id: TaskId) {
     let waits = tasks.waits_of(id).map(|(id, _)| TaskEdit::Wait(id, None));
     let events = tasks.events_of(id).map(|(id, _)| TaskEdit::Event(id, None));
     let own = [TaskEdit::Progress(id, None), TaskEdit::Task(id, None)];
-    for edit in waits.chain(events).chain(own).collect::<Vec<_>>() {
-        edit_tasks(ledger, edit);
+    let report = tasks.progress.get(&id).and_then(|progress| progress.standing.report);
+    let edits: Vec<_> = waits.chain(events).chain(own).collect();
+    remove_signals(ledger, id);
+    edits.into_iter().for_each(|edit| edit_tasks(ledger, edit));
+    report
+        .into_iter()
+        .for_each(|number| ledger.edit(Edit::DeadLetter(number, None)));
+}
+
+pub(crate) fn remove_signals(ledger: &mut Ledger, owner: TaskId) {
+    let signals = ledger.tasks().into_iter().flat_map(|tasks| tasks.signals_of(owner));
+    for id in Vec::from_iter(signals.map(|(id, _)| id)) {
+        edit_tasks(ledger, TaskEdit::Signal(id, None));
     }
 }
 
@@ -113,8 +167,11 @@ pub(crate) fn label(wait: &Wait) -> Arc<str> {
 }
 
 pub(crate) fn error_text(result: &TaskResult) -> Option<String> {
-    let error = result.as_ref().err()?;
-    Some(format!("{}: {}", error.code, error.message))
+    result.as_ref().err().map(describe)
+}
+
+pub(crate) fn describe(error: &TaskError) -> String {
+    format!("{}: {}", error.code, error.message)
 }
 
 pub(crate) fn shortened(text: &str) -> Arc<str> {

@@ -54,6 +54,7 @@ fn put_effects(effects: &TurnEffects, out: &mut Vec<u8>) {
         base: _,
         step: _,
         is_awaited: _,
+        attempt: _,
         has_exact_expiries: _,
         salt: _,
         nonce,

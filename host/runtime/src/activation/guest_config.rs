@@ -56,6 +56,7 @@ impl Config for GuestConfig {
         let request = Request::parse(head, Bytes::copy_from_slice(body)).map_err(refusal)?;
         check(RequestOptions {
             is_in_parts: request.is_in_parts(),
+            is_at_most_once: request.is_at_most_once(),
             stream_to: request.stream_to(),
         })?;
         if request.has_placeholders() && !request.is_in_parts() {

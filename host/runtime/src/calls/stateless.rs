@@ -26,7 +26,7 @@ impl Calls {
             Some(Err(failure)) => Err(failure),
             None => return Ok(Receipt::Through(0)),
         };
-        let (sender, reply) = (batch.sender.grain.clone(), stateless::reply_to(batch, result)?);
+        let (sender, reply) = (batch.sender.grain.clone(), stateless::reply_to(callee, batch, result)?);
         self.system(&sender, SystemWork::Deliver(reply)).await
     }
 }

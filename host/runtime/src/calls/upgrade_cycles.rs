@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
 use granary_core::system::{Held, SystemWork, TaskId, WaitGraph};
-use granary_grain::tasks::cycles::{Search, describe, key_of, search};
+use granary_grain::tasks::cycles::{key_of, remedy};
 use tokio::sync::Semaphore;
 
 use super::Calls;
@@ -87,35 +87,31 @@ impl Calls {
     }
 
     async fn break_cycle(&self, grain: &GrainName, held: Held) -> Result<(), CallFailure> {
-        let Some(cycle) = self.find_cycle(grain, key_of(&held)).await else {
+        let Some((work, detail)) = self.find_cycle(grain, &held).await else {
             return Ok(());
         };
-        let detail = describe(grain, &cycle);
-        tracing::warn!(%grain, detail, "failing a call that is in a deadlock with an upgrade");
+        tracing::warn!(%grain, %detail, "failing a call that is in a deadlock with an upgrade or another task");
         self.parts().metrics.deadlocks.inc();
-        let work = SystemWork::BreakCycle(held, detail.into());
         self.system_request(grain, work).await.map(drop)
     }
 
-    async fn find_cycle(
-        &self,
-        grain: &GrainName,
-        held: Result<TaskId, &GrainName>,
-    ) -> Option<Vec<(GrainName, TaskId)>> {
+    async fn find_cycle(&self, grain: &GrainName, held: &Held) -> Option<(SystemWork, Arc<str>)> {
         let mut graphs = BTreeMap::new();
         loop {
-            let needed = match search(grain, held, &graphs) {
-                Search::Cycle(cycle) => return Some(cycle),
-                Search::Needs(needed) if needed.is_empty() || self.has_stopped_effects() => return None,
-                Search::Needs(_) if graphs.len() >= GRAIN_LIMIT => {
+            let needed = match remedy(grain, held, &graphs) {
+                Ok(remedy) => return Some(remedy),
+                Err(needed) if needed.is_empty() || self.has_stopped_effects() => return None,
+                Err(_) if graphs.len() >= GRAIN_LIMIT => {
                     tracing::warn!(%grain, "a call waits for an upgrade that depends on too many grains to check for a deadlock");
                     return None;
                 }
-                Search::Needs(needed) => needed,
+                Err(needed) => needed,
             };
             // The caller closes most cycles, so a parent with many children need not wait for all of them to be asked.
             let tasks = graphs.get(grain).into_iter().flat_map(|graph: &WaitGraph| &graph.tasks);
-            let callers = tasks.filter(|task| Ok(task.id) == held).flat_map(|task| &task.callers);
+            let callers = tasks
+                .filter(|task| Ok(task.id) == key_of(held))
+                .flat_map(|task| &task.callers);
             let callers = callers.map(|(caller, _)| caller.clone());
             let mut asked: Vec<_> = callers.filter(|caller| !graphs.contains_key(caller)).collect();
             if asked.is_empty() {

@@ -10,7 +10,7 @@ use granary_core::time::Time;
 use granary_grain::activation::Input;
 use granary_grain::messages::lanes::Shipment;
 use granary_grain::messages::releases::Release;
-use granary_grain::tasks::cycles::{self, Search};
+use granary_grain::tasks::cycles;
 use granary_protocol::slot::Slot;
 
 use super::World;
@@ -134,11 +134,11 @@ impl LiveHost {
     /// Fails a call that waits for an upgrade which waits for it.
     pub(super) async fn break_cycle(self, grain: GrainName, held: Held) {
         let mut graphs = BTreeMap::new();
-        let cycle = loop {
-            match cycles::search(&grain, cycles::key_of(&held), &graphs) {
-                Search::Cycle(cycle) => break cycle,
-                Search::Needs(needed) if needed.is_empty() => return,
-                Search::Needs(needed) => {
+        let work = loop {
+            match cycles::remedy(&grain, &held, &graphs) {
+                Ok((work, _)) => break work,
+                Err(needed) if needed.is_empty() => return,
+                Err(needed) => {
                     for other in needed {
                         let graph = self.system(&other, SystemWork::WaitGraph).await;
                         graphs.insert(other, graph.unwrap_or_default());
@@ -147,11 +147,7 @@ impl LiveHost {
             }
         };
         self.sim.count("tasks", "cycle");
-        self.tell(
-            &grain,
-            SystemWork::BreakCycle(held, cycles::describe(&grain, &cycle).into()),
-        )
-        .await;
+        self.tell(&grain, work).await;
     }
 
     /// Makes a request whose failure a later one makes up for.

@@ -18,6 +18,7 @@ fn batch(token: u64, ticket: Option<u64>) -> Request {
         on_behalf_of: None,
         reply_to: None,
         nonce: 0,
+        attempt: None,
     };
     let batch = Batch {
         sender: Sender {

@@ -32,7 +32,7 @@ fn step(
     run: impl FnOnce(&mut TurnEffects),
 ) -> (TaskId, Vec<TaskResult>) {
     let mut turn = commits::begin_turn(ledger, None);
-    let id = id.unwrap_or_else(|| turn.create_task(task()).unwrap());
+    let id = id.unwrap_or_else(|| turn.create_task(task(), None).unwrap().0);
     let input = turn.begin_step(id, Revision(1), ledger.wall_ms).unwrap();
     run(&mut turn);
     let outcome = next.is_none().then(|| Ok(b"1"[..].into()));

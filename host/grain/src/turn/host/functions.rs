@@ -1,14 +1,14 @@
 //! Passes the generated interfaces of `wit/` to their features, and notes what each result means for the turn.
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::guest::wit::{rows, sockets, tokens, urls, webhooks};
+use granary_core::guest::wit::{cancellation, rows, sockets, tokens, urls, webhooks};
 use granary_core::guest::{Answering, GuestCallError};
 
 use super::Imports;
 use crate::rows::functions as indexes;
 use crate::sockets::functions as table;
 use crate::staged::TurnEffects;
-use crate::tasks::single_use;
+use crate::tasks::{functions as tasks, single_use};
 use crate::turn::scope::Scope;
 use crate::webhooks::functions as deliveries;
 
@@ -100,6 +100,19 @@ impl webhooks::Host for Imports {
     fn end(&self, id: String, keep_ms: u64, is_done: bool) -> Answered<()> {
         self.change("webhooks.end", |scope, effects| {
             deliveries::end(scope, effects, id, keep_ms, is_done)
+        })
+    }
+}
+
+impl cancellation::Host for Imports {
+    fn cancel(&self, grain_type: String, key: String, task: Option<String>) -> Answering<'_, ()> {
+        Box::pin(async move {
+            let sent = async {
+                self.scope.check_commits()?;
+                let message = tasks::cancellation(&self.scope, grain_type, key, task).await?;
+                self.staged()?.send(message.into(), 0, self.scope.env.wall_ms())
+            };
+            Ok(self.observed(sent.await)?)
         })
     }
 }

@@ -54,6 +54,12 @@ fn report_event(grain: &Grain, task: TaskId, event: &TaskEvent) {
                 format!("task {task} no longer waits for {label}: {error}"),
             );
         }
+        (EventKind::Repeating, Some(error)) => {
+            grain.note(
+                LogLevel::Warn,
+                format!("task {task} waits, and repeats {label}: {error}"),
+            );
+        }
         _ => {}
     }
 }

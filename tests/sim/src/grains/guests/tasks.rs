@@ -44,6 +44,8 @@ impl Instance {
         });
         Report {
             ready: Vec::new(),
+            satisfied: Vec::new(),
+            has_passed_condition: false,
             waits: Vec::from_iter(waits),
             withdrawn: Vec::new(),
             outcome,
@@ -118,6 +120,7 @@ impl Instance {
             kind: what,
             restart,
             is_shielded: false,
+            retry_for: None,
         }
     }
 

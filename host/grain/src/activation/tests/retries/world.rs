@@ -390,6 +390,7 @@ fn payment(id: u64, padding: usize) -> Arc<Message> {
         on_behalf_of: None,
         reply_to: None,
         nonce: 0,
+        attempt: None,
     })
 }
 
