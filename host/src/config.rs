@@ -25,6 +25,8 @@ pub struct HostConfig {
     pub listen: SocketAddr,
     /// A grain that nobody has called for this long leaves memory.
     pub idle_timeout: Duration,
+    /// How long a planned stop or restart waits for the outgoing requests that are under way.
+    pub stop_grace: Duration,
     /// The time between the starts of two passes of the scrub.
     pub scrub_interval: Duration,
     /// The CPU time of each `save`, `load` and `check`, for every 4 MiB of the grain's memory. Stops an endless loop from
@@ -106,6 +108,7 @@ impl HostConfig {
             data: data.into(),
             listen: SocketAddr::from(([127, 0, 0, 1], 7777)),
             idle_timeout: Duration::from_secs(300),
+            stop_grace: Duration::from_secs(10),
             scrub_interval: Duration::from_secs(24 * 60 * 60),
             upgrade_timeout: WasmConfig::default().turn_cpu,
             checks_reads: false,

@@ -88,6 +88,7 @@ pub struct Host {
     address: SocketAddr,
     cluster: Option<ClusterConfig>,
     data: PathBuf,
+    stop_grace: Duration,
     sockets: Sockets,
     server: Server,
     modules: Modules,
@@ -155,6 +156,7 @@ impl Host {
         tracing::info!(%address, host = %facts.host, data = %data.display(), dirty_tracking = facts.dirty_tracking, "started");
         Ok(Host {
             address,
+            stop_grace: config.stop_grace,
             cluster: config.cluster,
             data,
             sockets: Sockets {
@@ -246,6 +248,7 @@ impl Host {
         let restart = async {
             let inventory = || [modules.in_use(), addresses.clone()].concat();
             let accepted = restarts.next(inventory, || modules.format_level()).await;
+            services.scheduler.finish_requests(self.stop_grace).await;
             services.upgrade.stop_bulk_upgrades().await;
             let records = match member.filter(|_| !is_alone()) {
                 Some(member) => {
@@ -260,6 +263,7 @@ impl Host {
         let end = async {
             tokio::select! {
                 () = &mut shutdown => {
+                    services.scheduler.finish_requests(self.stop_grace).await;
                     if self.cluster.as_ref().is_some_and(|cluster| cluster.drains_on_stop) {
                         services.balance.drain_before_stop().await;
                     }

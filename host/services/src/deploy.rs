@@ -7,6 +7,8 @@
 mod change;
 mod footprint;
 mod pending;
+mod pins;
+mod survey;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,6 +28,7 @@ use tokio::task::JoinSet;
 
 pub use self::change::{Change, ChangeOptions, TypeChange};
 pub(crate) use self::pending::CountMisfits;
+pub(crate) use self::pins::FindPins;
 use crate::inspect::InspectService;
 use crate::local_host::LocalHost;
 use crate::upgrade::UpgradeService;
@@ -90,6 +93,7 @@ impl DeployService {
 
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
         router.add::<CountMisfits>(self);
+        router.add::<FindPins>(self);
     }
 
     /// Makes a module a type's current revision. Also returns whether that revision is new.

@@ -23,7 +23,7 @@ use granary_core::system::{Agenda, Claim, ClaimFetch, Claimed, CompleteFetch, Fe
 use granary_outgoing::{Client, NotAdmitted, Origin, Owner, PendingRequest};
 use granary_runtime::activation::{GrainStore, Hub};
 use granary_runtime::type_config::TypeConfigs;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, RwLock, watch};
 
 use self::sender::{Callback, Sender};
 use self::waiting::WaitingResponses;
@@ -48,6 +48,10 @@ pub(crate) struct FetchService {
     spans: Arc<Spans>,
     claims: Arc<Claims>,
     waiting: WaitingResponses,
+    /// Set once a planned stop lets no further attempt begin.
+    is_stopping: watch::Sender<bool>,
+    /// Each request shares this until it has ended, or has noticed that.
+    running: RwLock<()>,
 }
 
 /// One request that this host has taken charge of.
@@ -80,7 +84,31 @@ impl FetchService {
             spans: spans.clone(),
             claims: claims.clone(),
             waiting: WaitingResponses::default(),
+            is_stopping: watch::Sender::new(false),
+            running: RwLock::new(()),
         })
+    }
+
+    /// Begins no more attempts, and gives those under way this long to commit their responses.
+    pub(crate) async fn finish(&self, grace: Duration) {
+        self.is_stopping.send_replace(true);
+        if tokio::time::timeout(grace, self.running.write()).await.is_err() {
+            let requests = self.host.metrics.outgoing_active.get();
+            tracing::warn!(
+                requests,
+                "--stop-grace has passed: the outgoing requests that are left end as in a crash"
+            );
+        }
+    }
+
+    /// Abandons a wait when the host begins to stop.
+    async fn unless_stopping<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+        let mut is_stopping = self.is_stopping.subscribe();
+        tokio::select! {
+            biased;
+            _ = is_stopping.wait_for(|is_stopping| *is_stopping) => None,
+            value = wait => Some(value),
+        }
     }
 
     /// Takes charge of the requests that a wake-up has listed. Those that find no room stay in their grain until later.
@@ -120,6 +148,9 @@ impl FetchService {
 impl Task {
     /// Ends when the request is gone or the host stops. `holder` is the request's latest claim.
     async fn run(self, holder: Option<Claim>) {
+        let Some(_running) = self.service.unless_stopping(self.service.running.read()).await else {
+            return;
+        };
         let pending = &self.service.host.metrics.outgoing_pending;
         pending.inc();
         let mut sender = Sender::new(&self);
@@ -199,7 +230,13 @@ impl Task {
             }
             let count = || self.service.waiting.add(self.owner.grain, callback.args.len());
             waiting = memory.as_ref().map(|_| waiting.unwrap_or_else(count));
-            tokio::time::sleep(backoff.advance()).await;
+            let pause = tokio::time::sleep(backoff.advance());
+            match memory {
+                // Only this host has the response, so a planned stop waits for it.
+                Some(_) => pause.await,
+                None if self.service.unless_stopping(pause).await.is_none() => return,
+                None => {}
+            }
         }
     }
 }

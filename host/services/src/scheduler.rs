@@ -111,6 +111,13 @@ impl Scheduler {
         }
     }
 
+    /// For a planned stop: sends no more HTTP requests, and waits at most this long for those under way. Grains go on
+    /// running meanwhile, because a task takes a streamed response one step at a time.
+    #[granary_base::boxed]
+    pub async fn finish_requests(&self, grace: Duration) {
+        self.fetch.finish(grace).await;
+    }
+
     async fn rebuild_due_index(&self) {
         loop {
             let scan = self.store.read(|storage| {

@@ -6,6 +6,7 @@
 //! **Not here:** running tasks (`granary_runtime`), and their rules (`granary_core::system`).
 
 mod responses;
+mod stalled;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
 use granary_core::message::{Reply, Work};
 use granary_core::system::{
-    Control, Encoding, Resume, SystemWork, TaskFilter, TaskId, TaskRequest, TaskState, TaskView,
+    Control, Encoding, Resume, SystemWork, TaskFilter, TaskId, TaskRequest, TaskRerun, TaskState, TaskView,
 };
 use granary_grain::tasks::guest::drop_killed;
 use granary_protocol::format_level::FormatLevel;
@@ -24,6 +25,7 @@ use granary_runtime::activation::Driver;
 use granary_runtime::modules::Modules;
 
 pub use self::responses::{Piece, Pieces};
+pub use self::stalled::{Stalled, StalledTasks};
 use crate::inspect::InspectService;
 use crate::local_host::LocalHost;
 use crate::scheduler::Scheduler;
@@ -79,10 +81,24 @@ impl TaskService {
 
     /// Lists or changes tasks of one grain.
     #[boxed]
-    pub async fn request(&self, grain: &GrainName, request: TaskRequest) -> Result<Vec<TaskView>, CallFailure> {
+    pub async fn request(&self, grain: &GrainName, mut request: TaskRequest) -> Result<Vec<TaskView>, CallFailure> {
         let current = self.modules.revisions(&grain.kind)?.current();
         if current.contract.description.stateless || self.host.format_level() < FormatLevel::EDITIONS {
             return Ok(Vec::new());
+        }
+        if self.host.format_level() < FormatLevel::WORKFLOWS {
+            if matches!(
+                request.control,
+                Some(Control::Discard | Control::Drain | Control::Undrain)
+            ) {
+                self.require_workflows("this control of a task")?;
+            }
+            // No other task can be stalled yet.
+            let state = request.filter.state.as_mut();
+            state
+                .filter(|state| **state == TaskState::Stalled)
+                .into_iter()
+                .for_each(|state| *state = TaskState::Paused);
         }
         let kills = request.control == Some(Control::Kill);
         let views: Vec<TaskView> = self.host.calls.peek(grain, SystemWork::Tasks(request)).await?;
@@ -91,6 +107,25 @@ impl TaskService {
             self.drop_killed(grain, current.revision, &views).await;
         }
         Ok(views)
+    }
+
+    /// Starts a task again.
+    #[boxed]
+    pub async fn rerun(&self, grain: &GrainName, rerun: TaskRerun) -> Result<TaskView, CallFailure> {
+        self.require_workflows("running a task again")?;
+        let (id, current) = (rerun.id, self.modules.revisions(&grain.kind)?.current());
+        let mut views: Vec<TaskView> = self.host.calls.system(grain, SystemWork::Rerun(rerun)).await?;
+        // A paused function is still in the memory.
+        if current.contract.tasks.is_some() {
+            self.drop_killed(grain, current.revision, &views).await;
+        }
+        views.pop().ok_or_else(|| unknown_task(grain, id))
+    }
+
+    fn require_workflows(&self, what: &str) -> Result<(), CallFailure> {
+        self.host
+            .format_level()
+            .require(FormatLevel::WORKFLOWS, Code::EffectNotAllowed, what)
     }
 
     async fn drop_killed(&self, grain: &GrainName, revision: Revision, killed: &[TaskView]) {
@@ -228,8 +263,8 @@ impl TaskService {
         after: Option<&GrainKey>,
         filter: &TaskFilter,
     ) -> Result<(Vec<GrainKey>, Option<GrainKey>), CallFailure> {
-        // A paused task has a dead letter, and those have an index.
-        if filter.state == Some(TaskState::Paused) {
+        // Such a task has a dead letter, and those have an index.
+        if matches!(filter.state, Some(TaskState::Paused | TaskState::Stalled)) {
             return self.scheduler.keys_with_dead_letters(kind, after).await;
         }
         let page = self.inspect.list(kind, "", after, PAGE).await?;

@@ -63,6 +63,7 @@ async fn golden_the_service_rpcs_have_their_released_formats() {
             cluster::ReportHealth,
             cluster::ReportStall,
             deploy::CountMisfits,
+            deploy::FindPins,
             GetReplicaHealth,
             inspect::ActivityFilter,
             inspect::GetDigest,

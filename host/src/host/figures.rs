@@ -24,7 +24,7 @@ pub(super) const DUE_FIGURES: [Figure<Arc<dyn Storage>>; 2] = [
     ),
     (
         "granary_dead_letter_grains",
-        "Grains stored on this host that have dead letters.",
+        "Grains stored on this host, or in its database, that have dead letters or stalled tasks.",
         |storage| storage.due().lock().dead_letter_grains() as u64,
     ),
 ];

@@ -198,9 +198,8 @@ impl DeployService {
         } else {
             COUNT_TIMEOUT
         };
-        let mut misfits = self
-            .count_misfits(narrowings.clone(), options.timeout.unwrap_or(default))
-            .await;
+        let timeout = options.timeout.unwrap_or(default);
+        let mut misfits = self.count_misfits(narrowings.clone(), timeout).await;
         let mut checks = Vec::new();
         for switch in switches {
             let kind = &switch.to.kind;
@@ -213,7 +212,56 @@ impl DeployService {
                 ..DryRunReport::default()
             });
         }
+        self.check_pins(switches, &mut checks, options, timeout).await?;
         Ok(checks)
+    }
+
+    /// Refuses to take a method away from a waiting task that may call it, even in a type that rolls back too.
+    async fn check_pins(
+        self: &Arc<Self>,
+        switches: &[Switch],
+        checks: &mut [DryRunReport],
+        options: &ChangeOptions,
+        timeout: Duration,
+    ) -> Result<(), CallFailure> {
+        let mut open = Vec::new();
+        for (Switch { from, .. }, check) in switches.iter().zip(checks) {
+            let Some(from) = from else { continue };
+            let is_open = |change: &&mut BreakingChange| options.is_open(from, change);
+            let changes = Vec::from_iter(check.breaking.iter_mut().filter(is_open));
+            open.extend((!changes.is_empty()).then_some((from, changes, &mut check.pending_skipped)));
+        }
+        let with_tasks = self
+            .modules
+            .all()
+            .into_iter()
+            .filter(|it| !open.is_empty() && it.contract.tasks.is_some());
+        let pins = self
+            .find_pins(with_tasks.map(|it| it.kind.clone()).collect(), timeout)
+            .await;
+        for ((kind, revision), (count, key)) in &pins.runs {
+            let pinned = self
+                .modules
+                .numbered(&*self.modules.revisions(kind)?, Revision(*revision))
+                .await?;
+            let code = self.modules.any_bytes(pinned.module).await?;
+            for (from, changes, _) in open.iter_mut().filter(|(from, ..)| mentions(&code, from.kind.as_str())) {
+                // Older code cannot know what a deploy has added.
+                let may_know = |change: &BreakingChange| !change.allowed || pinned.at_ms >= from.at_ms;
+                for change in changes
+                    .iter_mut()
+                    .filter(|change| may_know(change) && mentions(&code, &change.name))
+                {
+                    change.allowed = false;
+                    change.detail += &format!(
+                        ", and waiting tasks on revision {revision} of `{kind}` may use it: {count}, such as in {kind}/{key}"
+                    );
+                }
+            }
+        }
+        open.iter_mut()
+            .for_each(|(.., skipped)| skipped.extend(pins.skipped.iter().cloned()));
+        Ok(())
     }
 
     async fn breaking_changes(
@@ -243,8 +291,7 @@ impl DeployService {
                 change.detail += &format!(", and is mounted at `{}`", mount.pattern);
             }
         }
-        let is_open =
-            |change: &BreakingChange| !is_allowed(&change.name) && from.contract.method(&change.name).is_some();
+        let is_open = |change: &BreakingChange| options.is_open(from, change);
         if !is_rollback || !changes.iter().any(is_open) {
             return Ok(changes);
         }
@@ -271,6 +318,11 @@ impl DeployService {
 impl ChangeOptions {
     fn allows(&self, kind: &GrainType, name: &str) -> bool {
         self.allows_breaking || self.allowed.contains(&(kind.clone(), name.to_owned()))
+    }
+
+    /// Whether a change is to a method, and the operator has not accepted it.
+    fn is_open(&self, from: &Deployment, change: &BreakingChange) -> bool {
+        !self.allows(&from.kind, &change.name) && from.contract.method(&change.name).is_some()
     }
 
     fn for_grains(&self) -> DryRunOptions {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
-use granary_core::id::GrainId;
 use granary_core::system::{ClaimFetch, FetchId, Message};
 use granary_outgoing::{Chunk, Failure, Part, Response};
 use serde::{Serialize, Serializer};
@@ -22,19 +21,6 @@ pub(super) fn chunk_event(claim: ClaimFetch, (attempt, index): (u32, u64), chunk
         Chunk::Event { name, data } => (event["event"], event["data"]) = (name.into(), data.into()),
     }
     event.to_string().into()
-}
-
-/// The same on every host and in every release, because a request may be sent again by another one.
-pub(super) fn idempotency_key(grain: GrainId, id: FetchId, nonce: u64) -> String {
-    let mut hasher = blake3::Hasher::new_derive_key("granary 2026 idempotency key of an HTTP request");
-    hasher.update(&grain.0);
-    hasher
-        .update(&id.generation.to_le_bytes())
-        .update(&id.number.to_le_bytes());
-    if nonce != 0 {
-        hasher.update(&nonce.to_le_bytes());
-    }
-    hasher.finalize().to_hex()[..32].to_owned()
 }
 
 #[derive(Serialize)]

@@ -8,13 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_base::clock::wall_millis;
 use granary_base::spans::{OpenSpan, SpanKind};
 use granary_base::telemetry::Metrics;
 use granary_core::api::Code;
-use granary_core::system::{Claim, ClaimFetch, Claimed, Fetch, Message};
+use granary_core::system::{Claim, ClaimFetch, Claimed, Fetch, Message, SystemWork, idempotency_key};
 use granary_outgoing::{Attempts, Failure, FailureCode, Grant, Labels, Outcome, Request, ResponseMemory, Slot, Step};
+use granary_protocol::format_level::FormatLevel;
 
-use super::formats::{idempotency_key, with_result};
+use super::formats::with_result;
 use super::relay::Relay;
 use super::{BACKOFF, RETRY_DELAY, Task};
 use crate::claims::Held;
@@ -25,6 +27,8 @@ pub(super) struct Sender<'a> {
     /// The same claim in every try, because one whose reply was lost may have been granted.
     own: Option<Held>,
     attempts: Attempts,
+    /// Whether a server may have seen an earlier attempt.
+    may_have_left: bool,
     /// The request's size, once a claim has returned it.
     bytes: Option<usize>,
     /// Set by the first attempt.
@@ -41,6 +45,7 @@ impl<'a> Sender<'a> {
             task,
             own: None,
             attempts: Attempts::default(),
+            may_have_left: false,
             bytes: None,
             labels: None,
             span: None,
@@ -51,16 +56,26 @@ impl<'a> Sender<'a> {
     pub(super) async fn run(&mut self, mut replaces: Option<Claim>) -> Option<Callback> {
         let (task, service) = (self.task, &self.task.service);
         let (host, mut holder, mut paused) = (&service.host, replaces, BACKOFF);
+        let mut delay = Duration::ZERO;
         while !host.calls.has_stopped_effects() {
-            if let Some(claim) = holder.take() {
-                service.claims.until_released(host, claim).await;
-            }
-            let slot = service.outgoing.slot(&task.owner, self.bytes).await;
+            let turn = async {
+                if !delay.is_zero() {
+                    tokio::time::sleep(std::mem::take(&mut delay)).await;
+                }
+                if let Some(claim) = holder.take() {
+                    service.claims.until_released(host, claim).await;
+                }
+                service.outgoing.slot(&task.owner, self.bytes).await
+            };
+            let Some(slot) = service.unless_stopping(turn).await else {
+                Box::pin(self.release(replaces)).await;
+                break;
+            };
             let claim = self.own.get_or_insert_with(|| service.claims.hold(host.id)).claim;
             let id = task.id;
             let claim = ClaimFetch { id, claim, replaces };
             // Boxed, because most tasks are only waiting.
-            let delay = match Box::pin(task.claim(claim)).await {
+            delay = match Box::pin(task.claim(claim)).await {
                 Ok(Claimed::Gone) => break,
                 Ok(Claimed::Stored(callback)) => return Some((callback, None)),
                 Ok(Claimed::Conflict(current)) => {
@@ -70,7 +85,7 @@ impl<'a> Sender<'a> {
                 // Not before the claim: the waiting responses may need a stored callback to finish first.
                 Ok(Claimed::Granted(fetch)) if !service.waiting.has_room(task.owner.grain) => {
                     drop((slot, fetch));
-                    Box::pin(service.waiting.until_room(task.owner.grain)).await;
+                    Box::pin(service.unless_stopping(service.waiting.until_room(task.owner.grain))).await;
                     continue;
                 }
                 Ok(Claimed::Granted(fetch)) => {
@@ -93,9 +108,25 @@ impl<'a> Sender<'a> {
                     }
                 }
             };
-            tokio::time::sleep(delay).await;
         }
         None
+    }
+
+    /// Gives the claim back if no server has seen the request. Otherwise one that may be sent only once would end as `unknown`.
+    async fn release(&self, replaces: Option<Claim>) {
+        let (task, host) = (self.task, &self.task.service.host);
+        let is_unsent = replaces.is_none() && !self.may_have_left && host.format_level() >= FormatLevel::WORKFLOWS;
+        let Some(own) = self.own.as_ref().filter(|_| is_unsent) else {
+            return;
+        };
+        let work = SystemWork::ReleaseFetch(ClaimFetch {
+            id: task.id,
+            claim: own.claim,
+            replaces,
+        });
+        if let Err(failure) = host.calls.system_request(&task.grain, work).await {
+            tracing::warn!(grain = %task.grain, %failure, "cannot release an unsent HTTP request");
+        }
     }
 
     /// Fails with the delay before the next attempt.
@@ -107,7 +138,7 @@ impl<'a> Sender<'a> {
             result_param,
             ..
         } = Arc::unwrap_or_clone(fetch);
-        let outcome = match self.prepare(claim, &head, body.into()).await {
+        let outcome = match self.prepare(claim, &head, body.into(), &callback).await {
             Ok((request, grant)) => match self.send(slot, claim, (request, &grant), &callback).await {
                 Step::Done(outcome) => outcome,
                 Step::RetryAfter(delay) => return Err(delay),
@@ -119,7 +150,17 @@ impl<'a> Sender<'a> {
         Ok((Arc::new(callback), Some(outcome.memory)))
     }
 
-    async fn prepare(&self, claim: ClaimFetch, head: &[u8], body: Bytes) -> Result<(Request, Grant), Failure> {
+    async fn prepare(
+        &self,
+        claim: ClaimFetch,
+        head: &[u8],
+        body: Bytes,
+        callback: &Message,
+    ) -> Result<(Request, Grant), Failure> {
+        if callback.has_expired(wall_millis()) {
+            // The server may have forgotten its idempotency key.
+            return Err(FailureCode::Timeout.because("its `retryFor` has passed before another attempt could be made"));
+        }
         let request = Request::parse(head, body)?;
         if request.is_at_most_once() && claim.replaces.is_some() {
             let message = "the host that was sending the request stopped, so it may or may not have been sent";
@@ -150,10 +191,12 @@ impl<'a> Sender<'a> {
             let (trace, mut parent, name) = (callback.request, callback.span, || request.method().to_owned());
             self.span = service.spans.begin(trace, &mut parent, SpanKind::Client, name);
             Labels {
-                idempotency_key: idempotency_key(task.owner.grain, claim.id, callback.nonce),
+                idempotency_key: idempotency_key(claim.id, callback),
                 traceparent: parent.map(|span| format!("00-{trace}-{:016x}-01", u64::from_be_bytes(span.0))),
             }
         });
+        // An attempt of such a request is repeated only if it has not connected.
+        self.may_have_left = !request.is_at_most_once();
         let mut relay = Relay::new(task, claim, &request, self.attempts.count() + 1);
         let _active = ActiveAttempt::begin(&service.host.metrics);
         let attempts = &mut self.attempts;

@@ -186,7 +186,7 @@ impl Scheduler {
     }
 
     /// The same for all hosts. Fails if those that respond may have missed a grain.
-    pub(super) async fn dead_letter_grains(
+    pub(crate) async fn dead_letter_grains(
         &self,
         from: Option<&GrainName>,
     ) -> Result<BTreeSet<GrainName>, CallFailure> {

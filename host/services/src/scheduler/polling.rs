@@ -17,17 +17,33 @@ use super::Scheduler;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than the interval, so that a grain is in the index before its time.
 const AHEAD_MS: u64 = 2500;
+/// How often the gauge of grains with dead letters is renewed, and how far it counts.
+const ROUNDS_PER_COUNT: u64 = 10;
+const COUNT_LIMIT: usize = 10_000;
 
 impl Scheduler {
     /// Polls until the future is dropped.
     pub(super) async fn poll_due_grains(&self, store: &dyn SharedStore) {
         let mut noted = None;
-        loop {
+        for round in 0_u64.. {
+            if round % ROUNDS_PER_COUNT == 0 {
+                self.count_dead_letter_grains().await;
+            }
             match self.poll_once(store, noted.as_ref()).await {
                 Ok(found) => noted = Some(found),
                 Err(error) => tracing::debug!(%error, "cannot poll for due grains; will retry"),
             }
             tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    async fn count_dead_letter_grains(&self) {
+        let listed = self
+            .store
+            .read_grains(|grains| grains.with_dead_letters(None, COUNT_LIMIT));
+        match listed.await {
+            Ok(grains) => self.store.local().due().lock().set_dead_letter_grains(grains.len()),
+            Err(error) => tracing::debug!(%error, "cannot count the grains with dead letters; will retry"),
         }
     }
 
