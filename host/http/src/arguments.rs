@@ -274,6 +274,8 @@ mod tests {
             socket: None,
             stale_ms: None,
             task: false,
+            group: None,
+            limit: None,
             signal: false,
             http: false,
             params,

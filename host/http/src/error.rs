@@ -266,6 +266,7 @@ fn title(code: Code) -> &'static str {
         Code::TaskExists => "Workflow already started",
         Code::Cancelled => "Task was cancelled",
         Code::Killed => "Task was killed",
+        Code::TaskEnded => "Workflow has ended",
         Code::HeldBack => "Upgrade is held back",
         Code::TooManyTasks => "Too many tasks",
         Code::NotFound => "Not found",

@@ -130,6 +130,8 @@ fn plain() -> Method {
         socket: None,
         stale_ms: None,
         task: false,
+        group: None,
+        limit: None,
         signal: false,
         http: false,
         non_atomic: false,

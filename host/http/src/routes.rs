@@ -94,6 +94,7 @@ pub(super) fn table(api: Arc<Api>) -> Router {
         .route("/v1/deliveries/{type}/{key}", delete(deliveries::drop_messages))
         .route("/v1/deliveries/{type}/{key}/pause", post(deliveries::set_paused))
         .route("/v1/deliveries/{type}/{key}/resume", post(deliveries::set_paused))
+        .route("/v1/stalled-tasks", get(tasks::stalled))
         .route("/v1/tasks/{*rest}", get(tasks::answer).post(tasks::answer))
         .merge(of_credentials())
         .route("/v1/states/{*rest}", any(images::answer))

@@ -133,6 +133,8 @@ mod tests {
             socket: None,
             stale_ms: None,
             task: false,
+            group: None,
+            limit: None,
             signal: false,
             http: false,
             params,
