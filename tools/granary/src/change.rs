@@ -147,6 +147,9 @@ impl Change<'_> {
         }
         // Every type is upgraded and reported, even if an earlier one leaves grains behind.
         let results: Vec<_> = types.into_iter().map(|changed| self.finish(&client, changed)).collect();
+        for line in crate::tasks::stalled_lines(crate::tasks::stalled(&client)) {
+            note!("granary: {line}");
+        }
         results.into_iter().collect()
     }
 

@@ -45,6 +45,7 @@ pub(crate) struct File {
     pub(crate) turn_limit: Option<String>,
     pub(crate) upgrade_timeout: Option<String>,
     pub(crate) idle_timeout: Option<String>,
+    pub(crate) stop_grace: Option<String>,
     pub(crate) scrub_interval: Option<String>,
     pub(crate) mailbox_messages: Option<usize>,
     pub(crate) mailbox_bytes: Option<String>,

@@ -11,7 +11,7 @@ use ureq::http::{Method, StatusCode};
 use crate::client::Client;
 use crate::document::Document;
 use crate::output::{Format, out};
-use crate::{Failure, Target, deliveries, ls, units};
+use crate::{Failure, Target, deliveries, ls, tasks, units};
 
 /// Show the status of a host, its cluster and the deployed types
 #[derive(Args, Debug)]
@@ -27,6 +27,8 @@ impl Status {
         let client = Client::new(&self.target);
         let mut list: Document<ModuleList> = client.get("/v1/modules")?;
         let work = stuck_work(&client);
+        // It would fail in the same way.
+        let stalled = work.is_ok().then(|| tasks::stalled(&client));
         // Last, because the others wait for a silent host, which is a suspect by the time they give up.
         let mut view: Document<HostStatus> = client.get("/v1/cluster")?;
         if self.format.is_json() {
@@ -35,6 +37,7 @@ impl Status {
                 .ok()
                 .and_then(|work| Some(work.as_ref()?.json.clone()))
                 .into();
+            view.json["stalled_tasks"] = stalled.and_then(Result::ok).map(|it| serde_json::json!(it)).into();
             view.json["modules"] = list.json["modules"].take();
             out!("{view}");
             return Ok(());
@@ -62,6 +65,8 @@ impl Status {
                     vec![format!("cannot check for dead letters and backlogs: {cause}")]
                 }
             },
+            stalled.map(tasks::stalled_lines).unwrap_or_default(),
+            list.modules.iter().filter_map(held_back).collect(),
             list.modules.iter().map(module).collect(),
         ];
         let parts: Vec<String> = parts
@@ -357,6 +362,11 @@ fn module(module: &Module) -> String {
     let kind = format!("type {}", module.r#type);
     let line = format!("{kind:<24} revision {} {}", module.revision, ls::upgrading(module));
     line.trim_end().to_owned()
+}
+
+fn held_back(module: &Module) -> Option<String> {
+    let (kind, count) = (&module.r#type, module.upgrade.as_ref()?.as_ref()?.held_back);
+    (count > 0).then(|| format!("behind  see `granary tasks ls {kind} --behind`; grains whose tasks overlap need `granary tasks drain {kind}`"))
 }
 
 fn cell(value: Option<impl ToString>) -> String {

@@ -1,20 +1,21 @@
-//! `granary tasks`: lists tasks, shows one or waits for it, and cancels, retries and kills them.
+//! `granary tasks`: lists tasks, shows one or waits for it, and cancels, retries, reruns, drains and kills them.
 
-use std::time::Duration;
+mod lines;
 
 use clap::{Args, Subcommand};
-use granary_api::tasks::{Task, TaskPage, Wait};
+use granary_api::tasks::{StalledTasks, Task, TaskPage};
 use ureq::http::Method;
 
+use self::lines::{details, line};
 use crate::address::{Address, segment};
 use crate::client::Client;
 use crate::dead_letters::address;
 use crate::output::{Format, counted, out};
 use crate::progress::Progress;
 use crate::task_result::{path, print_result, wait};
-use crate::{Failure, Target, escape, units};
+use crate::{Failure, Target, escape};
 
-/// List, inspect, await, cancel, retry or kill tasks
+/// List, inspect, await, cancel, retry, rerun or kill tasks
 #[derive(Args, Debug)]
 pub(crate) struct Tasks {
     #[command(subcommand)]
@@ -38,15 +39,33 @@ enum Action {
         #[command(flatten)]
         target: Target,
     },
-    /// Show a task with its timeline
+    /// Show a task with its arguments, relatives and timeline
     #[command(alias = "get")]
     Show(One),
     /// Wait for a task to end, and print its result
     Wait(One),
     /// Make a task's pending wait fail, so that it can compensate
-    Cancel(Selection),
-    /// Let a paused task try its step again
+    Cancel {
+        #[command(flatten)]
+        selection: Selection,
+        /// Let a paused task compensate without the reply or response on which it traps, even that of a payment
+        #[arg(long, requires = "id")]
+        discard_results: bool,
+    },
+    /// Let a paused or stalled task try again now
     Retry(Selection),
+    /// Start a paused, failed or killed task again on the current code
+    Rerun(Rerun),
+    /// Hold new tasks back until the old ones have ended and their grain has the current code
+    Drain {
+        /// The grains of this TYPE, or one TYPE/KEY
+        grain: String,
+        /// End the drain, and let the tasks that it holds start on the old code
+        #[arg(long)]
+        stop: bool,
+        #[command(flatten)]
+        target: Target,
+    },
     /// End a task without letting it continue or compensate
     Kill(Selection),
 }
@@ -64,12 +83,28 @@ struct One {
 }
 
 #[derive(Args, Debug)]
+struct Rerun {
+    /// Grain address, as TYPE/KEY
+    grain: Address,
+    /// The task's ID
+    id: String,
+    /// Other arguments, as a JSON object or array
+    #[arg(long, value_name = "JSON")]
+    args: Option<String>,
+    /// Confirm that it may repeat its calls, requests and changes since its start or last restart point
+    #[arg(long)]
+    repeat_effects: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Args, Debug, Default)]
 struct Filter {
     /// Only the tasks of this method
     #[arg(long)]
     method: Option<String>,
-    /// Only the tasks in this state
-    #[arg(long, value_parser = ["queued", "running", "waiting", "paused", "completed", "failed"])]
+    /// Only the tasks in this state; `stalled` includes those that are paused
+    #[arg(long, value_parser = ["queued", "running", "waiting", "paused", "stalled", "completed", "failed"])]
     state: Option<String>,
     /// Only the tasks that keep their grain from the current revision
     #[arg(long)]
@@ -113,11 +148,79 @@ impl Tasks {
                 Ok(())
             }
             Action::Wait(one) => print_result(&wait(&Client::new(&one.target), &one.grain, &one.id)?, one.format),
-            Action::Cancel(selection) => selection.run("cancel", "cancelled"),
+            Action::Cancel {
+                selection,
+                discard_results,
+            } => selection.run(
+                if discard_results {
+                    "cancel?discard_results=true"
+                } else {
+                    "cancel"
+                },
+                "cancelled",
+            ),
+            Action::Rerun(rerun) => rerun.run(),
+            Action::Drain { grain, stop, target } => drain(&Client::new(&target), &grain, stop),
             Action::Retry(selection) => selection.run("retry", "retrying"),
             Action::Kill(selection) => selection.run("kill", "killed"),
         }
     }
+}
+
+impl Rerun {
+    fn run(self) -> Result<(), Failure> {
+        let path = format!(
+            "{}/rerun?repeat_effects={}",
+            path(&self.grain, &self.id),
+            self.repeat_effects
+        );
+        let args = self.args.unwrap_or_default().into_bytes();
+        let task: Task = Client::new(&self.target).send(Method::POST, &path, args)?.read()?;
+        out!("{}", line(&task));
+        lines::taken_signals(&task)
+            .into_iter()
+            .for_each(|signals| out!("{signals}"));
+        Ok(())
+    }
+}
+
+fn drain(client: &Client, grain: &str, stops: bool) -> Result<(), Failure> {
+    let (query, mut count) = (
+        if stops {
+            "action=undrain"
+        } else {
+            "action=drain&behind=true"
+        },
+        0,
+    );
+    each_page(client, (Method::POST, grain, query), &Filter::default(), |_| count += 1)?;
+    let tasks = counted(count, "task");
+    match (stops, count) {
+        (true, _) => out!("new tasks no longer wait for {tasks}"),
+        (false, 0) => out!("no task holds an upgrade back, apart from any streamed responses"),
+        (false, _) => out!(
+            "new tasks wait for {tasks} on old code; see `granary tasks ls {} --behind`",
+            escape::key(grain)
+        ),
+    }
+    Ok(())
+}
+
+/// The paused and stalled tasks. There are none for a host of an older release, or a token that may not see them.
+pub(crate) fn stalled(client: &Client) -> Result<StalledTasks, Failure> {
+    let answer = client.answer(Method::GET, "/v1/stalled-tasks", Vec::new())?;
+    match &*answer.code() {
+        "not_found" | "forbidden" => Ok(StalledTasks::default()),
+        _ if answer.status.is_success() => answer.read(),
+        _ => Err(answer.refusal()),
+    }
+}
+
+pub(crate) fn stalled_lines(stalled: Result<StalledTasks, Failure>) -> Vec<String> {
+    stalled.map_or_else(
+        |failure| vec![format!("cannot check for stalled tasks: {failure}")],
+        |it| lines::stalled(&it),
+    )
 }
 
 impl Filter {
@@ -141,7 +244,9 @@ impl Selection {
         } else {
             if action == "retry" {
                 // Only these have an index, and no others can be retried.
-                self.filter.state.get_or_insert_with(|| "paused".to_owned());
+                self.filter
+                    .state
+                    .get_or_insert_with(|| retried_state(&client).to_owned());
             }
             let query = format!("action={action}{}", self.filter.query());
             each_page(&client, (Method::POST, &self.grain, &query), &self.filter, |_| {
@@ -152,6 +257,16 @@ impl Selection {
             out!("{done} {}", counted(count, "task"));
         }
         ended
+    }
+}
+
+/// Hosts of older releases know only paused tasks.
+fn retried_state(client: &Client) -> &'static str {
+    let answer = client.answer(Method::GET, "/v1/stalled-tasks", Vec::new());
+    if answer.is_ok_and(|answer| answer.code() == "not_found") {
+        "paused"
+    } else {
+        "stalled"
     }
 }
 
@@ -192,68 +307,6 @@ fn each_page(
         }
         _ => Ok(()),
     }
-}
-
-fn line(task: &Task) -> String {
-    let (grain, method) = (address(&task.r#type, &task.key), escape::key(&task.method));
-    let age = units::span(Duration::from_millis(task.age_ms));
-    let revision = task
-        .revision
-        .map_or_else(String::new, |number| format!(", revision {number}"));
-    let cancelled = if task.cancelled && task.ended.is_none() {
-        ", cancelled"
-    } else {
-        ""
-    };
-    let mut line = format!(
-        "{grain} {} {method} ({age}{revision}{cancelled}) {}",
-        task.id, task.state
-    );
-    if let Some(error) = &task.error {
-        line += &format!(": {}", escape::line(error.lines().next().unwrap_or_default()));
-    } else if let Some(first) = task.waits.first() {
-        line += &format!(" for {}", awaited(first));
-        line.extend((task.wait_count > 1).then(|| format!(" and {} more", task.wait_count - 1)));
-    } else if let Some(starts) = &task.starts {
-        line += &format!(", starts by {starts}");
-    } else if task.state == "queued" {
-        line += " until its grain is upgraded";
-    } else if task.state == "waiting" {
-        line += " for another task or a method of its grain";
-    }
-    line
-}
-
-fn awaited(wait: &Wait) -> String {
-    match &wait.until {
-        Some(until) => format!("{} until {until}", wait.kind),
-        None => format!("{} {}", wait.kind, escape::line(&wait.label))
-            .trim_end()
-            .to_owned(),
-    }
-}
-
-fn details(task: &Task) -> String {
-    let mut lines = vec![
-        line(task),
-        format!("request {}, {}", task.request_id, counted(task.steps, "step")),
-    ];
-    for event in &task.timeline {
-        let took = (event.kind == "waited").then(|| format!(" ({} ms)", event.took_ms));
-        let error = event
-            .error
-            .as_ref()
-            .map(|error| format!(": {}", escape::indented(error)));
-        let what = format!("{} {}", event.kind, escape::line(&event.label));
-        let (took, error) = (took.unwrap_or_default(), error.unwrap_or_default());
-        lines.push(format!("  {} {}{took}{error}", event.at, what.trim_end()));
-    }
-    lines.extend(
-        task.waits
-            .iter()
-            .map(|it| format!("  {} waits for {}", it.since, awaited(it))),
-    );
-    lines.join("\n")
 }
 
 /// A grain's tasks that have not ended. A host of a release without tasks has no such route.

@@ -89,6 +89,9 @@ pub(crate) struct Up {
     /// Evict a grain from memory after it has been idle this long [default: 5m]
     #[arg(long, env = "GRANARY_IDLE_TIMEOUT", value_name = "DURATION")]
     idle_timeout: Option<String>,
+    /// How long a planned stop or restart waits for grains' outgoing requests that are under way [default: 10s]
+    #[arg(long, env = "GRANARY_STOP_GRACE", value_name = "DURATION")]
+    stop_grace: Option<String>,
     /// Time between two background checks of all stored data [default: 24h]
     #[arg(long, env = "GRANARY_SCRUB_INTERVAL", value_name = "DURATION")]
     scrub_interval: Option<String>,
@@ -275,6 +278,7 @@ impl Up {
         config.upgrade_timeout = time("--upgrade-timeout", upgrade, config.wasm.turn_cpu)?;
         let idle = self.idle_timeout.or(file.idle_timeout);
         config.idle_timeout = time("--idle-timeout", idle, config.idle_timeout)?;
+        config.stop_grace = time("--stop-grace", self.stop_grace.or(file.stop_grace), config.stop_grace)?;
         let scrub = self.scrub_interval.or(file.scrub_interval);
         config.scrub_interval = time("--scrub-interval", scrub, config.scrub_interval)?;
         if let Some(count) = self.mailbox_messages.or(file.mailbox_messages) {

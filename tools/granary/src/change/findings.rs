@@ -224,7 +224,8 @@ fn unknown_lines(check: &DryRunReport) -> impl Iterator<Item = String> {
 pub(super) fn held_line(check: &DryRunReport) -> Option<String> {
     let (held, kind) = (check.held_back.as_ref()?, &check.r#type);
     Some(format!(
-        "waiting tasks hold back {} of those checked, such as {kind}/{}; see `granary tasks ls {kind} --behind`",
+        "waiting tasks hold back {} of those checked, such as {kind}/{}; see `granary tasks ls {kind} --behind`. \
+         Grains whose tasks overlap need `granary tasks drain {kind}`",
         counted(held.grains, "grain"),
         escape::key(&held.example)
     ))
