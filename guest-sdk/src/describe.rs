@@ -127,6 +127,10 @@ fn extended(
         if let Some((mark, _)) = transaction_marks.iter().find(|(_, own)| *own == name) {
             method.insert((*mark).to_owned(), to_raw_value(&true)?);
         }
+        if let Some((_, group, limit)) = tasks.iter().flat_map(|it| it.groups).find(|(own, ..)| *own == name) {
+            method.insert("group".to_owned(), to_raw_value(group)?);
+            method.insert("limit".to_owned(), to_raw_value(limit)?);
+        }
         for (field, names) in tasks
             .iter()
             .flat_map(|it| [("task", it.methods), ("signal", it.signals)])
@@ -143,7 +147,11 @@ fn extended(
         if tasks.workflow {
             description.insert("workflow".to_owned(), to_raw_value(&true)?);
         }
-        for (field, time) in [("task_retention", tasks.retention), ("task_drain", tasks.drain)] {
+        for (field, time) in [
+            ("task_retention", tasks.retention),
+            ("task_drain", tasks.drain),
+            ("delete_after", tasks.delete_after),
+        ] {
             if let Some(time) = time {
                 description.insert(field.to_owned(), to_raw_value(time)?);
             }

@@ -57,6 +57,21 @@ functions! {
     end_delivery = webhooks::{end, END}(id: &str, keep_ms: u64, is_done: bool) -> ();
 }
 
+/// Not declared above, because an `Option<&str>` has no `to_owned` that the engine's function would take.
+#[cfg_attr(
+    target_arch = "wasm32",
+    expect(unused_variables, reason = "only the test host has links")
+)]
+pub(crate) fn cancel_task(ctx: &Context, grain_type: &str, key: &str, task: Option<&str>) -> Result<(), Failure> {
+    #[cfg(target_arch = "wasm32")]
+    return Ok(wit::cancellation::cancel(grain_type, key, task)?);
+    #[cfg(not(target_arch = "wasm32"))]
+    ctx.link.function(
+        wit::cancellation::CANCEL,
+        (grain_type.to_owned(), key.to_owned(), task.map(str::to_owned)),
+    )
+}
+
 /// A test may also look rows up outside any turn.
 #[cfg(not(target_arch = "wasm32"))]
 pub(crate) fn find(ctx: &Context, grain_type: &str, lookup: &wit::rows::Lookup) -> Result<wit::rows::Page, Failure> {

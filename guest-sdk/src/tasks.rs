@@ -49,10 +49,17 @@
 //! An ordinary method starts a task with [`Context::send`](crate::Context::send) or a schedule, but cannot wait for it.
 //! A client or another task can.
 //!
+//! # Failures
+//!
+//! In edition 3 a task ends when its code ends it, and anything that an operator can repair makes it wait. A callee's own
+//! error and a server's response reach the task. After a callee's panic, an outage, or a missing type, origin or secret,
+//! the host repeats the call or request and lists the task as stalled. [`PendingCall::retry_for`] says when to give up.
+//!
 //! # Concurrency
 //!
 //! The futures of [`Task`] work with any combinator that needs no runtime of its own, such as `join`, `select` and
 //! `FuturesUnordered` of the `futures` crate. The tasks of one grain can also share that crate's channels and mutexes.
+//! With `#[task(group = "name", limit = 3)]`, a grain runs at most that many of a group's tasks, and queues the others.
 //! A future does nothing until it is polled, and dropping it withdraws its wait. Tokio's timers and I/O do not work.
 //!
 //! # Cancellation
@@ -77,6 +84,7 @@
 //! never ends should mark a **restart point** with [`Sleep::restart_with`], at which an upgrade can start it again on
 //! the new code. With `#[grain(workflow)]`, each run has a grain of its own, and so holds back no other.
 
+mod cancel;
 mod error;
 #[allow(missing_docs, reason = "exported only through `__private`")]
 pub(crate) mod executor;

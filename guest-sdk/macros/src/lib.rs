@@ -47,6 +47,7 @@ use proc_macro::TokenStream;
 /// | `retry_for = "24h"` | `"1h"` | From edition 2: how long a failed delivery is retried, from `"1s"` to `"30d"` |
 /// | `workflow` | Off | Each grain runs one task, and is deleted when that task's result expires |
 /// | `task_retention = "7d"` | `"24h"` | How long a task's result is kept, from `"1s"` to `"30d"` |
+/// | `delete_after = "30d"` | never | How long a workflow of edition 3 stays after its end, from `"1s"` to `"30d"` |
 /// | `task_drain = "2m"` | `"90s"` | How long new tasks wait for a pending upgrade, from `"1s"` to `"30d"` |
 /// | `socket_state = Member` | `()` | The type of each WebSocket's state, which deploys compare with the previous one |
 /// | `stateless` | Off | Run each call in a fresh instance, concurrently, on the host that receives it |

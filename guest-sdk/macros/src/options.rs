@@ -201,6 +201,7 @@ impl Options {
             "workflow" => return Err(meta.error("`workflow` takes no value: write `#[grain(workflow)]`")),
             "task_retention" => self.tasks.retention = Some(duration(meta, TASK_RETENTION)?),
             "task_drain" => self.tasks.drain = Some(duration(meta, TASK_DRAIN)?),
+            "delete_after" => self.tasks.delete_after = Some(duration(meta, DELETE_AFTER)?),
             "init" => self.init = Some(value(meta, INIT)?),
             "socket_state" => self.socket_state = Some(value(meta, SOCKET_STATE)?),
             "version" => self.version = version(&value(meta, VERSION)?)?,
@@ -220,7 +221,7 @@ fn value<T: Parse>(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<T> {
 
 const UNKNOWN: &str = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \
  \"...\"`, `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `workflow`, \
- `task_retention = \"...\"`, `task_drain = \"...\"`, `stateless`, `init = path`, `socket_state = Type`, `deny_drops`, `drops(...)`, \
+ `task_retention = \"...\"`, `task_drain = \"...\"`, `delete_after = \"...\"`, `stateless`, `init = path`, `socket_state = Type`, `deny_drops`, `drops(...)`, \
  `skip_save_check`, `version = N` or `migrate = path`";
 
 const INIT: &str = "`init` must name a function without parameters: `init = prepare`";
@@ -278,6 +279,8 @@ const WINDOW: &str =
 const RETRY_FOR: &str = "`retry_for` must be from \"1s\" to \"30d\", such as \"90s\", \"10m\", \"24h\" or \"7d\"";
 
 const TASK_RETENTION: &str = "`task_retention` must be from \"1s\" to \"30d\", such as \"10m\", \"24h\" or \"7d\"";
+
+const DELETE_AFTER: &str = "`delete_after` must be from \"1s\" to \"30d\", such as \"24h\" or \"30d\"";
 
 const TASK_DRAIN: &str = "`task_drain` must be from \"1s\" to \"30d\", such as \"90s\" or \"10m\"";
 

@@ -33,6 +33,8 @@ pub(crate) struct Method {
     pub(crate) formerly: Vec<syn::LitStr>,
     /// Set for a `#[task]` or `#[signal]` method.
     pub(crate) task_role: Option<TaskRole>,
+    /// The name and the limit of a task's group.
+    pub(crate) group: Option<(String, u32)>,
     /// Set for an `#[http]` method, whose `params` and `value` then have the types that travel.
     pub(crate) is_handler: bool,
     /// `non_atomic` or `serializable`.
@@ -130,6 +132,7 @@ pub(crate) fn parse_method(
         presence: None,
         formerly: Vec::new(),
         task_role: None,
+        group: None,
         is_handler: false,
         transaction_mark: None,
         socket: None,

@@ -3,7 +3,7 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
-use syn::{Attribute, Error, FnArg, Ident, ImplItemFn, Meta, Result, Signature, Type, Visibility};
+use syn::{Attribute, Error, FnArg, Ident, ImplItemFn, LitInt, LitStr, Meta, Result, Signature, Type, Visibility};
 
 use crate::client;
 use crate::effects::Access;
@@ -28,12 +28,13 @@ pub(crate) struct TaskOptions {
     pub(crate) workflow: bool,
     pub(crate) retention: Option<String>,
     pub(crate) drain: Option<String>,
+    pub(crate) delete_after: Option<String>,
     /// The first of them that was written.
     pub(crate) first: Option<Ident>,
 }
 
 impl TaskOptions {
-    pub(crate) const NAMES: [&str; 3] = ["workflow", "task_retention", "task_drain"];
+    pub(crate) const NAMES: [&str; 4] = ["workflow", "task_retention", "task_drain", "delete_after"];
 }
 
 /// Checks what only a task's signature must have.
@@ -87,7 +88,10 @@ pub(crate) fn mark(
         (None, Some(mark)) => (mark, TaskRole::Signal, "`#[signal]`"),
     };
     let options = options.filter(|_| role == TaskRole::Task);
-    let why = if !matches!(mark.meta, Meta::Path(_)) {
+    if role == TaskRole::Task && !matches!(mark.meta, Meta::Path(_)) {
+        method.group = Some(group(&mark)?);
+    }
+    let why = if role == TaskRole::Signal && !matches!(mark.meta, Meta::Path(_)) {
         "this attribute takes no options".to_owned()
     } else if method.read.is_some() {
         format!("a {name} method cannot be a `#[read]`, because it commits: remove `#[read]`")
@@ -105,6 +109,23 @@ pub(crate) fn mark(
         return Ok(method);
     };
     Err(Error::new_spanned(mark, why))
+}
+
+/// Reads `#[task(group = "name", limit = 3)]`.
+fn group(mark: &Attribute) -> Result<(String, u32)> {
+    const RULE: &str = "expected `#[task]`, `#[task(group = \"name\")]` or `#[task(group = \"name\", limit = 3)]`, with a limit from 1 to 1024";
+    let (mut name, mut limit) = (None, 1);
+    let parsed = mark.parse_nested_meta(|meta| {
+        match meta.path.get_ident().map(Ident::to_string).as_deref() {
+            Some("group") => name = Some(meta.value()?.parse::<LitStr>()?.value()),
+            Some("limit") => limit = meta.value()?.parse::<LitInt>()?.base10_parse()?,
+            _ => return Err(meta.error(RULE)),
+        }
+        Ok(())
+    });
+    let name = name.filter(|name| parsed.is_ok() && !name.is_empty() && (1..=1024).contains(&limit));
+    name.map(|name| (name, limit))
+        .ok_or_else(|| Error::new_spanned(mark, RULE))
 }
 
 /// Refuses signals and options that no task could use.
@@ -135,9 +156,14 @@ pub(crate) fn implementation(grain: &GrainBlock) -> Option<TokenStream> {
     });
     let options = &grain.options.tasks;
     let workflow = options.workflow;
-    let [retention, drain] = [&options.retention, &options.drain].map(|time| match time {
-        Some(time) => quote!(::core::option::Option::Some(#time)),
-        None => quote!(::core::option::Option::None),
+    let [retention, drain, delete_after] =
+        [&options.retention, &options.drain, &options.delete_after].map(|time| match time {
+            Some(time) => quote!(::core::option::Option::Some(#time)),
+            None => quote!(::core::option::Option::None),
+        });
+    let groups = grain.methods.iter().filter_map(|method| {
+        let (cfgs, name, (group, limit)) = (&method.cfgs, method.name(), method.group.as_ref()?);
+        Some(quote!(#(#cfgs)* (#name, #group, #limit)))
     });
     let arms = with_role(TaskRole::Task).map(start_arm);
     Some(quote! {
@@ -148,6 +174,8 @@ pub(crate) fn implementation(grain: &GrainBlock) -> Option<TokenStream> {
                 workflow: #workflow,
                 retention: #retention,
                 drain: #drain,
+                delete_after: #delete_after,
+                groups: &[#(#groups),*],
             });
 
         #[allow(unused_variables, deprecated, reason = "as in `dispatch`")]

@@ -468,7 +468,7 @@ fn retry_for_needs_edition_2_and_a_duration() {
 fn options_are_known_and_right() {
     let unknown = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \"...\"`, \
      `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `workflow`, `task_retention = \"...\"`, \
-         `task_drain = \"...\"`, `stateless`, `init = path`, `socket_state = Type`, `deny_drops`, `drops(...)`, `skip_save_check`, \
+         `task_drain = \"...\"`, `delete_after = \"...\"`, `stateless`, `init = path`, `socket_state = Type`, `deny_drops`, `drops(...)`, `skip_save_check`, \
          `version = N` or `migrate = path`";
     refuses("colour = \"red\"", "impl Counter {}", unknown);
     refuses(

@@ -32,6 +32,9 @@ pub struct TaskOptions {
     pub workflow: bool,
     pub retention: Option<&'static str>,
     pub drain: Option<&'static str>,
+    pub delete_after: Option<&'static str>,
+    /// The methods that have a group, each with its name and limit.
+    pub groups: &'static [(&'static str, &'static str, u32)],
 }
 
 struct Executor<G> {
@@ -84,9 +87,10 @@ pub(crate) fn serve<G: Grain>(
     };
     let state = state.as_ref().expect("the grain has been activated");
     for (id, running) in &executor.tasks {
-        running.scope.wake_conditions(state);
         if running.woken.0.load(Ordering::Relaxed) {
             report.ready.push(id.clone());
+        } else if running.scope.is_satisfied(state) {
+            report.satisfied.push(id.clone());
         }
     }
     Ok(report)
@@ -157,6 +161,10 @@ impl<G: Grain> Executor<G> {
 impl Running {
     fn advance<G: Any>(&mut self, step: Step, state: &RefCell<Option<G>>) -> Poll<Result<Vec<u8>, Fault>> {
         let is_cancelled = self.scope.note_cancellation(step.is_cancelled);
+        if step.cancels_first {
+            self.scope.cancel_waits(is_cancelled);
+        }
+        let is_cancelled = is_cancelled && !step.cancels_first;
         // One result at a time, so that the older one wins a race whichever future is polled first.
         let mut results = step.results.into_iter();
         loop {

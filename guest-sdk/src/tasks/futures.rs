@@ -5,11 +5,12 @@ use std::marker::PhantomData;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::effects::{FetchResult, Response};
+use crate::effects::{FetchResult, Response, millis};
 use crate::{AnyError, Call, CallError, CalleeError, Grain};
 
 use super::scope::{Condition, Restore, Scope};
@@ -82,8 +83,8 @@ impl Sleep {
     /// }
     /// ```
     ///
-    /// The task starts again when the sleep would have ended, so a sleep counts only if no other wait could end before
-    /// it. No restart point counts while the task waits for a call or a request, or once it has been cancelled.
+    /// The task starts again when the sleep would have ended. If another wait could end before it, the sleep counts only
+    /// in edition 3, and only once it has won that race. No restart point counts while the task waits for a call or a request, or once it has been cancelled.
     ///
     /// The wait fails with `bad_arguments` if `args` is not a tuple.
     ///
@@ -98,7 +99,7 @@ impl Sleep {
 
 impl<T> Signal<T> {
     /// Makes this wait a restart point, like [`Sleep::restart_with`]. The task starts again at once, and its other
-    /// sleeps, signals and conditions need no mark.
+    /// sleeps, signals and conditions need no mark. In edition 3 it is paused if it then acts before it waits again.
     #[track_caller]
     pub fn restart_with(mut self, args: impl Serialize) -> Self {
         self.0.restart_with(&args);
@@ -111,6 +112,42 @@ impl<G> Until<G> {
     #[track_caller]
     pub fn restart_with(mut self, args: impl Serialize) -> Self {
         self.wait.restart_with(&args);
+        self
+    }
+}
+
+impl<T, E> PendingCall<T, E> {
+    /// Gives up after `duration`. The task then gets the last failure, and the call never runs afterwards. Without this, a
+    /// task of edition 3 repeats a call [until it is repaired](super#failures). Zero allows one attempt.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use granary_sdk::{prelude::*, tasks::Task};
+    /// async fn notify<G: Grain>(task: &Task<G>) -> Result<(), CallError> {
+    ///     let call = Call::new("inbox", "alice", "add", &("Your order has shipped",));
+    ///     task.run(call).retry_for(Duration::from_secs(3600)).await
+    /// }
+    /// ```
+    ///
+    /// # Panics
+    /// If the future has already been polled.
+    #[track_caller]
+    pub fn retry_for(mut self, duration: Duration) -> Self {
+        self.0.retry_for(millis(duration));
+        self
+    }
+}
+
+impl PendingFetch {
+    /// Repeats the request under the same `Idempotency-Key` after a network error or a status of 408, 429 or 5xx, for at most
+    /// twelve hours. The task then gets the last result. With zero, a missing origin or secret fails at once instead of
+    /// waiting for an operator. Needs edition 3.
+    ///
+    /// # Panics
+    /// If the future has already been polled.
+    #[track_caller]
+    pub fn retry_for(mut self, duration: Duration) -> Self {
+        self.0.retry_for(millis(duration));
         self
     }
 }
@@ -158,6 +195,7 @@ impl<G: Grain> Future for Until<G> {
             return Poll::Pending;
         }
         wait.withdraw();
+        task.scope.has_passed_condition.set(true);
         Poll::Ready(Ok(()))
     }
 }

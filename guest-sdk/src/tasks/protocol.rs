@@ -23,6 +23,8 @@ pub(super) fn outcome(result: Result<Vec<u8>, Fault>) -> Outcome {
 pub(super) const fn empty_report() -> Report {
     Report {
         ready: Vec::new(),
+        satisfied: Vec::new(),
+        has_passed_condition: false,
         waits: Vec::new(),
         withdrawn: Vec::new(),
         outcome: None,

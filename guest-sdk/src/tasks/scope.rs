@@ -24,6 +24,13 @@ pub(super) type Condition = Rc<dyn Fn(&dyn Any) -> bool>;
 /// A wait's value as JSON, or its error.
 pub(super) type Ending = Result<String, Failure>;
 
+/// The fields of a [`NewWait`] that its future can set.
+#[derive(Default)]
+pub(super) struct Options {
+    pub(super) restart: Option<String>,
+    pub(super) retry_for: Option<u64>,
+}
+
 pub(super) struct Scope {
     pub(super) id: String,
     /// The same for all steps, so that a task can hold a reference across an await, and never repeats an ID's number.
@@ -37,6 +44,8 @@ pub(super) struct Scope {
     is_cancelling: Cell<bool>,
     /// Whether `is_cancelled` has returned true, so that the next wait may be meant to compensate.
     has_seen_flag: Cell<bool>,
+    /// Whether a condition has ended in this step.
+    pub(super) has_passed_condition: Cell<bool>,
     last_number: Cell<u64>,
     waits: RefCell<BTreeMap<u64, Entry>>,
     withdrawn: RefCell<Vec<u64>>,
@@ -83,6 +92,7 @@ impl Scope {
             was_cancelled: Cell::new(false),
             is_cancelling: Cell::new(false),
             has_seen_flag: Cell::new(false),
+            has_passed_condition: Cell::new(false),
             last_number: Cell::new(0),
             waits: RefCell::default(),
             withdrawn: RefCell::default(),
@@ -109,7 +119,7 @@ impl Scope {
     pub(super) fn begin(
         &self,
         kind: Kind,
-        restart: Option<String>,
+        Options { restart, retry_for }: Options,
         condition: Option<Condition>,
     ) -> Result<u64, Failure> {
         let shielded = self.is_shielded.get();
@@ -135,6 +145,7 @@ impl Scope {
                 number: wait,
                 kind,
                 restart,
+                retry_for,
                 is_shielded: shielded,
             }),
         };
@@ -181,6 +192,10 @@ impl Scope {
             // would fail the first wait of the compensation.
             Outcome::Error(error) if entry.is_call && !entry.is_shielded && self.is_cancelling.take() => {
                 Err(cancelled_call(&error.into()))
+            }
+            // The host has dropped a request between two attempts, or withholds its response.
+            Outcome::Error(error) if error.code == CANCELLED && !entry.is_shielded && self.is_cancelling.take() => {
+                Err(failure(CANCELLED, WAS_CANCELLED))
             }
             Outcome::Error(error) => Err(error.into()),
             Outcome::Value(value) => Ok(value),
@@ -230,13 +245,23 @@ impl Scope {
         condition(state)
     }
 
-    /// Wakes the futures whose conditions hold. Each is woken once, so one that nobody polls keeps no task ready.
-    pub(super) fn wake_conditions(&self, state: &dyn Any) {
-        let conditions: Vec<(u64, Condition)> = (self.waits.borrow().iter())
+    fn awaited_conditions(&self) -> Vec<(u64, Condition)> {
+        (self.waits.borrow().iter())
             .filter(|(_, entry)| entry.waker.is_some())
             .filter_map(|(number, entry)| Some((*number, entry.condition.clone()?)))
-            .collect();
-        for (number, condition) in conditions {
+            .collect()
+    }
+
+    /// Whether a step would find a condition true. That is not remembered, since another task's step may make it false.
+    pub(super) fn is_satisfied(&self, state: &dyn Any) -> bool {
+        self.awaited_conditions()
+            .iter()
+            .any(|(_, condition)| self.holds(condition, state))
+    }
+
+    /// Wakes the futures whose conditions hold. Each is woken once, so one that nobody polls keeps no task ready.
+    pub(super) fn wake_conditions(&self, state: &dyn Any) {
+        for (number, condition) in self.awaited_conditions() {
             if self.holds(&condition, state) {
                 let waker = self.waits.borrow_mut().get_mut(&number).and_then(|it| it.waker.take());
                 waker.into_iter().for_each(Waker::wake);
@@ -248,6 +273,7 @@ impl Scope {
     pub(super) fn report(&self, has_ended: bool) -> Report {
         let mut report = Report {
             withdrawn: self.withdrawn.take(),
+            has_passed_condition: self.has_passed_condition.take(),
             ..empty_report()
         };
         for (number, entry) in &mut *self.waits.borrow_mut() {

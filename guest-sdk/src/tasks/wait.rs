@@ -10,7 +10,7 @@ use crate::call::Failure;
 use crate::finite;
 
 use super::protocol::{Kind, text};
-use super::scope::{Condition, Ending, Scope, failure};
+use super::scope::{Condition, Ending, Options, Scope, failure};
 
 pub(super) struct Wait {
     scope: Rc<Scope>,
@@ -20,7 +20,7 @@ pub(super) struct Wait {
 enum Stage {
     Lazy {
         kind: Kind,
-        restart: Option<String>,
+        options: Options,
     },
     /// The SDK has refused the wait.
     Invalid(Failure),
@@ -34,7 +34,10 @@ impl Wait {
         scope.assert_running();
         Self {
             scope: Rc::clone(scope),
-            stage: kind.map_or_else(Stage::Invalid, |kind| Stage::Lazy { kind, restart: None }),
+            stage: kind.map_or_else(Stage::Invalid, |kind| Stage::Lazy {
+                kind,
+                options: Options::default(),
+            }),
         }
     }
 
@@ -42,14 +45,18 @@ impl Wait {
     #[cfg(feature = "http")]
     pub(super) fn begun(scope: &Rc<Scope>, kind: Kind) -> Result<Self, Failure> {
         Ok(Self {
-            stage: Stage::Begun(scope.begin(kind, None, None)?),
+            stage: Stage::Begun(scope.begin(kind, Options::default(), None)?),
             scope: Rc::clone(scope),
         })
     }
 
     #[track_caller]
     pub(super) fn restart_with(&mut self, args: &impl Serialize) {
-        let Stage::Lazy { restart, .. } = &mut self.stage else {
+        let Stage::Lazy {
+            options: Options { restart, .. },
+            ..
+        } = &mut self.stage
+        else {
             let is_invalid = matches!(self.stage, Stage::Invalid(_));
             return assert!(is_invalid, "`restart_with` must be called before the future is polled");
         };
@@ -62,10 +69,19 @@ impl Wait {
         self.stage = Stage::Invalid(failure("bad_arguments", why));
     }
 
+    #[track_caller]
+    pub(super) fn retry_for(&mut self, milliseconds: u64) {
+        match &mut self.stage {
+            Stage::Lazy { options, .. } => options.retry_for = Some(milliseconds),
+            Stage::Invalid(_) => {}
+            _ => panic!("`retry_for` must be called before the future is polled"),
+        }
+    }
+
     pub(super) fn poll(&mut self, waker: &Waker, condition: Option<&Condition>) -> Poll<Ending> {
         self.scope.assert_running();
         let number = match mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Lazy { kind, restart } => self.scope.begin(kind, restart, condition.cloned())?,
+            Stage::Lazy { kind, options } => self.scope.begin(kind, options, condition.cloned())?,
             Stage::Invalid(failure) => return Poll::Ready(Err(failure)),
             Stage::Begun(number) => number,
             Stage::Ended => panic!("a task's future was polled after it had completed"),

@@ -80,6 +80,7 @@ impl Config for OneType {
         requests::check(&request, body)?;
         check(RequestOptions {
             is_in_parts: false,
+            is_at_most_once: request.at_most_once,
             stream_to: request.stream_to.as_deref(),
         })?;
         Ok(Vec::from_iter(request.url.split('/').take(3)).join("/").into())
