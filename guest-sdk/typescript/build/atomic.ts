@@ -3,6 +3,7 @@
 import {
   isCallExpression,
   isDecorator,
+  isIdentifier,
   isPropertyAccessExpression,
   isTryStatement,
   type Node,
@@ -43,12 +44,25 @@ export function flawOfAtomicity(
     const remedy = 'change a copy, as `toSorted` and `toReversed` do, or remove `@read`';
     return `a \`@read\` method must not change the state, as ${positionOf(change)} does: ${remedy}`;
   }
-  const caught = findOwnCall(descendants(code).flatMap(guardedBy), methods, (method) => !has('read', method));
+  const guarded = descendants(code).flatMap(guardedBy);
+  const all = !has('read') && guarded.flatMap((root) => descendants(root)).find(isPromiseAll);
+  if (all) {
+    return (
+      `the error of \`Promise.all\` at ${positionOf(all)} is caught, so the calls beside the failed one would commit: ` +
+      'let the error pass, or check each result of `Promise.allSettled`'
+    );
+  }
+  const caught = findOwnCall(guarded, methods, (method) => !has('read', method));
   if (!caught) return undefined;
   return (
     `the error of the call through \`this\` at ${positionOf(caught)} is caught, so its changes and calls would commit: ` +
     'let the error pass, or call a private method that fails before it changes anything'
   );
+}
+
+function isPromiseAll(node: Node): boolean {
+  const object = isPropertyAccessExpression(node) && node.name.text === 'all' && node.expression;
+  return object && isIdentifier(object) && object.text === 'Promise';
 }
 
 /** The first `this.method` within `code` that names one of the wanted methods. */

@@ -311,9 +311,9 @@ NATIVE(mark) { return JS_NewBool(ctx, granary_mark); }
 
 NATIVE(set_mark) { return granary_mark = JS_ToBool(ctx, argv[0]), JS_UNDEFINED; }
 
-NATIVE(is_foreign) { return JS_NewBool(ctx, granary_in_foreign_code); }
+NATIVE(is_foreign) { return JS_NewInt32(ctx, granary_in_foreign_code); }
 
-NATIVE(set_foreign) { return granary_in_foreign_code = JS_ToBool(ctx, argv[0]), JS_UNDEFINED; }
+NATIVE(set_foreign) { return granary_in_foreign_code = JS_VALUE_GET_INT(argv[0]), JS_UNDEFINED; }
 
 NATIVE(watch_garbage) { return granary_watch_garbage(ctx), JS_UNDEFINED; }
 
@@ -394,7 +394,7 @@ static const struct {
     {"setOwner", 1, set_owner},
     {"mark", 0, mark},
     {"setMark", 1, set_mark},
-    {"isForeign", 0, is_foreign},
+    {"foreign", 0, is_foreign},
     {"setForeign", 1, set_foreign},
     {"watchGarbage", 0, watch_garbage},
     {"jobOwners", 0, job_owners},

@@ -1,7 +1,8 @@
 // The functions of jobs.h. Part of internals.c, because they need QuickJS's job queue.
 
 int64_t granary_owner;
-bool granary_mark, granary_in_foreign_code;
+bool granary_mark;
+uint8_t granary_in_foreign_code;
 
 // A function that foreign code has created belongs to no known task. `SHARED` is a flag beside the creator.
 static const uint32_t UNKNOWN_CREATOR = 0x7fffffff, SHARED = 0x80000000;
@@ -13,11 +14,11 @@ uint32_t granary_creator(void) { return granary_in_foreign_code ? UNKNOWN_CREATO
 void granary_enter(JSValueConst function, bool is_job) {
     uint32_t *creator = &JS_VALUE_GET_OBJ(function)->u.func.creator;
     if ((*creator & ~SHARED) == current_task()) {
-        granary_in_foreign_code = false;
+        granary_in_foreign_code &= ~GRANARY_FOREIGN;
         // As in `granary_is_foreign`, what its creator calls itself is no job, and serves whoever calls it later.
         if (!is_job && !(*creator & SHARED)) *creator |= SHARED;
     } else if (!(*creator & SHARED)) {
-        granary_in_foreign_code = true;
+        granary_in_foreign_code |= GRANARY_FOREIGN;
     }
 }
 
@@ -95,7 +96,7 @@ static bool announce(JSContext *ctx, JSJobEntry *job, JSValueConst watcher) {
 bool granary_run_jobs(JSContext *ctx, JSValueConst watcher) {
     struct list_head *queue = &ctx->rt->job_list, *link, *previous;
     int64_t owner = granary_owner, task = owner & ~1;
-    bool was_foreign = granary_in_foreign_code;
+    uint8_t was_foreign = granary_in_foreign_code;
     if (task) {
         list_for_each_prev_safe(link, previous, &deferred) {
             if (task_of(link) != task) continue;

@@ -11,7 +11,10 @@ extern bool granary_mark;
 
 // Whether the running code is, or was called by, a function that another task than the owner has created, and for which the
 // owner was not switched. Nothing says which user it serves. Reactions inherit this as they do the owner.
-extern bool granary_in_foreign_code;
+//
+// `GRANARY_GUESSED` says that a search of the heap has switched the owner, which edition 3 does not trust with a user's identity.
+enum { GRANARY_FOREIGN = 1, GRANARY_GUESSED = 2 };
+extern uint8_t granary_in_foreign_code;
 
 // Runs the jobs of the current owner and those without one, and sets the others aside. False after an exception.
 // It calls a `watcher` before each job, as `JobWatcher` in src/runtime/host.ts describes.

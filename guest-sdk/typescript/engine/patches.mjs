@@ -85,7 +85,7 @@ const LAST_JOB = 'list_entry(ctx->rt->job_list.prev, JSJobEntry, link)';
 const OWNERS = [
   [
     'JSJobFunc *job_func;\n    int argc;',
-    'JSJobFunc *job_func;\n    int argc;\n    bool is_marked, is_for_both, is_foreign;\n    int64_t owner;',
+    'JSJobFunc *job_func;\n    int argc;\n    bool is_marked, is_for_both;\n    uint8_t is_foreign;\n    int64_t owner;',
   ],
   [
     'e->job_func = job_func;',
@@ -94,7 +94,7 @@ const OWNERS = [
   ],
   [
     '} JSPromiseReactionData;',
-    'int64_t owner : 62; uint64_t is_for_both : 1, is_foreign : 1; } JSPromiseReactionData;',
+    'int64_t owner : 61; uint64_t is_for_both : 1, is_foreign : 2; } JSPromiseReactionData;',
   ],
   [
     'rd->handler = js_dup(handler);',
@@ -123,7 +123,7 @@ const OWNERS = [
     p = JS_VALUE_GET_OBJ(func_obj);
     if ((js_class_has_bytecode(p->class_id) || p->class_id == JS_CLASS_BOUND_FUNCTION) && p->u.func.creator) {
         int64_t owner = granary_owner;
-        bool was_foreign = granary_in_foreign_code;
+        uint8_t was_foreign = granary_in_foreign_code;
         if (owner && granary_is_foreign(func_obj) && !granary_switch_owner(caller_ctx, func_obj)) return JS_EXCEPTION;
         if (!(flags & GRANARY_ENTERED)) granary_enter(func_obj, granary_owner != owner);
         if (granary_owner != owner || granary_in_foreign_code != was_foreign) {

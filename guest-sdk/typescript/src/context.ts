@@ -2,8 +2,9 @@
 
 import { type Class, className } from './classes.ts';
 import { grainOptions, running, typeName } from './decorators.ts';
+import { type Duration, retryMs } from './durations.ts';
 import { project } from './edition.ts';
-import { accepted } from './errors.ts';
+import { accepted, CancelledError } from './errors.ts';
 import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
 import { forwardingResponse } from './forward.ts';
 import {
@@ -21,6 +22,7 @@ import { bind } from './runtime/binding.ts';
 import { call, parameterNames } from './runtime/calls.ts';
 import { decodeArguments } from './runtime/description.ts';
 import { host } from './runtime/host.ts';
+import { callHost } from './runtime/host-functions.ts';
 import { claimValues, findPage } from './runtime/rows.ts';
 import { currentTask, isInRow, isLeftoverCode, requireTask, runAs, step } from './runtime/tasks.ts';
 import { isRunningForOther } from './runtime/waiters.ts';
@@ -78,6 +80,17 @@ export interface RunningTask {
   readonly id: string;
   /** Whether it has ever been asked to cancel. If no wait has failed yet, the next one will, unless it is in `ctx.shield`. */
   readonly isCancelled: boolean;
+  /** Aborts when the task is cancelled. Pass it to `fetch` or a package, unless you need the outcome, as of a payment. */
+  readonly abortSignal: AbortSignal;
+}
+
+export interface RetryOptions {
+  /**
+   * In a task of edition 3: when to stop repeating, such as `'1h'` or 0. The code then gets the last failure. By default a call
+   * is repeated until an operator has repaired it, and a request only while its origin or secret is missing. With this, a
+   * request is also repeated after a network error and a status of 408, 429 or 5xx, for at most twelve hours.
+   */
+  retryFor?: Duration;
 }
 
 export interface RestartOptions {
@@ -217,8 +230,8 @@ export const ctx = {
     if (isLeftoverCode()) {
       throw new TypeError('this code has outlived its task: read `ctx.caller` or `ctx.user` earlier');
     }
-    if (!host.isForeign() && task?.caller !== undefined && task !== step.task) return parseCaller(task.caller);
-    if (host.isForeign() || isRunningForOther()) {
+    if (!host.foreign() && task?.caller !== undefined && task !== step.task) return parseCaller(task.caller);
+    if (host.foreign() || isRunningForOther()) {
       throw new TypeError(
         "another task has created this code, or it runs in another task's step, so its caller is unknown: wrap a job " +
           'in `ctx.bind` before you queue it, and create a function that tasks share in top-level code',
@@ -247,11 +260,22 @@ export const ctx = {
    * Calls another grain. Calls that are pending together run in parallel. A task's call is a message with a reply, which
    * takes effect once, holds no turn, and may start and await another task.
    */
-  grain<T>(type: Class<T> | string, key: string): Client<T> {
+  grain<T>(type: Class<T> | string, key: string, options?: RetryOptions): Client<T> {
     requireString(key, "a grain's key");
-    return methodsOf(type, (method, args) =>
-      (currentTask() ? awaitCall : call)(typeName(type as Class), key, method, args),
-    );
+    const retryFor = retryMs(options?.retryFor);
+    return methodsOf(type, (method, args) => {
+      const name = typeName(type as Class);
+      if (retryFor !== undefined) requireTask('`retryFor`');
+      return currentTask() ? awaitCall({ type: name, key, method, args }, retryFor) : call(name, key, method, args);
+    });
+  },
+
+  /**
+   * Cancels a task, or without an `id` the grain's workflow. Like a message, this commits with the turn. It does nothing to a
+   * task that has ended, and becomes a dead letter if the grain has no such task.
+   */
+  cancel<T>(type: Class<T> | string, key: string, id?: string): void {
+    callHost('cancellation.cancel', typeName(type as Class), requireString(key, "a grain's key"), id);
   },
 
   /**
@@ -367,6 +391,7 @@ export const ctx = {
   /** Makes an HTTP request once this turn is durable. The `@callback` method gets the result in a later turn. */
   fetch<T>(type: Class<T>, url: string | { href: string }, options: FetchOptions = {}): Callbacks<T> {
     requireOwnClass(type, "a request's callback must be one of the grain's own methods");
+    if ('retryFor' in options) throw new TypeError('`retryFor` works only in a task, with `fetch` or `ctx.request`');
     const request = encodeRequest(`${url}`, options);
     return methodsOf(type, (method, args) => accepted(host.fetch(...request, method, args)));
   },
@@ -391,6 +416,11 @@ export const ctx = {
         if (task.isCancelled) task.hasSeenFlag = true;
         return task.isCancelled === true;
       },
+      get abortSignal() {
+        task.controller ??= new AbortController();
+        if (task.isCancelled) task.controller.abort(new CancelledError());
+        return task.controller.signal;
+      },
     };
   },
 
@@ -412,8 +442,8 @@ export const ctx = {
   },
 
   /** In a task, makes an HTTP request once this step is durable, and waits for its result. */
-  request(url: string | { href: string }, options: FetchOptions = {}): Promise<FetchResult> {
-    return awaitResponse(...encodeRequest(`${url}`, options));
+  request(url: string | { href: string }, options: FetchOptions & RetryOptions = {}): Promise<FetchResult> {
+    return awaitResponse(...encodeRequest(`${url}`, options), retryMs(options.retryFor));
   },
 
   /**

@@ -16,8 +16,10 @@ export interface GrainOptions<T = never> {
   idempotencyWindow?: string;
   /** How long a message, schedule or callback is retried after a transient failure; `1h` by default. Needs edition 2. */
   retryFor?: string;
-  /** Each grain runs one task, with those that it starts in itself, and is deleted when that task's result expires. */
+  /** Each grain runs one task, with those that it starts in itself. In edition 2 it is deleted when that task's result expires. */
   workflow?: boolean;
+  /** How long a workflow of edition 3 stays after its end, from `1s` to `30d`. By default it is never deleted. */
+  deleteAfter?: string;
   /** How long a task's result is kept, from `1s` to `30d`; `24h` by default. */
   taskRetention?: string;
   /** How long new tasks wait for an upgrade that running ones hold back, from `1s` to `30d`; `90s` by default. */
@@ -81,6 +83,8 @@ export interface MethodOptions {
   formerly?: string[];
   isCallback?: boolean;
   task?: true;
+  group?: string | undefined;
+  limit?: number | undefined;
   signal?: true;
   http?: true;
   row?: RowOptions;
@@ -176,8 +180,10 @@ export function formerly(name: string, ...others: string[]): Decorator {
 /**
  * Calling the method starts a task, which can await `ctx.sleep`, `ctx.signal`, `ctx.until`, `ctx.request` and other
  * grains, and survives restarts. Each stretch between two waits is one turn, and other calls run in between.
+ *
+ * With `@task({ group: 'name', limit: 3 })`, a grain runs at most `limit` of the group's tasks, 1 by default. The others queue.
  */
-export const task = setting({ task: true });
+export const task = optional<{ group: string; limit?: number }>(({ group, limit }) => ({ task: true, group, limit }));
 
 /**
  * The method runs as an ordinary turn and, unless it fails, queues a value for `ctx.signal`: its result, or its first

@@ -6,6 +6,7 @@ export {
   type Client,
   ctx,
   type RestartOptions,
+  type RetryOptions,
   type RunningTask,
   type Schedule,
   type SingleUseUrl,

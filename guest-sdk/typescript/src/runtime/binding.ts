@@ -13,12 +13,12 @@ export function bind<This, Args extends unknown[], Result>(
   // Another task may call it before this step ends.
   if (task === step.task) task.caller ??= host.caller();
   // Code whose user is unknown cannot give a function one.
-  const [owner, isForeign] = [host.owner(), host.isForeign()];
+  const [owner, foreign] = [host.owner(), host.foreign()];
   return function (this: This, ...args: Args): Result {
     // Not `runAs`, whose closure would be a function of the calling task.
-    const wasForeign = host.isForeign();
+    const wasForeign = host.foreign();
     const previous = host.setOwner(wasKilled(unshielded(owner)) ? ownerOfKilledJob() : owner);
-    host.setForeign(isForeign);
+    host.setForeign(foreign);
     try {
       return run.apply(this, args);
     } finally {

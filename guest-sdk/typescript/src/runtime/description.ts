@@ -97,6 +97,7 @@ export function describe(type: Class, { doc, methods, topics, socketState, rowMe
     workflow: options.workflow || undefined,
     task_retention: options.taskRetention,
     task_drain: options.taskDrain,
+    delete_after: options.deleteAfter,
     socket_state: socketState,
     row,
   };
@@ -126,7 +127,7 @@ function checkTasks(type: Class, methods: Signatures['methods']): void {
     if (kind === 'read') refuse('it is a read');
     if (presence) refuse('it is a presence hook');
   }
-  const option = (['workflow', 'taskRetention', 'taskDrain'] as const).find((name) => options[name]);
+  const option = (['workflow', 'taskRetention', 'taskDrain', 'deleteAfter'] as const).find((name) => options[name]);
   if (option && !decorated.some(({ task }) => task)) {
     throw new TypeError(`\`${option}\` of \`${typeName(type)}\` needs a public method with \`@task\``);
   }

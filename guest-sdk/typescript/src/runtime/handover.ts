@@ -4,6 +4,7 @@
 // task, and get its cancellation. So the engine switches the owner when it calls a function that another task has queued. A job
 // that it cannot recognize then, such as a top-level function, moves at its first wait.
 
+import { project } from '../edition.ts';
 import { CancelledError } from '../errors.ts';
 import { host, LOG_WARN } from './host.ts';
 import { wasKilled } from './leftovers.ts';
@@ -17,6 +18,9 @@ import { creatorOfJob, endOfChain, FAR, findWaiters, isSharedWithOther, NEAR, ty
 const REFUSALS_PER_CHAIN = 64;
 const REFUSALS = 10_000;
 
+/** As in engine/jobs.h. */
+const GUESSED = 2;
+
 /** The owner of the jobs that killed tasks have queued. */
 let killedJobs = 0;
 
@@ -24,6 +28,7 @@ let killedJobs = 0;
 export function ownerOfJob(callee: object, tag: number): number {
   if (!step.task) return host.owner();
   const creator = creatorOfJob(callee, tag) ?? 0;
+  if (project.edition >= 3 && creator && creator !== host.owner()) host.setForeign(GUESSED);
   return creator && wasKilled(creator) ? ownerOfKilledJob() : creator;
 }
 

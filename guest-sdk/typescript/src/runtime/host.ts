@@ -124,8 +124,8 @@ interface Host {
   mark(): boolean;
   setMark(isMarked: boolean): void;
   /** Whether another task than the owner has created the running code: see engine/jobs.h. */
-  isForeign(): boolean;
-  setForeign(isForeign: boolean): void;
+  foreign(): number;
+  setForeign(flags: number): void;
   /** Has the end of this turn free the cycles that it makes from now on. */
   watchGarbage(): void;
   /** The task of each queued job that has one. */

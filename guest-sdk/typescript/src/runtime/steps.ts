@@ -60,9 +60,9 @@ export function stepOrPoll(grain: Grain): string | Fault {
   let task = forgetOthers(request);
   if (!request.task) {
     resumeTimers();
-    const ready = findReady();
+    const others = findReady();
     warnIfStuck();
-    return report({ ready, waits: [], withdrawn: [] });
+    return report({ ...others, hasPassedCondition: false, waits: [], withdrawn: [] });
   }
   let args: unknown[] | string | undefined;
   if (request.start) {
@@ -81,6 +81,7 @@ export function stepOrPoll(grain: Grain): string | Fault {
     task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
     [task.receipt, task.isInFunction] = ['awaited', args !== undefined];
   }
+  if (request.cancelsFirst && task.isCancelDeferred) failConditions(task);
   catchUp(task);
   if (args) start(task, grain, args as unknown[]);
   if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results);
@@ -101,12 +102,13 @@ export function stepOrPoll(grain: Grain): string | Fault {
   abortIfRejected();
   const { withdrawn = [], outcome } = task;
   task.withdrawn = undefined;
-  const ready = findReady(task);
+  const [others, hasPassedCondition] = [findReady(task), task.hasPassedCondition === true];
+  if (hasPassedCondition) task.hasPassedCondition = false;
   if (task.isReady || task.hasHeardServer) task.isReady = task.hasHeardServer = false;
   if (task.refusals) task.refusals = undefined;
   warnIfStuck();
   warnOfSecretReads();
-  return report({ ready, waits, withdrawn, outcome });
+  return report({ ...others, hasPassedCondition, waits, withdrawn, outcome });
 }
 
 function report(report: wit.Report): string {
@@ -233,7 +235,25 @@ function advanceCancelled(task: Task, results: Results): void {
     if (bystanders && result.outcome.kind === 'error' && wait.request.kind === 'call' && !wait.isShielded)
       watchBystanders(task, bystanders, lastWait);
   }
+  if (task.controller?.signal.aborted === false && !task.outcome) run(false, () => abortSignal(task));
   if (task.isCancelDeferred && !task.outcome && !(task.isCancelPending && isBlocked(task))) cancel(task, lastEarlier);
+}
+
+/** A request that the signal aborts is the wait that the cancellation fails, so the compensation's first wait works. */
+function abortSignal(task: Task): void {
+  const pending = [...task.waits].filter(([, wait]) => !wait.isTimer);
+  task.controller?.abort(new CancelledError());
+  if (pending.some(([number]) => !task.waits.has(number))) task.receiveCancellation();
+}
+
+/** The host withholds all other results, but a condition would end by itself. */
+function failConditions(task: Task): void {
+  for (const number of [...(task.conditions?.keys() ?? [])]) {
+    const wait = task.waits.get(number) as Wait;
+    if (wait.isShielded) continue;
+    task.withdraw(number);
+    task.interrupt(wait, new CancelledError());
+  }
 }
 
 function cancel(task: Task, lastEarlier: number): void {
@@ -263,8 +283,10 @@ function handOver(task: Task, { number, outcome }: wit.EndedWait): boolean {
     return true;
   }
   const { code, message, error } = outcome.value;
-  if (wait.request.kind !== 'call') wait.fail(new EffectError(code, message));
-  else failCall(task, wait, errorOf([code, message, error]));
+  if (wait.request.kind === 'call') failCall(task, wait, errorOf([code, message, error]));
+  // The host has dropped a request between two attempts, or withholds its response.
+  else if (code === 'cancelled' && task.isCancelled) task.interrupt(wait, new CancelledError());
+  else wait.fail(new EffectError(code, message));
   return true;
 }
 
@@ -295,6 +317,7 @@ function endCondition(task: Task): boolean {
     const wait = task.waits.get(number) as Wait;
     const verdict = evaluate(task, condition);
     if (!verdict) continue;
+    task.hasPassedCondition = true;
     passMark(task, number, () => {
       task.withdraw(number);
       if (verdict === true) wait.succeed('null');
@@ -326,7 +349,10 @@ function takeNewWaits(task: Task): wit.Wait[] {
     if (!wait || (task.outcome && !outlivesTask(wait.request))) continue;
     // An upgrade may now end this run of the task without another step.
     if (wait.request.restart !== undefined) logRejections(task);
-    waits.push({ number, kind: kindOf(wait.request), restart: wait.request.restart, isShielded: wait.isShielded });
+    const { restart, retryFor } = wait.request;
+    // The cancellation does not interrupt an attempt of `fetch`, but the host must not begin another.
+    const isShielded = wait.isRefusable === undefined ? wait.isShielded : !wait.isRefusable;
+    waits.push({ number, kind: kindOf(wait.request), restart, isShielded, retryFor });
   }
   if (!task.outcome) task.lastReported = task.lastWait;
   return waits;
@@ -398,11 +424,12 @@ function failAll(task: Task): void {
 }
 
 /** `stepped` has just run, and is idle. */
-function findReady(stepped?: Task): string[] {
+function findReady(stepped?: Task): Pick<wit.Report, 'ready' | 'satisfied'> {
   placeLeftoverJobs();
-  if (tasks.size === (stepped && !stepped.hasEnded ? 1 : 0)) return [];
+  if (tasks.size === (stepped && !stepped.hasEnded ? 1 : 0)) return { ready: [], satisfied: [] };
   const woken = new Set(host.jobOwners());
   const ready: string[] = [];
+  const satisfied: string[] = [];
   for (const task of tasks.values()) {
     if (task === stepped) continue;
     task.isReady ||= woken.has(task.owner);
@@ -410,8 +437,14 @@ function findReady(stepped?: Task): string[] {
     if (task.heldOutcome && stepped?.hasEnded) task.isReady = true;
     // A job's error about a response may be what has woken it.
     if (stepped?.hasHeardServer && woken.has(task.owner)) task.hasHeardServer = true;
-    for (const condition of task.conditions?.values() ?? []) task.isReady ||= Boolean(evaluate(task, condition));
     if (task.isReady) ready.push(task.id);
+    else if (isSatisfied(task)) satisfied.push(task.id);
   }
-  return ready;
+  return { ready, satisfied };
+}
+
+/** That is not remembered, since another task's step may make the condition false again. */
+function isSatisfied(task: Task): boolean {
+  for (const condition of task.conditions?.values() ?? []) if (evaluate(task, condition)) return true;
+  return false;
 }

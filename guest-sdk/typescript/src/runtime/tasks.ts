@@ -6,7 +6,7 @@ import type { Method } from './description.ts';
 import { host, LOG_WARN } from './host.ts';
 
 /** What a wait is for. Unlike `WaitKind` of `wit/` it is one object, because it stays in memory while the task waits. */
-export type WaitRequest = { restart?: string | undefined } & (
+export type WaitRequest = { restart?: string | undefined; retryFor?: number | undefined } & (
   | { kind: 'sleep'; until_ms: number }
   | { kind: 'signal'; name: string }
   | { kind: 'condition' }
@@ -90,6 +90,10 @@ export class Task {
   declare isCancelPending?: boolean;
   /** Whether the waits from before the cancellation have yet to fail. */
   declare isCancelDeferred?: boolean;
+  /** That of `ctx.task.abortSignal`. */
+  declare controller?: AbortController;
+  /** Whether a condition has ended in this step. */
+  declare hasPassedCondition?: boolean;
   /** Set until the function itself has got the cancellation. */
   declare receipt?: 'awaited' | 'repeated' | undefined;
   /** Whether `ctx.task.isCancelled` has been true. */
@@ -246,6 +250,11 @@ export function trackCancellation(error: CancelledError, isHandled: boolean): vo
   if (!interruption) return;
   interruption.isAwaited = isHandled;
   if (isHandled) interruption.task.isCancelPending = false;
+}
+
+/** Most waits go without the property, which would cost their steps log bytes. */
+export function withRetries(request: WaitRequest, retryFor: number | undefined): WaitRequest {
+  return retryFor === undefined ? request : { ...request, retryFor };
 }
 
 export function endedError(): CancelledError {

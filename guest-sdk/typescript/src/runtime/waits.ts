@@ -10,19 +10,22 @@ import { decodeResult } from './calls.ts';
 import { host } from './host.ts';
 import { callHost } from './host-functions.ts';
 import { Demand, Withdrawable } from './races.ts';
-import { isShielded, requireTask, type SignalWait, type Task, type Wait, type WaitRequest } from './tasks.ts';
+import { isShielded, requireTask, type SignalWait, type Task, type Wait, type WaitRequest, withRetries } from './tasks.ts';
 
 /** For the values of this type's signals, by name. */
 export const signalDecoders = new Map<string, Decoder>();
 
-export function awaitCall(type: string, key: string, method: string, args: string): Promise<unknown> {
-  return new Reply({ kind: 'call', type, key: key.toWellFormed(), method, args }).begin('`ctx.grain`');
+export function awaitCall(
+  { type, key, method, args }: { type: string; key: string; method: string; args: string },
+  retryFor: number | undefined,
+): Promise<unknown> {
+  const request = withRetries({ kind: 'call', type, key: key.toWellFormed(), method, args }, retryFor);
+  return new Reply(request).begin('`ctx.grain`');
 }
 
-export function awaitResponse(head: string, body: Uint8Array): Promise<FetchResult> {
-  return new Reply({ kind: 'fetch', head, body: body.length > 0 ? new Uint8Array(body) : undefined }).begin(
-    '`ctx.request`',
-  ) as Promise<FetchResult>;
+export function awaitResponse(head: string, body: Uint8Array, retryFor: number | undefined): Promise<FetchResult> {
+  const request = withRetries({ kind: 'fetch', head, body: body.length > 0 ? new Uint8Array(body) : undefined }, retryFor);
+  return new Reply(request).begin('`ctx.request`') as Promise<FetchResult>;
 }
 
 export function awaitTime(untilMs: number, restart: string | undefined): Promise<void> {

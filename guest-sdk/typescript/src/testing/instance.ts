@@ -24,6 +24,7 @@ export interface Description {
   workflow?: boolean;
   task_retention?: string;
   task_drain?: string;
+  delete_after?: string;
   row?: RowDescription;
   methods: {
     name: string;

@@ -13,6 +13,7 @@ import {
   tasks,
   type Wait,
   type WaitRequest,
+  withRetries,
 } from '../runtime/tasks.ts';
 import { type AbortSignal, onAbort } from './abort.ts';
 import { refusalOfRetry, rememberCancelled, type Stack, stackOf, wasCancelled } from './retries.ts';
@@ -55,13 +56,13 @@ export class Exchange {
   ) {}
 
   /** Like a call, a request that has left is not interrupted by a cancellation, because compensation needs its outcome. */
-  send(head: string, body: Uint8Array | undefined): Promise<Part> {
+  send(head: string, body: Uint8Array | undefined, retryFor: number | undefined): Promise<Part> {
     const { task, signal } = this;
     signal?.throwIfAborted();
     closeDropped(task);
     this.#unwatch = signal && onAbort(signal, () => this.#abort(signal.reason));
     const { promise, resolve, reject } = Promise.withResolvers<Part>();
-    const wait = new PartWait(this, { kind: 'fetch', head, body }, true, resolve, reject, promise);
+    const wait = new PartWait(this, withRetries({ kind: 'fetch', head, body }, retryFor), true, resolve, reject, promise);
     const isRefused = !this.wasShielded && (task.takesCancellation || wasCancelled(task, this.target));
     if (isRefused && !task.isInBackground) task.isCancelPending = false;
     this.#begin(wait);

@@ -2,6 +2,7 @@
 //
 // **Not here:** waiting for the response and its body (exchange.ts).
 
+import { retryMs } from '../durations.ts';
 import { EffectError } from '../errors.ts';
 import { fromBase64, toBase64 } from '../json.ts';
 import { host } from '../runtime/host.ts';
@@ -54,6 +55,7 @@ async function fetchInTask(input: unknown, init?: Init): Promise<Response> {
   requireTask('`fetch`', '`ctx.fetch` with a `@callback` method');
   const request = new Request(input, init);
   const [signal, content, wasShielded] = [sourceSignal(request), contentIn(request), isShielded()];
+  const retryFor = retryMs(init?.retryFor);
   signal?.throwIfAborted();
   if (request.integrity) throw new TypeError('`fetch` does not support the option `integrity`');
   if (request.url.startsWith('data:')) return dataResponse(new URL(request.url));
@@ -68,7 +70,7 @@ async function fetchInTask(input: unknown, init?: Init): Promise<Response> {
   for (let redirects = 0; ; redirects++) {
     next.url.hash = '';
     const exchange = new Exchange(requireTask('`fetch`'), fingerprint(next), signal, wasShielded);
-    const part = await exchange.send(encodeHead(next, isForm(request.headers)), next.body?.slice());
+    const part = await exchange.send(encodeHead(next, isForm(request.headers)), next.body?.slice(), retryFor);
     const received = frozenHeaders(part.headers);
     const location = REDIRECTS.includes(part.status) && request.redirect !== 'manual' && received.get('location');
     if (typeof location !== 'string') {

@@ -1,5 +1,6 @@
 // `Request`. The options that only browsers act on are checked and kept, as in Node.js.
 
+import type { Duration } from '../durations.ts';
 import { refusalError, refusalResponse } from '../refusals.ts';
 import { causedByClient } from '../runtime/library-errors.ts';
 import { type AbortController, AbortSignal } from './abort.ts';
@@ -30,6 +31,8 @@ export type Init = Choices & {
   keepalive?: boolean;
   method?: string;
   referrer?: string;
+  /** Only `fetch` reads this. */
+  retryFor?: Duration;
   signal?: AbortSignal | null;
   window?: null;
 };
