@@ -1,5 +1,6 @@
 //! Tells the test what has happened in the engine, as far as it reports that or plays a client in it.
 
+use granary_core::api::Code;
 use granary_core::id::GrainName;
 use granary_core::message::{Caller, Work};
 use granary_core::system::{
@@ -93,26 +94,26 @@ fn of_edit(edit: &Edit, effects: Option<&Effects>) -> Option<Value> {
     };
     match edit {
         Edit::Retry(_, Some(retry)) => Some(of_letter("retry", &retry.last, Some(&retry.attempted))),
-        // With `reply_to`, it only tells operators of a paused task.
+        // With `reply_to`, it only tells operators of a task, whose progress says the same.
         Edit::DeadLetter(id, Some(letter)) if letter.message.reply_to.is_none() => Some(of_letter(
             "deadLetter",
             letter,
             effects.and_then(|it| it.dead_calls.get(id)),
         )),
         Edit::Socket(id, None) => Some(json!({ "is": "socketRemoved", "socket": id.to_string() })),
-        Edit::Task(edit) => of_task_edit(edit),
+        Edit::Task(edit) => of_task_edit(edit, effects),
         _ => None,
     }
 }
 
-fn of_task_edit(edit: &TaskEdit) -> Option<Value> {
+fn of_task_edit(edit: &TaskEdit, effects: Option<&Effects>) -> Option<Value> {
     Some(match edit {
         TaskEdit::Task(id, Some(task)) => {
             let callers = Vec::from_iter(task.callers.iter().map(|(_, wait)| wait.task.to_string()));
             json!({ "is": "task", "task": id.to_string(), "method": task.call.method, "callers": callers })
         }
         TaskEdit::Task(id, None) => json!({ "is": "taskRemoved", "task": id.to_string() }),
-        TaskEdit::Progress(id, Some(progress)) => of_progress(*id, progress),
+        TaskEdit::Progress(id, Some(progress)) => of_progress(*id, progress, effects),
         TaskEdit::Wait(id, Some(wait)) if wait.kind == WaitKind::Respond && wait.end.is_none() => {
             json!({ "is": "part", "task": id.task.to_string(), "number": id.number, "part": wait.name, "until": wait.number })
         }
@@ -124,7 +125,7 @@ fn of_task_edit(edit: &TaskEdit) -> Option<Value> {
     })
 }
 
-fn of_progress(id: TaskId, progress: &Progress) -> Value {
+fn of_progress(id: TaskId, progress: &Progress, effects: Option<&Effects>) -> Value {
     let mut shown = json!({
         "steps": progress.steps,
         "traps": progress.traps,
@@ -139,7 +140,30 @@ fn of_progress(id: TaskId, progress: &Progress) -> Value {
             Err(it) => error_json(&it.code, &it.message, it.error.as_deref(), it.status),
         };
     }
+    let is_stalled = progress.end.is_none() && progress.standing.report.is_some();
+    if let Some(stall) = effects.filter(|_| is_stalled).and_then(|it| stall_of(id, it)) {
+        shown["stall"] = stall;
+    }
     json!({ "is": "progress", "task": id.to_string(), "progress": shown })
+}
+
+/// Describes the call or request of a stalled task that has failed most often.
+fn stall_of(id: TaskId, effects: &Effects) -> Option<Value> {
+    let waits = effects.tasks()?.waits_of(id).filter(|(_, wait)| wait.end.is_none());
+    let (wait, repeats) = waits
+        .filter_map(|(_, wait)| Some((wait, wait.repeats.as_deref()?)))
+        .filter(|(_, repeats)| repeats.is_undelivered || repeats.failure.is_some())
+        .max_by_key(|(_, repeats)| repeats.attempts)?;
+    let (code, message) = match &repeats.failure {
+        Some(failure) => (&*failure.code, format!("{}: {}", wait.label(), failure.message)),
+        None => (Code::Deadline.as_str(), wait.trouble()?),
+    };
+    Some(json!({
+        "code": code,
+        "message": message,
+        "attempts": repeats.attempts.saturating_sub(repeats.is_sent.into()),
+        "isEndless": repeats.until_ms.is_none() && repeats.failure.is_some(),
+    }))
 }
 
 fn of_publication(publication: &Publication) -> impl Iterator<Item = Value> {

@@ -8,6 +8,7 @@ const OUTCOMES = {
   own_error: 'committed with an error',
   undone: 'was rolled back',
   paused: 'was paused',
+  stalled: 'is stalled',
 };
 
 /** A message, schedule, callback or task that has failed at least once. */
@@ -22,7 +23,8 @@ export interface FailedDelivery {
   attempts: number;
   /**
    * `retried` means that the retry is pending or has succeeded, and `undone` that a repeating schedule's next run takes
-   * its place. Only `own_error` has committed.
+   * its place. Only `own_error` has committed. A task is `stalled` once a call or request has failed five times, and the
+   * code is that one's.
    */
   outcome: keyof typeof OUTCOMES;
 }

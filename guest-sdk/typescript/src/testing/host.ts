@@ -59,12 +59,12 @@ export type Connector<T> = {
 export interface TestTask<Result = unknown> {
   readonly id: string;
   status(): TaskStatus;
-  /** Moves the clock until the task has ended. Rejects with its error, or if only the test could make it continue. */
+  /** Moves the clock until the task has ended. Rejects with its error, if it stays stalled, or if only the test could make it continue. */
   result(): Promise<Result>;
   cancel(): void;
   /** Ends the task without running any of its code. */
   kill(): void;
-  /** Resumes a task that traps have paused. */
+  /** Resumes a task that traps have paused, or makes a stalled task's next attempt now. */
   retry(): void;
 }
 
@@ -394,7 +394,7 @@ export class TestHost {
 
   async #answerOf(task: Task): Promise<Answer> {
     const { response } = task;
-    this.#world.runWhile(() => !response.hasBegun && task.outcome === undefined && !task.isPaused);
+    this.#world.tasks.runWhile(task, () => !response.hasBegun);
     return response.hasBegun ? response.answer() : ((await this.#handle(task).result()) as Answer);
   }
 
@@ -447,9 +447,15 @@ export class TestHost {
       id: task.id,
       status: () => task.inspect(),
       result: async () => {
-        this.#world.runWhile(() => task.outcome === undefined && !task.isPaused);
+        const stall = this.#world.tasks.runWhile(task);
         const status = task.inspect();
         if (task.outcome !== undefined) return decodeReply(task.resultSchema, task.outcome);
+        if (stall) {
+          throw new Error(
+            `the task ${nameOf(task.call)} is stalled: ${stall.code}: ${stall.message}\n` +
+              'Repair the cause or call `host.advance` before you await the result, or give up with `retryFor`.',
+          );
+        }
         const waits = status.waits.map(({ kind, label }) => `${kind} ${label}`.trim()).join(', ');
         const why = task.isPaused ? 'is paused' : `waits for ${waits || 'a promise that nothing settles'}`;
         throw new Error(

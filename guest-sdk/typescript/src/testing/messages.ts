@@ -37,6 +37,16 @@ export interface Progress {
   /** How often its next step has failed. */
   traps: number;
   outcome?: string | Failure;
+  /** Set while it is stalled. */
+  stall?: Stall;
+}
+
+/** The last failure of a call or request that keeps failing. */
+export interface Stall extends Failure {
+  /** How many have failed. */
+  attempts: number;
+  /** Whether it has no `retryFor`. */
+  isEndless: boolean;
 }
 
 /** Something that has happened to a grain. */

@@ -1,6 +1,6 @@
 // Follows the tasks through the engine's commits, and tells the test of those that fail.
 
-import type { Failure, GrainName, Note, Progress } from './messages.ts';
+import type { Failure, GrainName, Note, Progress, Stall } from './messages.ts';
 import { Task } from './task.ts';
 import type { World } from './world.ts';
 
@@ -10,6 +10,8 @@ const ENDED_BY_OTHERS = ['cancelled', 'killed'];
 export class Tasks {
   #all = new Map<string, Task>();
   #byGrain = new Map<string, Set<Task>>();
+  /** By task, the latest failed attempts since `runWhile` has begun that the engine would repeat forever. */
+  #endless = new Map<Task, Stall>();
 
   constructor(readonly world: World) {}
 
@@ -25,6 +27,17 @@ export class Tasks {
 
   hasUnstarted(): boolean {
     return [...this.#all.values()].some((task) => task.outcome === undefined && !task.isLive);
+  }
+
+  /**
+   * Moves the clock while a task is unfinished and `isWaiting`. A stalled call or request gets one more attempt, since the
+   * test may have repaired it. Returns the failure of that attempt if the task waits for it.
+   */
+  runWhile(task: Task, isWaiting = () => true): Stall | undefined {
+    this.#endless.clear();
+    const stall = () => [...this.#endless].find(([other]) => other.progress.stall && this.#awaits(task, other))?.[1];
+    this.world.runWhile(() => task.outcome === undefined && !task.isPaused && isWaiting() && !stall());
+    return stall();
   }
 
   /** For a host whose test is known to have ended. */
@@ -71,6 +84,21 @@ export class Tasks {
     }
   }
 
+  /** Whether `task` is `other`, or waits for it through any number of tasks. */
+  #awaits(task: Task, other: Task): boolean {
+    // A set visits what is added during the loop, and ends a cycle.
+    const ids = new Set([other.id]);
+    for (const id of ids) for (const caller of this.#all.get(id)?.callers ?? []) ids.add(caller);
+    return ids.has(task.id);
+  }
+
+  #reportStall(task: Task, stall: Stall): void {
+    if (stall.isEndless) this.#endless.set(task, stall);
+    // Before edition 3 a task only stalls while its callee takes no calls, and existing tests do not expect a failure then.
+    if ((this.world.current(task.call.type).description.edition ?? 1) < 3) return;
+    this.world.failures.report(task.call, stall, 'stalled', { source: `${task.id} stalled`, attempts: stall.attempts });
+  }
+
   #forget(task: Task): void {
     task.outcome ??= DELETED;
     task.isRemoved = true;
@@ -79,7 +107,8 @@ export class Tasks {
 
   #advance(task: Task, progress: Progress): void {
     const hasStepped = progress.steps > task.progress.steps;
-    const { outcome } = progress;
+    const { outcome, stall } = progress;
+    if (stall && stall.attempts !== task.progress.stall?.attempts) this.#reportStall(task, stall);
     task.progress = progress;
     if (outcome === undefined || task.outcome !== undefined) return;
     task.outcome = outcome;
