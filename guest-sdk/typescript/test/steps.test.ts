@@ -57,7 +57,7 @@ class Guest {
   }
 
   #run(fields: Partial<Step>): Reply {
-    const step = { live: [...this.live], results: [], isCancelled: false, killed: [], ...fields };
+    const step = { live: [...this.live], results: [], isCancelled: false, cancelsFirst: false, killed: [], ...fields };
     const result = this.instance.step('a', step);
     assert.ok('report' in result, JSON.stringify(result));
     const { ready, waits, withdrawn, outcome } = result.report;

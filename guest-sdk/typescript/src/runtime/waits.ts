@@ -10,7 +10,15 @@ import { decodeResult } from './calls.ts';
 import { host } from './host.ts';
 import { callHost } from './host-functions.ts';
 import { Demand, Withdrawable } from './races.ts';
-import { isShielded, requireTask, type SignalWait, type Task, type Wait, type WaitRequest, withRetries } from './tasks.ts';
+import {
+  isShielded,
+  requireTask,
+  type SignalWait,
+  type Task,
+  type Wait,
+  type WaitRequest,
+  withRetries,
+} from './tasks.ts';
 
 /** For the values of this type's signals, by name. */
 export const signalDecoders = new Map<string, Decoder>();
@@ -24,7 +32,10 @@ export function awaitCall(
 }
 
 export function awaitResponse(head: string, body: Uint8Array, retryFor: number | undefined): Promise<FetchResult> {
-  const request = withRetries({ kind: 'fetch', head, body: body.length > 0 ? new Uint8Array(body) : undefined }, retryFor);
+  const request = withRetries(
+    { kind: 'fetch', head, body: body.length > 0 ? new Uint8Array(body) : undefined },
+    retryFor,
+  );
   return new Reply(request).begin('`ctx.request`') as Promise<FetchResult>;
 }
 

@@ -62,7 +62,14 @@ export class Exchange {
     closeDropped(task);
     this.#unwatch = signal && onAbort(signal, () => this.#abort(signal.reason));
     const { promise, resolve, reject } = Promise.withResolvers<Part>();
-    const wait = new PartWait(this, withRetries({ kind: 'fetch', head, body }, retryFor), true, resolve, reject, promise);
+    const wait = new PartWait(
+      this,
+      withRetries({ kind: 'fetch', head, body }, retryFor),
+      true,
+      resolve,
+      reject,
+      promise,
+    );
     const isRefused = !this.wasShielded && (task.takesCancellation || wasCancelled(task, this.target));
     if (isRefused && !task.isInBackground) task.isCancelPending = false;
     this.#begin(wait);
