@@ -27,6 +27,7 @@ test('tasks are listed with their waits and timelines, and can be cancelled, ret
   await until(async () => (await host.get(`/v1/tasks/worker/a/${fragile}`)).state === 'paused');
 
   const page = await open(browser, host.url);
+  await page.getByText('Stalled or paused tasks of worker: 1.').waitFor();
   await page.evaluate(() => {
     window.confirm = () => true;
     location.hash = '#/grains/worker/a';
@@ -37,6 +38,7 @@ test('tasks are listed with their waits and timelines, and can be cancelled, ret
   await click(saga, 'Timeline');
   const timeline = page.getByRole('region', { name: 'Timeline' });
   await timeline.getByText('waited call worker/<img src=x onerror=alert(1)> add').waitFor();
+  await page.getByText('"key": "<img src=x onerror=alert(1)>"').waitFor();
   assert.equal(await page.locator('main img').count(), 0);
   await sound(page, 'tasks');
 

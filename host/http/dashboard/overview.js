@@ -8,6 +8,8 @@ import { keep } from './live.js';
 import { ring } from './ring.js';
 
 const PAUSE = 2000;
+/** Counting stalled tasks loads their grains. */
+const STALLED_PAUSE = 30_000;
 /** Points of a line: two minutes. */
 const POINTS = 60;
 
@@ -99,6 +101,20 @@ async function stuckWork(signal) {
   }
 }
 
+/** One line for each type. The rest of the page matters most when this fails. */
+async function stalledTasks(signal) {
+  try {
+    const { types, more } = await ask('/v1/stalled-tasks', signal);
+    const lines = types.map(({ type, count, age_ms: age, key, error }) => [
+      `Stalled or paused tasks of ${type}: ${format.count(count)}. The oldest, in `, grainLink(type, key), `, got stuck ${format.ago(age)}: ${error}`,
+    ]);
+    return more ? [...lines, 'Not all grains have been checked for stalled tasks.'] : lines;
+  } catch (error) {
+    if (!(error instanceof Refusal)) throw error;
+    return [`Cannot check for stalled tasks: ${error.message}`];
+  }
+}
+
 function archive({ url, recovery_point: newest, recovery_point_age_ms: age, oldest_recovery_point: oldest, gaps, bytes }) {
   return facts([
     ['Archive', url],
@@ -151,14 +167,22 @@ export function render(place, signal) {
   const parts = [state, calls, members].map((part) => part.appendChild(element('div')));
   const [rates, medians] = [[], []];
   let [before, viewBefore] = [null, null];
+  let [stalled, stalledAt] = [[], -Infinity];
   keep(PAUSE, signal, async () => {
     const paths = ['/v1/cluster?http_addresses=true', '/v1/activity?limit=0', '/v1/modules'];
     const [work, view, activity, modules] = await Promise.all([stuckWork(signal), ...paths.map((path) => ask(path, signal))]);
     activity.at = performance.now();
-    const wrong = [...problems(view, activity, modules), ...work];
+    // Every such task has a dead letter, which `work` would report.
+    if (work.length === 0) [stalled, stalledAt] = [[], -Infinity];
+    else if (activity.at - stalledAt >= STALLED_PAUSE) {
+      stalledAt = activity.at;
+      // Not awaited, so that a grain that does not reply cannot hold up the page.
+      stalledTasks(signal).then((lines) => { if (stalledAt === activity.at) stalled = lines; }, (error) => { if (!signal.aborted) throw error; });
+    }
+    const wrong = [...problems(view, activity, modules), ...stalled, ...work];
     show(parts[0], wrong.length > 0
       ? element('ul', { class: 'problems' }, wrong.map((problem) => element('li', {}, problem)))
-      : element('p', { class: 'fine' }, 'All hosts are healthy, and no upgrades or deliveries are stuck.'), ...(view.archive ? [archive(view.archive)] : []));
+      : element('p', { class: 'fine' }, 'All hosts are healthy, and no upgrades, deliveries or tasks are stuck.'), ...(view.archive ? [archive(view.archive)] : []));
     const since = before && between(before, activity);
     before = activity;
     if (since) {

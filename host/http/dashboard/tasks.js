@@ -1,11 +1,13 @@
 // A grain's tasks, each with its timeline and buttons to cancel, retry or kill it.
 
-import { ask, change } from './api.js';
-import { element, reporter, show, table } from './dom.js';
+import { ask, askExactly, change } from './api.js';
+import { element, facts, grainLink, reporter, show, table } from './dom.js';
 import * as format from './format.js';
 
 /**
- * @typedef {{ kind: string, label: string, since: string, until?: string }} Wait
+ * @typedef {{ type: string, key: string, id: string }} Relative
+ * @typedef {{ callee?: { type: string, key: string }, attempts?: number, error?: string, next_attempt?: string }} Attempts
+ * @typedef {{ kind: string, label: string, since: string, until?: string } & Attempts} Wait
  * @typedef {{ at: string, kind: string, label: string, took_ms: number, error: string | null }} Event
  * @typedef {object} Task
  * @property {string} id
@@ -17,6 +19,12 @@ import * as format from './format.js';
  * @property {number} wait_count
  * @property {Wait[]} waits
  * @property {string | null} error
+ * @property {string} [stalled_since]
+ * @property {string} [group]
+ * @property {Relative} [parent]
+ * @property {Relative[]} [awaited_by]
+ * @property {string} [restart]
+ * @property {unknown} [args]
  * @property {Event[]} [timeline]
  */
 
@@ -29,6 +37,34 @@ const when = (time) => format.time(Date.parse(time));
 /** @param {Wait} wait */
 const awaited = (wait) => (wait.until ? `${wait.kind} until ${when(wait.until)}` : `${wait.kind} ${wait.label}`);
 
+/** @param {Relative} task */
+const relative = ({ type, key, id }) => element('div', {}, `${id} in `, grainLink(type, key));
+
+/** @param {Task} task */
+const isStalled = (task) => task.state !== 'paused' && task.stalled_since !== undefined;
+
+/** @param {Wait} wait */
+function pendingRow(wait) {
+  const { callee, attempts, next_attempt: next } = wait;
+  // The label of a call is its callee and its method.
+  const method = callee && wait.label.slice(`${callee.type}/${callee.key}`.length);
+  const what = callee ? [`${wait.kind} `, grainLink(callee.type, callee.key), method] : awaited(wait);
+  const repeats = attempts && ` (attempts: ${format.count(attempts)}${next ? `, next at ${when(next)}` : ''})`;
+  return [when(wait.since), ['waits for ', what, repeats || null], null, wait.error];
+}
+
+/** @param {Task} task */
+function details(task) {
+  return facts([
+    [task.state === 'paused' ? 'Paused since' : 'Stalled since', task.stalled_since && when(task.stalled_since)],
+    ['Group', task.group],
+    ['Parent', task.parent && relative(task.parent)],
+    ['Awaited by', task.awaited_by?.map(relative)],
+    ['Restart', task.restart],
+    ['Arguments', task.args === undefined ? null : element('pre', { tabindex: '0' }, format.pretty(task.args))],
+  ]);
+}
+
 /** @param {Task} task */
 function timeline(task) {
   const past = (task.timeline ?? []).map((event) => [
@@ -37,9 +73,9 @@ function timeline(task) {
     event.kind === 'waited' ? format.micros(event.took_ms * 1000) : null,
     event.error,
   ]);
-  const pending = task.waits.map((wait) => [when(wait.since), `waits for ${awaited(wait)}`, null, null]);
   const titles = ['When (UTC)', 'Event', '#Duration', 'Error'];
-  return [element('h3', {}, `Timeline of ${task.id}`), table('Timeline', titles, [...past, ...pending])];
+  const rows = [...past, ...task.waits.map(pendingRow)];
+  return [element('h3', {}, `Timeline of ${task.id}`), details(task), table('Timeline', titles, rows)];
 }
 
 /**
@@ -68,7 +104,7 @@ export function tasks(signal, type, key) {
         selected = task.id;
       }),
     ];
-    if (task.state === 'paused') buttons.push(button('Retry', () => post('retry')));
+    if (task.state === 'paused' || isStalled(task)) buttons.push(button('Retry', () => post('retry')));
     if (!task.ended) {
       buttons.push(button('Cancel', () => confirm(`Cancel task ${task.id}?`) && post('cancel')));
       buttons.push(button('Kill', () => confirm(`Kill task ${task.id}? It will not compensate.`) && post('kill')));
@@ -76,7 +112,8 @@ export function tasks(signal, type, key) {
     const more = task.wait_count > task.waits.length ? [`${task.wait_count - task.waits.length} more`] : [];
     const waits = task.error ?? [...task.waits.map(awaited), ...more].join(', ');
     const actions = buttons.flatMap((one) => [one, ' ']);
-    return [when(task.started), element('code', {}, task.method), task.id, task.state, task.revision, waits, actions];
+    const state = `${isStalled(task) ? 'stalled' : task.state}${task.group ? ` in group ${task.group}` : ''}`;
+    return [when(task.started), element('code', {}, task.method), task.id, state, task.revision, waits, actions];
   }
 
   async function load() {
@@ -92,7 +129,7 @@ export function tasks(signal, type, key) {
     const titles = ['Started (UTC)', 'Method', 'ID', 'State', '#Revision', 'Waits for, or error', 'Actions'];
     show(list, table('Tasks', titles, shown.map(row), 'No tasks.'));
     const isThere = all.some((task) => task.id === selected);
-    show(detail, ...(isThere ? timeline(await ask(`${path}/${selected}`, signal)) : []));
+    show(detail, ...(isThere ? timeline(await askExactly(`${path}/${selected}`, signal)) : []));
   }
 
   return [element('div', {}, outcome, list, detail), () => report(() => {})];
