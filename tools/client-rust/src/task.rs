@@ -47,6 +47,10 @@ pub struct TaskStatus {
     pub steps: u64,
     /// The first things that it waits for.
     pub waits: Vec<Wait>,
+    /// Since when it is paused, or waits for a call or request that keeps failing.
+    pub stalled_since: Option<String>,
+    /// The group whose limit applies to it.
+    pub group: Option<String>,
 }
 
 /// Something that a task waits for.
@@ -57,6 +61,12 @@ pub struct Wait {
     pub kind: String,
     /// Such as a signal's name. End users see only those.
     pub label: Option<String>,
+    /// How many attempts of a call or request have begun, once one has failed.
+    pub attempts: Option<u32>,
+    /// Why the last attempt has failed. End users do not see it.
+    pub error: Option<String>,
+    /// When the next attempt is due.
+    pub next_attempt: Option<String>,
 }
 
 impl<T, E> Task<T, E> {

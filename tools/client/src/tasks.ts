@@ -23,7 +23,28 @@ export interface TaskStatus {
   /** How long the result is kept after the task's end. */
   retention_ms?: number;
   steps: number;
-  waits: { kind: string; label: string; since: string; until?: string }[];
+  waits: {
+    kind: string;
+    label: string;
+    since: string;
+    until?: string;
+    /** The grain of a call or child task. End users see neither this nor `error`. */
+    callee?: { type: string; key: string };
+    /** After a failure: how many attempts have begun, why the last has failed, and when the next is due. */
+    attempts?: number;
+    error?: string;
+    next_attempt?: string;
+  }[];
+  /** Since when it is paused, or waits for a call or request that keeps failing. */
+  stalled_since?: string;
+  group?: string;
+  /** The task that has started it by a call. End users see neither this nor the following. */
+  parent?: { type: string; key: string; id: string };
+  awaited_by?: { type: string; key: string; id: string }[];
+  /** By name, as of its last restart point. */
+  args?: Record<string, unknown>;
+  /** Whether its restart point counts now, or why not. */
+  restart?: string;
 }
 
 /** What a reply has already said about a task's end. */

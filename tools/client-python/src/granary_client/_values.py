@@ -79,11 +79,29 @@ class Event(Generic[T]):
     cursor: str | None
 
 
+class Callee(TypedDict):
+    """The grain of a call, or of a child task."""
+
+    type: str
+    key: str
+
+
+class Relative(Callee):
+    """A task of any grain."""
+
+    id: str
+
+
 class Wait(TypedDict):
     """Something that a task waits for."""
 
     kind: str
     label: NotRequired[str | None]
+    callee: NotRequired[Callee]
+    attempts: NotRequired[int]
+    """After a failure: how many have begun."""
+    error: NotRequired[str]
+    next_attempt: NotRequired[str]
 
 
 class TaskStatus(TypedDict):
@@ -95,3 +113,12 @@ class TaskStatus(TypedDict):
     revision: int
     steps: int
     waits: list[Wait]
+    stalled_since: NotRequired[str]
+    """Since when it is paused, or waits for a call or request that keeps failing."""
+    group: NotRequired[str]
+    parent: NotRequired[Relative]
+    awaited_by: NotRequired[list[Relative]]
+    args: NotRequired[dict[str, Any]]
+    """By name, as of its last restart point."""
+    restart: NotRequired[str]
+    """Whether its restart point counts now, or why not."""
