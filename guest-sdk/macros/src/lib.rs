@@ -45,7 +45,7 @@ use proc_macro::TokenStream;
 /// | `idempotency_window = "24h"` | `"10m"` | How long a retry gets the cached reply, from `"1s"` to `"30d"` |
 /// | `edition = 2` | That of the feature `edition-2` or `edition-3`, otherwise 1 | The type's edition, from 1 to 3 |
 /// | `retry_for = "24h"` | `"1h"` | From edition 2: how long a failed delivery is retried, from `"1s"` to `"30d"` |
-/// | `workflow` | Off | Each grain runs one task, and is deleted when that task's result expires |
+/// | `workflow` | Off | Each grain runs one task. In edition 2 it is deleted when that task's result expires |
 /// | `task_retention = "7d"` | `"24h"` | How long a task's result is kept, from `"1s"` to `"30d"` |
 /// | `delete_after = "30d"` | never | How long a workflow of edition 3 stays after its end, from `"1s"` to `"30d"` |
 /// | `task_drain = "2m"` | `"90s"` | How long new tasks wait for a pending upgrade, from `"1s"` to `"30d"` |

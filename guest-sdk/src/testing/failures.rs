@@ -6,7 +6,7 @@ use std::fmt;
 use granary_core::api::Code;
 use granary_core::id::{CallId, GrainName};
 use granary_core::reply_table::Outcome;
-use granary_core::system::{self, Attempted, Edit, Retry};
+use granary_core::system::{self, Edit, Effects, Retry};
 
 use crate::call::Failure;
 
@@ -93,6 +93,8 @@ pub enum DeliveryOutcome {
     /// A step of a task panicked and was rolled back. The task is paused, because a native future does not survive a
     /// panic, so no retry can succeed.
     TaskPaused,
+    /// A call or request of a task has failed five times. The task keeps repeating it.
+    TaskStalled,
     /// An [`#[on_close]`](macro@crate::on_close) method panicked or returned an error. Its socket is gone all the same.
     CloseHookFailed,
 }
@@ -198,13 +200,14 @@ impl Notes {
     pub(super) fn note_dead_letter(
         &mut self,
         grain: &GrainName,
+        id: u64,
         letter: &system::DeadLetter,
-        attempted: Option<&Attempted>,
+        effects: &Effects,
     ) {
-        // This one only tells operators of a paused task.
-        if letter.message.reply_to.is_some() {
-            return;
+        if let Some(wait) = letter.message.reply_to {
+            return self.note_report(&(grain.clone(), wait.task), letter, effects);
         }
+        let attempted = effects.dead_calls.get(&id);
         let report = self.report_of(DeliveryOutcome::DeadLetter, grain, letter);
         self.dead_letters.push(DeadLetter {
             grain_type: report.grain_type.clone(),
@@ -310,7 +313,11 @@ impl Failures {
         }
         let is_task = |entry: &Entry| {
             let outcome = entry.failure.outcome;
-            !entry.is_seen && matches!(outcome, DeliveryOutcome::TaskFailed | DeliveryOutcome::TaskPaused)
+            !entry.is_seen
+                && matches!(
+                    outcome,
+                    DeliveryOutcome::TaskFailed | DeliveryOutcome::TaskPaused | DeliveryOutcome::TaskStalled
+                )
         };
         let what = match self.entries.iter().any(is_task) {
             true => "a task",
@@ -333,6 +340,7 @@ impl fmt::Display for FailedDelivery {
             DeliveryOutcome::OwnError => "returned its own error",
             DeliveryOutcome::TaskFailed => "ended its task with an error",
             DeliveryOutcome::TaskPaused => "panicked, which paused its task",
+            DeliveryOutcome::TaskStalled => "is stalled, because a call or request keeps failing",
             DeliveryOutcome::CloseHookFailed => "failed for a closed socket",
         };
         write!(

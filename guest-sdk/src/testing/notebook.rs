@@ -154,7 +154,7 @@ impl Notes {
         for edit in &change.edits {
             match edit {
                 Edit::Retry(_, Some(retry)) => self.note_retry(grain, retry),
-                Edit::DeadLetter(id, Some(letter)) => self.note_dead_letter(grain, letter, effects.dead_calls.get(id)),
+                Edit::DeadLetter(id, Some(letter)) => self.note_dead_letter(grain, *id, letter, effects),
                 Edit::Fetch(number, fetch) => self.requests.note(grain, *number, fetch.is_some()),
                 Edit::Task(edit) => self.note_task(grain, edit),
                 Edit::Outbox(_, Some(message)) => self.note_reply(grain, message, effects),

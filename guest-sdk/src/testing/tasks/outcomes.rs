@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
-use granary_core::system::{Effects, EventKind, Message, Progress, TaskEdit, TaskId, WaitId, WaitKind};
+use granary_core::system::{DeadLetter, Effects, EventKind, Message, Progress, TaskEdit, TaskId, WaitId, WaitKind};
 
 use crate::call::Failure;
 use crate::error::{CANCELLED, PROPAGATED};
@@ -105,6 +105,16 @@ impl Notes {
             && self.tasks.listening.contains(&(message.target.clone(), wait))
         {
             self.failures.see_task(&(grain.clone(), id));
+        }
+    }
+
+    /// Takes a task's dead letter. One for a pause or a failure is reported from the task's own edits.
+    pub(in crate::testing) fn note_report(&mut self, task: &TaskName, letter: &DeadLetter, effects: &Effects) {
+        let progress = effects.tasks().and_then(|tasks| tasks.progress.get(&task.1));
+        if progress.is_some_and(|it| it.is_stalled() && it.dead_letter.is_none()) {
+            let cause = reworded(&letter.code, letter.detail.to_string(), None);
+            let report = FailedDelivery::new(DeliveryOutcome::TaskStalled, &task.0, &letter.message.method, cause);
+            self.failures.add(None, report);
         }
     }
 
