@@ -236,10 +236,8 @@ impl Host {
         let is_alone = || catalog.parts.cluster().is_none();
         let advertised = member.as_deref().map(ClusterMember::address);
         let app = self.sockets.app.as_ref().and_then(|app| app.local_addr().ok());
-        let addresses = Addresses::lines(
-            (self.address, app),
-            self.cluster.iter().map(|it| it.listen).chain(advertised),
-        );
+        let for_peers = self.cluster.iter().map(|it| it.listen).chain(advertised);
+        let addresses = Addresses::lines((self.address, app), for_peers);
         // The next program, and grains' records for it.
         let (stops, next) = (Notify::new(), OnceLock::new());
         let guard = OnceLock::new();

@@ -92,6 +92,9 @@ impl FetchService {
     /// Begins no more attempts, and gives those under way this long to commit their responses.
     pub(crate) async fn finish(&self, grace: Duration) {
         self.is_stopping.send_replace(true);
+        if let requests @ 1.. = self.host.metrics.outgoing_active.get() {
+            tracing::info!(requests, "waiting for outgoing requests before stopping");
+        }
         if tokio::time::timeout(grace, self.running.write()).await.is_err() {
             let requests = self.host.metrics.outgoing_active.get();
             tracing::warn!(

@@ -269,11 +269,8 @@ impl Up {
             config.wasm.max_instances = count;
             config.memory.max_resident = Some(count);
         }
-        config.wasm.turn_cpu = time(
-            "--turn-limit",
-            self.turn_limit.or(file.turn_limit),
-            config.wasm.turn_cpu,
-        )?;
+        let turn = self.turn_limit.or(file.turn_limit);
+        config.wasm.turn_cpu = time("--turn-limit", turn, config.wasm.turn_cpu)?;
         let upgrade = self.upgrade_timeout.or(file.upgrade_timeout);
         config.upgrade_timeout = time("--upgrade-timeout", upgrade, config.wasm.turn_cpu)?;
         let idle = self.idle_timeout.or(file.idle_timeout);

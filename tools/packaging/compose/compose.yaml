@@ -29,7 +29,7 @@ x-host: &host
     interval: 10s
     start_period: 1m
   restart: unless-stopped
-  stop_grace_period: 30s
+  stop_grace_period: 40s
 
 # Separate services instead of `replicas`, because each host needs a named volume of its own.
 services:

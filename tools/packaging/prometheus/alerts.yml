@@ -214,16 +214,15 @@ groups:
 
       # Messages, schedules and callbacks
       - alert: GranaryDeadLetters
-        # On PostgreSQL, the gauge misses the grains that the host has not loaded since it started.
         expr: >-
           max by (job, cluster) (granary_dead_letter_grains) > 0
           or sum by (job, cluster) (increase(granary_dead_letters_total[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Messages, schedules or callbacks have become dead letters"
+          summary: "Messages, schedules or callbacks have become dead letters, or tasks are stuck"
           description: >-
             This work was accepted and will not happen. `granary dead-letters` lists it. Fix the cause and run
-            `granary dead-letters retry TYPE --all`, or drop it.
+            `granary dead-letters retry TYPE --all`, or drop it. A stalled task goes on by itself once its cause is fixed.
 
       - alert: GranaryDeliveriesStuck
         expr: granary_delivery_wait_seconds > 300
