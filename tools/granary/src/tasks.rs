@@ -54,7 +54,7 @@ enum Action {
     },
     /// Let a paused or stalled task try again now
     Retry(Selection),
-    /// Start a paused, failed or killed task again on the current code
+    /// Start a stalled, paused, failed or killed task again on the current code
     Rerun(Rerun),
     /// Hold new tasks back until the old ones have ended and their grain has the current code
     Drain {

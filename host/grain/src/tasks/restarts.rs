@@ -166,9 +166,9 @@ fn check_rerun(ledger: &Ledger, request: &TaskRerun, task: &Task, progress: &Pro
         false => !progress.is_live || tasks.marked_wait(id).is_some(),
     };
     let why = match () {
-        () if !has_failed && progress.dead_letter.is_none() => {
+        () if !has_failed && !progress.is_stalled() => {
             format!(
-                "it is {}, and only one that is paused or has failed can run again",
+                "it is {}, and only one that is stalled, paused or has failed can run again",
                 progress.state(ledger.wall_ms).as_str()
             )
         }
