@@ -17,7 +17,7 @@ use granary_tests::web_server::WebServer;
 use granary_tests::{Cluster, Host, Request, built, courier, tasks, wait};
 use serde_json::Value;
 
-use crate::world::{DeadLetter, Effects, Failure, RESPONSE, Reply, Retried, Scenario, Socket, World};
+use crate::world::{DeadLetter, Effects, Failure, Reply, Retried, Scenario, Socket, World, response};
 
 /// `host` or `cluster`: where to run all scenarios, also those that otherwise run only in virtual time.
 const TARGET: &str = "GRANARY_SCENARIOS";
@@ -79,7 +79,10 @@ impl Hosts {
                 _ => Cluster::start_with(count, &flags),
             },
             next: Cell::new(0),
-            server: WebServer::start(|_, _| (RESPONSE.0, RESPONSE.1.into())),
+            server: WebServer::start(|request, earlier| {
+                let (status, body) = response(&request.path, earlier);
+                (status, body.into())
+            }),
             began: Instant::now(),
             types: BTreeSet::new(),
             earlier_metrics: Vec::new(),
@@ -260,6 +263,10 @@ impl World for Hosts {
 
     fn cancel(&self, task: &str) {
         tasks::control(self.host(), task, "cancel").expect(200);
+    }
+
+    fn kill(&self, task: &str) {
+        tasks::control(self.host(), task, "kill").expect(200);
     }
 
     fn serve(&self, kind: &str) -> String {

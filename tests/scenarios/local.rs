@@ -22,7 +22,7 @@ use portal::Portal;
 use serde_json::{Value, json};
 
 use crate::hosts::Hosts;
-use crate::world::{Effects, RESPONSE, Reply, Retried, Scenario, Socket, World};
+use crate::world::{Effects, Reply, Retried, Scenario, Socket, World, response};
 
 /// Besides its sequential run, a scenario runs with this many orders of its concurrent work.
 const SEEDS: u64 = 3;
@@ -96,8 +96,10 @@ impl World for Virtual {
         let engine = self.engine();
         if !engine.requests().is_empty() {
             self.host.respond(|request| {
+                let path = request.url.trim_start_matches(ORIGIN);
+                let (status, body) = response(path, self.request_count(path));
                 self.requested.borrow_mut().push(request.url.clone());
-                Ok(Response::new(RESPONSE.0, RESPONSE.1))
+                Ok(Response::new(status, body))
             });
         } else if !engine.run_due() {
             let due_in_ms = engine.next_due_ms().map(|due_ms| due_ms - engine.wall_ms());
@@ -186,6 +188,10 @@ impl World for Virtual {
 
     fn cancel(&self, task: &str) {
         self.task_request(task, Some(Control::Cancel));
+    }
+
+    fn kill(&self, task: &str) {
+        self.task_request(task, Some(Control::Kill));
     }
 
     fn serve(&self, _kind: &str) -> String {

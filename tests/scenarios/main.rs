@@ -42,6 +42,7 @@ mod sockets;
 mod tasks;
 mod transactions;
 mod webhooks;
+mod workflows;
 mod world;
 
 /// One test, because starting the server takes longer than these scenarios.
@@ -53,6 +54,7 @@ fn each_feature_works_on_postgres() {
         ("requests", requests::callback_keeps_its_response),
         ("events", events::only_commits_publish),
         ("tasks", tasks::cycle_is_broken_after_a_crash),
+        ("workflows", workflows::rollback_repairs_a_callee),
         ("sockets", sockets::trap_closes_only_its_socket),
         ("webhooks", webhooks::id_is_spent_by_success),
         ("transactions", transactions::crossing_transfers_keep_the_total),

@@ -11,8 +11,16 @@ use serde_json::{Value, json};
 
 use crate::hosts::Hosts;
 
-/// The status and body with which the server of [`World::serve`] answers every request.
+/// The status and body with which the server of [`World::serve`] normally answers.
 pub(crate) const RESPONSE: (u16, &str) = (201, "ok");
+
+/// The same for a path that has had so many requests. `/busy/N` refuses the first N.
+pub(crate) fn response(path: &str, earlier: usize) -> (u16, &'static str) {
+    match path.strip_prefix("/busy/") {
+        Some(count) if earlier < count.parse().unwrap() => (503, "later"),
+        _ => RESPONSE,
+    }
+}
 
 pub(crate) type Scenario = fn(&mut dyn World);
 pub(crate) type Reply = Result<Value, Failure>;
@@ -53,6 +61,7 @@ pub(crate) trait World {
     /// `None` until the task has ended.
     fn try_result(&self, task: &str) -> Option<Reply>;
     fn cancel(&self, task: &str);
+    fn kill(&self, task: &str);
 
     /// Lets a type send requests to the world's HTTP server, and returns its origin.
     fn serve(&self, kind: &str) -> String;
