@@ -10,6 +10,7 @@ mod authority;
 mod backups;
 mod balance;
 mod bankers;
+mod billing;
 mod bootstrap;
 mod bulk_upgrades;
 mod changes;

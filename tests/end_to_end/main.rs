@@ -76,3 +76,4 @@ mod typescript;
 mod undone_fields;
 mod upgrades;
 mod values;
+mod workflows;
