@@ -24,6 +24,7 @@ mod turn;
 mod typescript;
 mod undo;
 mod upgrade;
+mod workflows;
 
 use std::time::Duration;
 
@@ -104,6 +105,8 @@ pub(crate) const ALL: &[Case] = &[
     ("schedules", effects::schedules),
     ("sleepers", tasks::sleepers),
     ("steps", tasks::steps),
+    ("workflow", workflows::editions),
+    ("queue", workflows::queue),
     ("neighbours", neighbours::measure),
     ("streams", streams::idle),
     ("room", streams::room),

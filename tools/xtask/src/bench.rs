@@ -10,7 +10,7 @@ use crate::workspace::{GUEST_TARGET, Workspace};
 use crate::{guests, host};
 
 /// The guests that the bench deploys.
-const GUESTS: [&str; 9] = [
+const GUESTS: [&str; 10] = [
     "counter",
     "courier",
     "fetcher",
@@ -19,11 +19,12 @@ const GUESTS: [&str; 9] = [
     "probe",
     "probe-volatile",
     "job",
+    "teller",
     "worker",
 ];
 
 /// The cases and peers that need the TypeScript guests.
-const WITH_TYPESCRIPT: [&str; 4] = ["typescript", "steps", "workerd", "restate"];
+const WITH_TYPESCRIPT: [&str; 5] = ["typescript", "steps", "workflow", "workerd", "restate"];
 
 /// Builds all, then runs the bench with `args`.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
@@ -67,7 +68,7 @@ fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
     let of_bench = workspace.root.join("tools/bench/guests");
     let of_root = GUESTS.into_iter().map(|guest| (guest, &workspace.root));
     for (guest, directory) in
-        of_root.chain(["atomic-account", "atomic-counter", "lounge"].map(|guest| (guest, &of_bench)))
+        of_root.chain(["atomic-account", "atomic-counter", "lounge", "queue"].map(|guest| (guest, &of_bench)))
     {
         build_guest(workspace, guest, directory)?;
     }
@@ -81,10 +82,13 @@ fn build_guest(workspace: &Workspace, guest: &str, directory: &Path) -> Result<(
     run_quietly(guest, &mut build)
 }
 
-/// Builds the TypeScript template, and the guests that `tools/bench/guests/script` adds to it, in `modules/script`.
+/// Builds the TypeScript template, and the guests that `tools/bench/guests/script` adds to it, in `modules/script`. The
+/// workflow is also built in edition 2.
 fn build_script_guests(workspace: &Workspace, modules: &Path) -> Result<(), String> {
     const STEPS: &str = r#"rm -rf script && "$0" new script --lang typescript && cd script &&
-        mv src/index.ts src/counter.ts && cp "$1"/* src && npm install --no-audit --no-fund && "$0" build"#;
+        mv src/index.ts src/counter.ts && cp "$1"/* src && npm install --no-audit --no-fund &&
+        sed -i.new 's/^edition = 3/edition = 2/' grain.toml && "$0" build && cp .granary/modules/flow.wasm flow_2.wasm &&
+        mv grain.toml.new grain.toml && "$0" build"#;
     let mut shell = Command::new("sh");
     shell.args(["-c", STEPS]).arg(workspace.shipped());
     shell.arg(workspace.root.join("tools/bench/guests/script"));

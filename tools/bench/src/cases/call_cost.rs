@@ -54,14 +54,23 @@ pub(super) fn compare(effort: Effort, case: String, first: &Server, second: &Ser
     let (call, time) = (Call::add("counter", "key-"), Duration::from_secs_f64(effort.seconds()));
     load::touch(first.address(), &call, 1000)?;
     load::touch(second.address(), &call, 1000)?;
-    let per_call_us = |server: &Server| -> Outcome<f64> {
+    cpu_ratio(case, BAR, [first, second], |server| {
         let (before, warm_up) = (cpu_time::total_us(&[server.pid()])?, Duration::ZERO);
         let measured = load::run(&Load {
             until: Until::Passed { warm_up, time },
             ..timed(effort, server, &call, 64, 1000)
         })?;
         Ok((cpu_time::total_us(&[server.pid()])? - before) / measured.calls())
-    };
+    })
+}
+
+/// Measures two sides in interleaved rounds. The row holds if the first costs at most `bar` times as much.
+pub(super) fn cpu_ratio<Side: Copy>(
+    case: String,
+    bar: f64,
+    [first, second]: [Side; 2],
+    mut per_call_us: impl FnMut(Side) -> Outcome<f64>,
+) -> Outcome<Row> {
     let (mut ours, mut others) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         let earlier = per_call_us(first)?;
@@ -74,7 +83,7 @@ pub(super) fn compare(effort: Effort, case: String, first: &Server, second: &Ser
         ours: format!("{:.1} µs", median(ours)),
         against: format!("{:.1} µs", median(others)),
         ratio: format!("{ratio:.3}x"),
-        bar: format!("<= {BAR}x"),
-        holds: Some(ratio <= BAR),
+        bar: format!("<= {bar}x"),
+        holds: Some(ratio <= bar),
     })
 }

@@ -19,7 +19,7 @@ const STEPS: usize = 100_000;
 const BAR_GROWTH: f64 = 1.1;
 /// How long a count may stand still.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-const COMPLETED: &str = "granary_tasks_completed_total";
+pub(super) const COMPLETED: &str = "granary_tasks_completed_total";
 const TURNS: &str = "granary_turns_total";
 
 /// The Unix time at which the workflows wake up. It is static because a call's body comes from a plain function.
@@ -31,7 +31,7 @@ fn now_ms() -> u64 {
 }
 
 /// Waits for a count to reach `target`, for as long as it rises.
-fn until(what: &str, target: usize, count: impl Fn() -> Outcome<f64>) -> Outcome<()> {
+pub(super) fn until(what: &str, target: usize, count: impl Fn() -> Outcome<f64>) -> Outcome<()> {
     let (mut last, mut changed) = (count()?, Instant::now());
     while last < target as f64 {
         sleep(Duration::from_millis(100));
