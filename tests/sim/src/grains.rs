@@ -24,6 +24,7 @@ mod releases;
 mod revisions;
 mod routing;
 mod rows;
+mod sagas;
 mod scenarios;
 mod scripts;
 mod storms;
@@ -159,6 +160,8 @@ struct Conditions {
     lost_receipts_percent: u64,
     /// Whether payments do what only the record of their attempts makes safe, and their calls fail.
     has_fragile_payments: bool,
+    /// Whether the callees of sagas have a bug, on which some calls always trap.
+    has_bug: bool,
     /// Until when the calls of turns to each type are refused.
     outages: BTreeMap<GrainType, Time>,
     /// The clients and faults that are still at work.

@@ -5,12 +5,14 @@
 //! | `mailbox` | Messages, schedules, dead letters and deletion |
 //! | `till`, `bank`, `kiosk` | Deliveries that call other grains, and are retried |
 //! | `worker`, `flow` | Tasks and workflows |
+//! | `saga`, `shop`, `depot` | Tasks of edition 3, whose calls are repeated |
 //! | `member` | Rows and unique values |
 //! | `room` | Sockets |
 //! | `account` | Transactions, in which members take part too |
 
 mod accounts;
 mod imports;
+mod sagas;
 mod tasks;
 
 use std::collections::BTreeMap;
@@ -18,7 +20,7 @@ use std::sync::Arc;
 
 use granary_core::api::CallFailure;
 use granary_core::commit::Delta;
-use granary_core::guest::wit::tasks::Step;
+use granary_core::guest::wit::tasks::{Report, Step};
 use granary_core::guest::{Answer, Fault, FaultKind, GuestEffect, TurnFailure, TurnHost};
 use granary_core::id::GrainName;
 use granary_core::system::Timing;
@@ -28,6 +30,8 @@ use serde_json::{Value, json};
 
 use self::accounts::Account;
 use self::imports::Imports;
+use self::sagas::Suspended;
+pub(super) use self::sagas::{Pace, Saga, SagaEnding};
 use self::tasks::Function;
 use super::Sim;
 use super::oracle::Event;
@@ -43,6 +47,8 @@ pub(super) struct Memory {
     /// Differs in all rows of a run.
     stamp: u64,
     tasks: BTreeMap<String, Function>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    sagas: BTreeMap<String, Suspended>,
     pub(super) account: Account,
 }
 
@@ -85,6 +91,7 @@ impl Memory {
     /// A suspended function is no part of the state that an upgrade saves.
     pub(super) fn forget_tasks(&mut self) {
         self.tasks.clear();
+        self.sagas.clear();
     }
 }
 
@@ -103,6 +110,7 @@ impl Guest for Instance {
             ("quit", _) => host.effect(GuestEffect::DeleteSelf).await,
             (_, "account") | ("write", "member") => self.follow(&host, &args).await,
             (_, "mailbox" | "worker") => self.mail(&host, method, &args).await,
+            (_, "shop" | "depot") => self.apply(&args).await,
             (_, "member") => self.member(&host, method, &args).await,
             (_, "room") => self.room(&host, method, &args).await,
             _ => self.payment(&host, method, &args).await,
@@ -118,7 +126,21 @@ impl Guest for Instance {
     }
 
     async fn step(&mut self, _: Arc<dyn TurnHost>, _: &str, _: &str, step: Step) -> Result<Stepped, TurnFailure> {
-        Ok(Ok(self.run_step(&step)))
+        let mut report = Report {
+            ready: Vec::new(),
+            satisfied: Vec::new(),
+            has_passed_condition: false,
+            waits: Vec::new(),
+            withdrawn: Vec::new(),
+            outcome: None,
+        };
+        let verdict = match self.grain.kind.as_str() {
+            "saga" => self.step_saga(&step, &mut report),
+            _ => self.step_task(&step, &mut report),
+        };
+        let verdict = verdict.map_err(|broken| format!("{broken}: {} has got {step:?}", self.grain));
+        self.sim.lock().check(verdict);
+        Ok(Ok(report))
     }
 
     fn keep_changes(&mut self, may_commit: bool) -> Result<(), CallFailure> {
@@ -270,6 +292,17 @@ impl Instance {
 }
 
 impl Stop {
+    /// A method's own error.
+    fn declined() -> Stop {
+        Stop::Fault(Fault {
+            kind: FaultKind::GuestError,
+            message: "as planned".to_owned(),
+            error: None,
+            status: None,
+            code: None,
+        })
+    }
+
     /// Passes on the failure of a call or an effect.
     fn failed(code: &str, message: String) -> Stop {
         Stop::Fault(Fault {

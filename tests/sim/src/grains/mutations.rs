@@ -56,6 +56,13 @@ impl Mutation {
         ("consume-results", Mutation::Grain(Grain::ConsumeResults), "tasks", 0),
         ("durable-steps", Mutation::Grain(Grain::DurableSteps), "tasks", 0),
         ("reply-to-failures", Mutation::Grain(Grain::ReplyToFailures), "tasks", 2),
+        (
+            "count-attempts",
+            Mutation::Grain(Grain::CountAttempts),
+            "late-refusals",
+            0,
+        ),
+        ("calls-in-order", Mutation::Grain(Grain::CallsInOrder), "sagas", 0),
         ("pin", Mutation::Grain(Grain::Pin), "tasks", 1),
         (
             "fresh-wait-ids",

@@ -2,6 +2,7 @@
 
 mod effects;
 mod rows;
+mod sagas;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,8 @@ pub(super) use self::effects::Event;
 use self::effects::Ledger;
 pub(super) use self::rows::Lookup;
 use self::rows::Rows;
+use self::sagas::Sagas;
+pub(super) use self::sagas::{Call, SagaEvent};
 pub(super) use self::transactions::Entry;
 use self::transactions::Transactions;
 use super::World;
@@ -30,6 +33,7 @@ pub(super) struct Oracle {
     pub(super) grains: BTreeMap<GrainName, Option<Arc<Effects>>>,
     pub(super) ledger: Ledger,
     pub(super) rows: Rows,
+    pub(super) sagas: Sagas,
     pub(super) transactions: Transactions,
 }
 
@@ -53,8 +57,12 @@ impl Oracle {
             .iter()
             .find(|(_, effects)| effects.as_ref().is_some_and(|it| it.has_transactions()));
         let unsettled = unsettled.map(|(grain, _)| format!("no intent or decision is kept forever: {grain}"));
+        let mut sagas = self.grains.iter().filter(|(grain, _)| grain.kind.as_str() == "saga");
+        let reported = sagas.find(|(_, effects)| effects.as_ref().is_some_and(|it| !it.dead_letters.is_empty()));
+        let reported = reported.map(|(grain, _)| format!("no report outlasts its task: {grain}"));
         unfinished
             .or(unsettled)
+            .or(reported)
             .or_else(|| self.ledger.outstanding())
             .or_else(|| self.transactions.outstanding())
     }
@@ -137,6 +145,14 @@ impl World {
                 self.check(is_legal);
                 let is_legal = self.oracle.transactions.apply(&grain, &event);
                 self.check(is_legal);
+                if let Event::Saga(event) = &event {
+                    let is_legal = self.oracle.sagas.apply(&grain, event, effects.as_deref());
+                    self.check(is_legal);
+                }
+            }
+            let before = self.oracle.grains.get(&grain).and_then(Option::as_deref);
+            if sagas::has_recovery(before, effects.as_deref()) {
+                self.whole.coverage.count("saga", "recovered");
             }
             if grain.kind.as_str() == "member" {
                 let row = effects.as_ref().and_then(|it| it.row.as_ref()?.json.clone());

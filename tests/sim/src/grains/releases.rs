@@ -13,6 +13,8 @@ use serde_json::{Value, json};
 /// The index of members' names that every release with names has.
 pub(super) const NAMES: &str = "names";
 pub(super) const UNIQUE_NAMES: &str = "unique_names";
+/// The places in the group of sagas.
+pub(super) const GROUP_LIMIT: usize = 2;
 
 /// What a deploy changes, besides the code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,10 +75,6 @@ pub(super) fn contract(kind: &GrainType, release: Release) -> Contract {
 }
 
 fn describe(kind: &str, release: Release) -> Value {
-    let write = |name: &str, params: &[&str]| {
-        let params = Vec::from_iter(params.iter().map(|name| json!({ "name": name })));
-        json!({ "name": name, "kind": "write", "params": params })
-    };
     let hook = |name| {
         with(
             write(name, &["socket", "event"]),
@@ -85,12 +83,23 @@ fn describe(kind: &str, release: Release) -> Value {
     };
     let start = with(write("start", &["id", "steps"]), json!({ "task": true }));
     let charges = [write("charge", &["id", "part", "note"]), write("refund", &["id"])];
+    let apply = write("apply", &["call", "since"]);
     let own = match kind {
         "mailbox" => {
             json!({ "methods": [write("send", &["to"]), write("remind", &[]), write("receive", &["id"]), write("quit", &[])] })
         }
         "worker" => json!({ "methods": [start, write("add", &["id"]), write("quit", &[])], "task_drain": "2s" }),
         "flow" => json!({ "methods": [start], "workflow": true, "task_drain": "2s" }),
+        "saga" => {
+            let grouped = json!({ "task": true, "group": "line", "limit": GROUP_LIMIT });
+            let methods = [
+                with(write("run", &["saga"]), json!({ "task": true })),
+                with(write("queue", &["saga"]), grouped),
+            ];
+            json!({ "methods": methods, "task_drain": "2s", "edition": 3 })
+        }
+        "shop" => json!({ "methods": [apply], "edition": 3 }),
+        "depot" => json!({ "methods": [apply] }),
         "till" => {
             json!({ "methods": [write("order", &[]), write("pay", &["id"]), write("relay", &["id"])], "retry_for": "10s" })
         }
@@ -141,6 +150,12 @@ fn row(release: Release) -> (Value, Value) {
         ),
     };
     (json!({ "type": "object", "properties": properties }), indexes)
+}
+
+/// A method that writes.
+fn write(name: &str, params: &[&str]) -> Value {
+    let params = Vec::from_iter(params.iter().map(|name| json!({ "name": name })));
+    json!({ "name": name, "kind": "write", "params": params })
 }
 
 fn with(mut object: Value, more: Value) -> Value {

@@ -37,6 +37,7 @@ impl Scenario {
         "indexes" => indexes,
         "transactions" => transactions,
         "contention" => contention,
+        "sagas" => sagas,
     };
 
     /// Fixed sequences of faults.
@@ -58,6 +59,7 @@ impl Scenario {
         "frozen-sender" => frozen_sender,
         "lost-removal" => lost_removal,
         "restarted-tasks" => restarted_tasks,
+        "late-refusals" => late_refusals,
         "lost-intent" => lost_intent,
         "lost-application" => lost_application,
         "late-decision" => late_decision,
@@ -129,6 +131,15 @@ impl Sim {
 
     /// Ends the faults, and waits until all that was begun is done.
     async fn drain(&self) {
+        let deadline = self.in_ms(DRAIN_MS);
+        self.calm().await;
+        self.poll_until(deadline, 200, |world| world.oracle.outstanding().is_none())
+            .await;
+        self.with(|world| world.oracle.outstanding().into_iter().for_each(|rule| world.fail(rule)));
+    }
+
+    /// Ends the faults and the workloads, and waits until the oracle knows all that they have committed.
+    pub(super) async fn calm(&self) {
         self.with(|world| {
             world.note(|| "the faults end".to_owned());
             world.whole.end_faults();
@@ -136,6 +147,7 @@ impl Sim {
                 is_calm: true,
                 clients: world.conditions.clients,
                 has_fragile_payments: world.conditions.has_fragile_payments,
+                has_bug: world.conditions.has_bug,
                 ..Default::default()
             };
             for host in &mut world.hosts {
@@ -162,9 +174,6 @@ impl Sim {
                 self.sleep_ms(200).await;
             }
         }
-        self.poll_until(deadline, 200, |world| world.oracle.outstanding().is_none())
-            .await;
-        self.with(|world| world.oracle.outstanding().into_iter().for_each(|rule| world.fail(rule)));
     }
 
     /// Checks the history of transactions, and that they have let go of every grain.

@@ -53,6 +53,21 @@ impl Sim {
         self.storm(20).await;
     }
 
+    /// Tasks of edition 3 call grains that trap, while an operator cancels, kills and deploys.
+    pub(super) async fn sagas(&self) {
+        self.begin(Release::Plain).await;
+        self.with(|world| (world.conditions.lost_receipts_percent, world.conditions.has_bug) = (5, true));
+        self.repeat(2, 1000, |sim| Box::pin(sim.start_saga()));
+        self.repeat(2, 1500, |sim| Box::pin(sim.control_saga()));
+        self.repeat(1, 8000, |sim| {
+            Box::pin(async move { _ = sim.deploy(sim.any_host(), Release::Plain).await })
+        });
+        self.disturb_messages();
+        self.storm(20).await;
+        self.calm().await;
+        self.repair_sagas().await;
+    }
+
     pub(super) async fn sockets(&self) {
         self.begin(Release::Plain).await;
         self.repeat(3, 200, |sim| Box::pin(sim.chat()));

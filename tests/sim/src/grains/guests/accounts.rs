@@ -1,7 +1,7 @@
 //! The one method of transactions, which follows a [`Plan`].
 
 use granary_core::api::Code;
-use granary_core::guest::{Fault, FaultKind, GuestEffect};
+use granary_core::guest::GuestEffect;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -41,15 +41,7 @@ impl Instance {
         self.sim.sleep_ms(plan.pause_ms).await;
         match plan.ending {
             Ending::Value => {}
-            Ending::Error => {
-                return Err(Stop::Fault(Fault {
-                    kind: FaultKind::GuestError,
-                    message: "as planned".to_owned(),
-                    error: None,
-                    status: None,
-                    code: None,
-                }));
-            }
+            Ending::Error => return Err(Stop::declined()),
             Ending::Trap => return Err(Stop::Trap),
             Ending::Deletion => _ = host.effect(GuestEffect::DeleteSelf).await?,
         }

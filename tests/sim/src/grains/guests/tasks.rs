@@ -35,27 +35,10 @@ enum Kind {
 
 impl Instance {
     /// Answers a step or a poll.
-    pub(super) fn run_step(&mut self, step: &Step) -> Report {
-        let (waits, outcome) = self.try_step(step).unwrap_or_else(|broken| {
-            self.sim
-                .lock()
-                .fail(format!("{broken}: {} has got {step:?}", self.grain));
-            (None, None)
-        });
-        Report {
-            ready: Vec::new(),
-            satisfied: Vec::new(),
-            has_passed_condition: false,
-            waits: Vec::from_iter(waits),
-            withdrawn: Vec::new(),
-            outcome,
-        }
-    }
-
-    fn try_step(&mut self, step: &Step) -> Result<(Option<Wait>, Option<Outcome>), Broken> {
+    pub(super) fn step_task(&mut self, step: &Step, report: &mut Report) -> Result<(), Broken> {
         self.memory.tasks.retain(|task, _| step.live.contains(task));
         let Some(task) = &step.task else {
-            return Ok((None, None));
+            return Ok(());
         };
         if let Some(start) = &step.start {
             let [id, steps] = serde_json::from_str(&start.args).expect("a task has two arguments");
@@ -78,18 +61,19 @@ impl Instance {
             .ok_or("a live task is in the memory")?;
         match (function.pending, &step.results[..]) {
             (None, []) => {}
-            (Some(_), []) => return Ok((None, None)),
+            (Some(_), []) => return Ok(()),
             (Some(pending), [result]) if result.number == function.waits => self.check(pending, &result.outcome)?,
             _ => return Err("a step gets the result of its task's wait, once".to_owned()),
         }
         if function.steps == 0 {
             self.memory.tasks.remove(task);
             self.events.push(Event::Ended);
-            return Ok((None, Some(Outcome::Value(function.id.to_string()))));
+            report.outcome = Some(Outcome::Value(function.id.to_string()));
+            return Ok(());
         }
-        let wait = self.wait(&mut function);
+        report.waits.push(self.wait(&mut function));
         self.memory.tasks.insert(task.to_owned(), function);
-        Ok((Some(wait), None))
+        Ok(())
     }
 
     fn wait(&mut self, function: &mut Function) -> Wait {

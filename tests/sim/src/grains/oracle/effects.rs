@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use granary_core::id::GrainName;
 
-use super::Entry;
+use super::{Entry, SagaEvent};
 use crate::whole::Broken;
 
 /// The calls that a payment makes.
@@ -39,6 +39,7 @@ pub(in crate::grains) enum Event {
     Heard(String, u64),
     Closed(String),
     Transaction(Entry),
+    Saga(SagaEvent),
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +83,7 @@ impl Event {
             Event::Closed(_) => "socket closed",
             Event::Transaction(Entry::Decided(..)) => "decided",
             Event::Transaction(Entry::Written(_)) => "written",
+            Event::Saga(event) => event.name(),
         }
     }
 }

@@ -5,6 +5,8 @@ use granary_core::system::SystemWork;
 use granary_grain::activation::Input;
 use serde_json::json;
 
+use crate::grains::guests::Saga;
+use crate::grains::oracle::Call;
 use crate::grains::releases::{Release, grain};
 use crate::grains::{Sim, World};
 
@@ -78,16 +80,45 @@ impl Sim {
             _ = self
                 .call(self.any_host(), grain("flow", round), "start", json!([round + 1, 8]))
                 .await;
-            for _ in 0..10 {
-                let replies =
-                    self.with(|world| Vec::from_iter(world.batches.iter().filter(|it| it.has_only_replies()).cloned()));
-                for batch in replies {
-                    let sim = self.clone();
-                    self.lock().spawn(None, async move { sim.deliver_again(batch).await });
-                }
-                self.sleep_ms(80).await;
-            }
+            self.repeat_replies().await;
             _ = self.deploy(self.any_host(), Release::Plain).await;
+        }
+    }
+
+    /// The refusal of a call's first attempt keeps arriving while its callee works on the second. That takes longer than the
+    /// pause before a third, and than the `retry-for` of one of the calls.
+    pub(in crate::grains) async fn late_refusals(&self) {
+        self.begin(Release::Plain).await;
+        for (id, retry_for_ms) in [(1, Some(600)), (2, None)] {
+            let call = Call {
+                id,
+                retry_for_ms,
+                traps_for_ms: 200,
+                takes_ms: 1000,
+                ..Call::default()
+            };
+            let saga = Saga {
+                rounds: [vec![call]].into(),
+                ..Saga::default()
+            };
+            _ = self
+                .call(self.any_host(), grain("saga", id), "run", json!([saga]))
+                .await;
+            self.repeat_replies().await;
+            self.sleep_ms(1000).await;
+        }
+    }
+
+    /// Delivers all recent replies again and again, for most of a second.
+    async fn repeat_replies(&self) {
+        for _ in 0..10 {
+            let replies =
+                self.with(|world| Vec::from_iter(world.batches.iter().filter(|it| it.has_only_replies()).cloned()));
+            for batch in replies {
+                let sim = self.clone();
+                self.lock().spawn(None, async move { sim.deliver_again(batch).await });
+            }
+            self.sleep_ms(80).await;
         }
     }
 
