@@ -38,6 +38,8 @@ export interface PendingRequest {
 /** A request as the engine lists it. */
 interface Listed {
   name: string;
+  /** Unlike the name, it is the same in all attempts. */
+  idempotencyKey: string;
   /** As `TYPE/KEY`. */
   grain: string;
   /** What its guest knows it by. */
@@ -114,7 +116,7 @@ export class Requests {
       url: head.url,
       headers: Object.fromEntries(headers),
       body: Buffer.from(request.body, 'base64').toString(),
-      idempotencyKey: request.name,
+      idempotencyKey: request.idempotencyKey,
       respond: ({ json, body = json === undefined ? '' : stringify(json), ...response }) => {
         const type = json !== undefined && head.stream ? { 'content-type': 'application/json' } : undefined;
         end({ Ok: partOf({ ...response, headers: { ...type, ...response.headers } }, body) });

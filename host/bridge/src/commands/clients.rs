@@ -41,6 +41,7 @@ pub(super) fn requests(local: &Local) -> Value {
     let show = |request: &Outgoing| {
         json!({
             "name": name_of(request),
+            "idempotencyKey": system::idempotency_key(request.id, &request.fetch.callback),
             "grain": request.grain.to_string(),
             "number": request.id.number,
             "isOfTask": request.fetch.callback.reply_to.is_some(),
