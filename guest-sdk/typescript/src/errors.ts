@@ -9,7 +9,7 @@ import { withoutPrivate } from './private.ts';
 const WITHOUT_EFFECT =
   `bad_arguments bad_cursor bad_row chain_too_deep deadlock disk_reserve duplicate forbidden idempotency_full
   idempotency_mismatch incomplete internal_method mailbox_full memory_limit no_quorum not_implemented overloaded quota
-  read_only_verb trap turn_timeout unauthenticated unknown_index unknown_method unknown_type`.split(/\s+/);
+  read_only_verb task_ended trap turn_timeout unauthenticated unknown_index unknown_method unknown_type`.split(/\s+/);
 const PROPAGATED = 'a call made by the method failed: ';
 export const ROLLED_BACK = 'the callee was rolled back: ';
 
