@@ -6,7 +6,7 @@ const PAYMENTS = 'https://payments.example.com/charges';
 export type Stage = 'new' | 'reserved' | 'paid' | 'shipped' | 'abandoned';
 
 /** One grain for each order. It is deleted a week after its checkout has ended. */
-@grain({ name: 'workflow', workflow: true, taskRetention: '7d' })
+@grain({ name: 'workflow', workflow: true, deleteAfter: '7d' })
 export class Order {
   private current: Stage = 'new';
 
