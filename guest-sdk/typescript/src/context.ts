@@ -80,7 +80,10 @@ export interface RunningTask {
   readonly id: string;
   /** Whether it has ever been asked to cancel. If no wait has failed yet, the next one will, unless it is in `ctx.shield`. */
   readonly isCancelled: boolean;
-  /** Aborts when the task is cancelled. Pass it to `fetch` or a package, unless you need the outcome, as of a payment. */
+  /**
+   * Aborts when the task is cancelled. Pass it to `fetch` or a package, unless you need the outcome, as of a payment. If you
+   * test it yourself, the next wait still fails, as after reading `isCancelled`.
+   */
   readonly abortSignal: AbortSignal;
 }
 

@@ -68,7 +68,9 @@ function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
     const isToldOfIt = () =>
       isError || substitutes.has(result) || dependents.some((each) => informed.has(each)) || holdsCancellation(result);
     if (host.mark() && !isNextJob && isToldOfIt()) {
-      if (!task.isCancelPending || task.receipt === 'repeated') task.receiveCancellation();
+      // Code that is given an aborted signal fails before it begins a wait.
+      const isAbort = isCancellation && result === task.controller?.signal.reason;
+      if (!task.isCancelPending || task.receipt === 'repeated' || isAbort) task.receiveCancellation();
     } else {
       // Other tasks must not lose a result that they share with this one.
       task.isInFunction = !isSharedWithOther(promise as Pending, task);

@@ -235,15 +235,21 @@ function advanceCancelled(task: Task, results: Results): void {
     if (bystanders && result.outcome.kind === 'error' && wait.request.kind === 'call' && !wait.isShielded)
       watchBystanders(task, bystanders, lastWait);
   }
-  if (task.controller?.signal.aborted === false && !task.outcome) run(false, () => abortSignal(task));
+  if (task.controller?.signal.aborted === false && !task.outcome) abortSignal(task, run);
   if (task.isCancelDeferred && !task.outcome && !(task.isCancelPending && isBlocked(task))) cancel(task, lastEarlier);
 }
 
-/** A request that the signal aborts is the wait that the cancellation fails, so the compensation's first wait works. */
-function abortSignal(task: Task): void {
-  const pending = [...task.waits].filter(([, wait]) => !wait.isTimer);
-  task.controller?.abort(new CancelledError());
-  if (pending.some(([number]) => !task.waits.has(number))) task.receiveCancellation();
+/** Whatever the signal aborts counts as the wait that the cancellation fails, so the compensation's first wait works. */
+function abortSignal(task: Task, run: (isInBackground: boolean, wake: () => void) => void): void {
+  const [wasPending, earlier] = [task.isCancelPending, [...task.waits].filter(([, wait]) => !wait.isTimer)];
+  task.isCancelPending = false;
+  run(false, () => {
+    // A package may reject with an error of its own.
+    host.setMark(true);
+    task.controller?.abort(new CancelledError());
+    host.setMark(false);
+  });
+  if (wasPending && task.receipt && earlier.every(([number]) => task.waits.has(number))) task.isCancelPending = true;
 }
 
 /** The host withholds all other results, but a condition would end by itself. */
