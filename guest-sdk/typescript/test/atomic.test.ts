@@ -47,6 +47,13 @@ test('the build refuses a misplaced mark, and a read that visibly changes the st
     ['3', '', '@serializable a() {} #b() { this.a(); }', /`@serializable` has no effect on the call through `this`/],
     ['3', '', 'a() {} b() { try { this.a(); } catch {} }', /in `b`, the error of the call through `this` .* is caught/],
     ['3', '', 'async a() {} async b() { await this.a().catch(() => {}); }', /is caught/],
+    [
+      '3',
+      '',
+      'async a() { try { await Promise.all([]); } catch {} }',
+      /in `a`, the error of `Promise.all` .* is caught/,
+    ],
+    ['3', '', 'async a() { await Promise.all([]).catch(() => {}); }', /`Promise.all` .* is caught/],
     ['3', '', 'n = [1]; @read a() {\nreturn this.n.reverse(); }', /in `a`, a `@read` .* as a.ts:3 does/],
   ] as const) {
     const code = `import { grain, nonAtomic, read, row, serializable, task } from 'granary-sdk';

@@ -41,6 +41,7 @@ class Guest {
     return this.#step(task, { results, isCancelled: cancels > 0 });
   }
 
+  /** The tasks that are ready, and then those whose condition holds. */
   poll(): string[] {
     return this.#run({}).ready;
   }
@@ -60,7 +61,7 @@ class Guest {
     const step = { live: [...this.live], results: [], isCancelled: false, cancelsFirst: false, killed: [], ...fields };
     const result = this.instance.step('a', step);
     assert.ok('report' in result, JSON.stringify(result));
-    const { ready, waits, withdrawn, outcome } = result.report;
+    const { ready, satisfied, waits, withdrawn, outcome } = result.report;
     const flat = waits.map(({ number, kind: { kind, value }, isShielded }) => ({
       wait: number,
       kind,
@@ -68,7 +69,7 @@ class Guest {
       ...(kind === 'sleep' ? { until_ms: value } : kind === 'call' && value),
     }));
     return {
-      ready: [...ready],
+      ready: [...ready, ...satisfied],
       waits: flat,
       withdrawn: [...withdrawn],
       ...(outcome && { outcome: JSON.parse(JSON.stringify({ [outcome.kind]: outcome.value })) }),
@@ -235,7 +236,7 @@ test('a condition holds when its task continues', () => {
   for (const id of ['a', 'b']) guest.start(id, 'await ctx.until(() => this.notes.length > 0); return this.notes.pop()');
   guest.call('write', 'note(1)');
   assert.deepEqual(guest.poll(), ['a', 'b']);
-  assert.deepEqual(guest.step('a'), { ready: ['b'], waits: [], withdrawn: [1], outcome: { value: '1' } });
+  assert.deepEqual(guest.step('a'), { ready: [], waits: [], withdrawn: [1], outcome: { value: '1' } });
   assert.deepEqual(guest.step('b'), { ready: [], waits: [], withdrawn: [] });
 });
 

@@ -292,8 +292,10 @@ test('a repeat of its first call attaches to a workflow, also after a restart an
   await assert.rejects(host.start<Flow>('flow', '1', { user: '1' }).run(1), { code: 'task_exists' });
   const attach = () => host.start<Scripted>('scripted', 'a').run('return ctx.grain("flow", "1").run(1)');
   const parents = [await attach(), await attach()];
-  // The workflow goes on, because another task waits for it too.
-  parents[0]?.cancel();
+  // The workflow goes on, because it is not this task's child.
+  const leaver = await attach();
+  leaver.cancel();
+  await assert.rejects(leaver.result(), { code: 'cancelled', message: /which goes on/ });
   await host.grain<Flow>('flow', '1').order('end');
   for (const task of [first, ...parents, await attach(), await begin.run(1)]) assert.equal(await task.result(), 2);
 });
