@@ -16,7 +16,7 @@ use crate::schedules::{clock_steps, runs, timing};
 use crate::sockets::table;
 use crate::staged::TurnEffects;
 use crate::tasks::table::without_superseded;
-use crate::tasks::{endings, repeats, steps};
+use crate::tasks::{endings, reports, steps};
 use crate::transactions::decisions;
 
 /// What a turn starts with. A schedule's own turn sees it as already advanced, so it can cancel or replace it.
@@ -140,7 +140,7 @@ pub(crate) fn wants_commit(ledger: &Ledger, is_busy: bool, exists: bool) -> bool
 pub(crate) fn take_change(ledger: &mut Ledger, is_vacant: bool) -> Option<Box<EffectsChange>> {
     std::mem::take(&mut ledger.undelivered)
         .into_iter()
-        .for_each(|wait| repeats::set_undelivered(ledger, wait, true));
+        .for_each(|wait| reports::set_undelivered(ledger, wait, true));
     outbox::remove_acknowledged(ledger);
     decisions::remove_applied(ledger);
     // This commit replaces the stamp that shows the step.

@@ -10,7 +10,7 @@ use super::lanes::Shipment;
 use super::releases::Release;
 use crate::ledger::Ledger;
 use crate::rules::Rule;
-use crate::tasks::repeats;
+use crate::tasks::reports;
 
 /// Delayed messages that one commit makes sendable.
 const PROMOTIONS: usize = 1024;
@@ -61,7 +61,7 @@ pub(crate) fn waits_for(ledger: &Ledger) -> Option<Lsn> {
 pub(crate) fn delivered(ledger: &mut Ledger, target: GrainName, receipt: Option<Receipt>) {
     ledger.lanes.delivered(target.clone(), receipt);
     let stalled = ledger.lanes.stalled_calls(&target);
-    let unmarked = Vec::from_iter(stalled.filter(|wait| repeats::changes_delivery(ledger, *wait, true)));
+    let unmarked = Vec::from_iter(stalled.filter(|wait| reports::changes_delivery(ledger, *wait, true)));
     ledger.undelivered.extend(unmarked);
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn remove_acknowledged(ledger: &mut Ledger) {
         let wait = message.reply_to.filter(|_| message.is_awaited());
         ledger.edit(Edit::Outbox(number, None));
         wait.into_iter()
-            .for_each(|wait| repeats::set_undelivered(ledger, wait, false));
+            .for_each(|wait| reports::set_undelivered(ledger, wait, false));
     }
 }
 

@@ -9,7 +9,7 @@ use granary_core::id::GrainName;
 use granary_core::system::{EventKind, Message, TaskError, TaskId, Tasks, Wait, WaitId, WaitKind, Withholding};
 use serde::{Deserialize, Serialize};
 
-use super::table::label;
+use super::table::{is_cancellation, label};
 use super::{endings, repeats, replies, table};
 use crate::ledger::Ledger;
 
@@ -114,10 +114,4 @@ pub(super) fn withhold_results(ledger: &mut Ledger, task: TaskId, withholding: W
     });
     table::resume(ledger, task);
     Ok(())
-}
-
-/// Whether a wait has failed with `cancelled`.
-pub(super) fn is_cancellation(wait: &Wait) -> bool {
-    let error = wait.end.as_ref().and_then(|(_, result)| (**result).as_ref().err());
-    error.is_some_and(|error| *error.code == *Code::Cancelled.as_str())
 }

@@ -10,7 +10,7 @@ use granary_core::system::{
     Attempt, EventKind, Message, Repeats, TaskError, TaskId, Unsent, UnsentRequest, Wait, WaitId,
 };
 
-use super::table::{describe, label};
+use super::table::{describe, label, with_repeats};
 use super::{backoff, reports, results, table};
 use crate::ledger::Ledger;
 use crate::messages::outbox;
@@ -147,47 +147,9 @@ pub(super) fn hurry(ledger: &mut Ledger, task: TaskId) {
     }
 }
 
-/// Notes whether the callee of a wait has refused the call, or has been out of reach, for long.
-pub(crate) fn set_undelivered(ledger: &mut Ledger, id: WaitId, is_undelivered: bool) {
-    let Some(wait) = table::wait_of(ledger, id).filter(|_| changes_delivery(ledger, id, is_undelivered)) else {
-        return;
-    };
-    let sent = || Repeats {
-        is_sent: true,
-        ..Repeats::default()
-    };
-    let repeats = wait.repeats.as_deref().cloned().unwrap_or_else(sent);
-    table::set_wait(
-        ledger,
-        id,
-        with_repeats(
-            &wait,
-            Repeats {
-                is_undelivered,
-                ..repeats
-            },
-        ),
-    );
-    reports::review_stall(ledger, id.task);
-}
-
-/// Whether [`set_undelivered`] would change anything.
-pub(crate) fn changes_delivery(ledger: &Ledger, id: WaitId, is_undelivered: bool) -> bool {
-    let wait = table::wait_of(ledger, id).filter(|wait| wait.end.is_none());
-    wait.is_some_and(|wait| wait.repeats.as_ref().is_some_and(|it| it.is_undelivered) != is_undelivered)
-        && table::task_of(ledger, id.task).is_some_and(|task| task.run.is_some())
-}
-
 fn repeating(ledger: &Ledger, task: TaskId) -> Vec<(WaitId, Arc<Wait>, Repeats)> {
     let waits = ledger.tasks().into_iter().flat_map(|tasks| tasks.waits_of(task));
     waits
         .filter_map(|(id, wait)| Some((id, wait.clone(), wait.repeats.as_deref()?.clone())))
         .collect()
-}
-
-fn with_repeats(wait: &Wait, repeats: Repeats) -> Wait {
-    Wait {
-        repeats: Some(Arc::new(repeats)),
-        ..wait.clone()
-    }
 }

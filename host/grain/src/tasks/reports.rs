@@ -6,9 +6,11 @@
 use std::sync::Arc;
 
 use granary_core::api::Code;
-use granary_core::system::{DEAD_LETTER_LIMIT, DeadLetter, Edit, Message, Task, TaskError, TaskId, Wait, WaitId};
+use granary_core::system::{
+    DEAD_LETTER_LIMIT, DeadLetter, Edit, Message, Repeats, Task, TaskError, TaskId, Wait, WaitId,
+};
 
-use super::table::{label, shortened};
+use super::table::{label, shortened, with_repeats};
 use super::{backoff, table};
 use crate::deliveries::listing::without_arguments;
 use crate::ledger::Ledger;
@@ -52,6 +54,37 @@ pub(super) fn review_stall(ledger: &mut Ledger, id: TaskId) {
         Some(wait) => report_stall(ledger, id, &wait),
         None => remove_report(ledger, id),
     }
+}
+
+/// Notes whether the callee of a wait has refused the call, or has been out of reach, for long.
+pub(crate) fn set_undelivered(ledger: &mut Ledger, id: WaitId, is_undelivered: bool) {
+    let Some(wait) = table::wait_of(ledger, id).filter(|_| changes_delivery(ledger, id, is_undelivered)) else {
+        return;
+    };
+    let sent = || Repeats {
+        is_sent: true,
+        ..Repeats::default()
+    };
+    let repeats = wait.repeats.as_deref().cloned().unwrap_or_else(sent);
+    table::set_wait(
+        ledger,
+        id,
+        with_repeats(
+            &wait,
+            Repeats {
+                is_undelivered,
+                ..repeats
+            },
+        ),
+    );
+    review_stall(ledger, id.task);
+}
+
+/// Whether [`set_undelivered`] would change anything.
+pub(crate) fn changes_delivery(ledger: &Ledger, id: WaitId, is_undelivered: bool) -> bool {
+    let wait = table::wait_of(ledger, id).filter(|wait| wait.end.is_none());
+    wait.is_some_and(|wait| wait.repeats.as_ref().is_some_and(|it| it.is_undelivered) != is_undelivered)
+        && table::task_of(ledger, id.task).is_some_and(|task| task.run.is_some())
 }
 
 /// Reports a task that has ended with a failure which its code has not chosen, and which no other task gets.

@@ -13,7 +13,7 @@ use granary_core::system::{
 };
 use granary_schema::description::Contract;
 
-use super::cancellation::is_cancellation;
+use super::table::is_cancellation;
 use super::{StagedStep, StagedTasks, groups, table};
 use crate::staged::{TurnEffects, check_arguments};
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use granary_core::api::Code;
 use granary_core::system::{
-    Edit, EventKind, Progress, TASK_BYTE_LIMIT, Task, TaskEdit, TaskError, TaskEvent, TaskId, TaskResult, Tasks, Wait,
-    WaitId,
+    Edit, EventKind, Progress, Repeats, TASK_BYTE_LIMIT, Task, TaskEdit, TaskError, TaskEvent, TaskId, TaskResult,
+    Tasks, Wait, WaitId,
 };
 
 use crate::ledger::Ledger;
@@ -176,4 +177,17 @@ pub(crate) fn describe(error: &TaskError) -> String {
 
 pub(crate) fn shortened(text: &str) -> Arc<str> {
     text[..text.floor_char_boundary(ERROR_LIMIT)].into()
+}
+
+/// Whether a wait has failed with `cancelled`.
+pub(super) fn is_cancellation(wait: &Wait) -> bool {
+    let error = wait.end.as_ref().and_then(|(_, result)| (**result).as_ref().err());
+    error.is_some_and(|error| *error.code == *Code::Cancelled.as_str())
+}
+
+pub(super) fn with_repeats(wait: &Wait, repeats: Repeats) -> Wait {
+    Wait {
+        repeats: Some(Arc::new(repeats)),
+        ..wait.clone()
+    }
 }
