@@ -105,6 +105,7 @@ for (const send of ['fetch', 'ctx.request']) {
     for (const status of [503, 429, 'timeout', 201]) {
       const [request, ...others] = host.requests();
       assert.deepEqual([request?.body, others], ['b', []]);
+      assert.match(`${request?.idempotencyKey}`, /^[0-9a-f]{32}$/);
       keys.add(`${request?.idempotencyKey}`);
       if (typeof status === 'string') request?.fail(status);
       else request?.respond({ status, body: 'text' });
