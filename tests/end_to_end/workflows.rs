@@ -75,6 +75,41 @@ fn a_stalled_task_shows_its_cause_and_relatives() {
 }
 
 #[test]
+fn a_rerun_replaces_a_stalled_call() {
+    let host = host();
+    call(&host, "machine/bank/set_broken", "[true]");
+    let task = run(
+        &host,
+        "saga/a",
+        json!([{"call": ["machine", "bank", "charge", [5], null]}]),
+    );
+    wait::until("it is stalled", || {
+        view(&host, &task)["stalled_since"].as_str().map(drop)
+    });
+    command(&host, "rerun", &task, &["--repeat-effects"]).ok();
+    call(&host, "machine/bank/set_broken", "[false]");
+    result(&host, &task).expect(200);
+    granary(&host, &["dead-letters", "retry", "machine", "--all"]).ok();
+    assert_eq!(call(&host, "machine/bank/notes", "[]"), json!([5]));
+}
+
+#[test]
+fn a_rerun_attaches_to_its_child_workflow() {
+    let host = host();
+    call(&host, "machine/a/set_broken", "[true]");
+    let child = json!([{"call": ["saga", "child", "run", [["signal"]], null]}]);
+    let task = run(&host, "machine/a", json!([{"all": [child, [{"sleep": 1}, "check"]]}]));
+    until_state(&host, &task, "paused");
+    call(&host, "machine/a/set_broken", "[false]");
+    command(&host, "rerun", &task, &["--repeat-effects"]).ok();
+    wait::until_equal("the child has both calls", json!(0), || {
+        granary_tests::courier::effects(&host, "machine/a")["message_count"].take()
+    });
+    call(&host, "saga/child/paid", "[7]");
+    assert_eq!(result(&host, &task).value(), json!([[[7]]]));
+}
+
+#[test]
 fn a_paused_task_compensates_or_runs_again() {
     let host = host();
     let refund = json!({"call": ["machine", "bank", "charge", [-1], null]});

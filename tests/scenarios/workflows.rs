@@ -26,11 +26,14 @@ scenarios! {
         killed_task_leaves_a_dead_letter,
         own_group_is_a_deadlock,
         mutual_waits_are_broken,
+        attached_workflow_closes_a_cycle,
+        orphan_reports_its_failure,
         one_waiter_passes_per_turn,
         requests_queue,
         workflow_outlasts_its_retention,
         unheard_failure_is_reported,
         raced_sleep_restarts_when_it_ends,
+        restart_keeps_its_timeout,
     ],
 }
 
@@ -226,6 +229,23 @@ fn mutual_waits_are_broken(world: &mut dyn World) {
     assert!(outputs.contains(&json!(["deadlock"])), "{outputs:?}");
 }
 
+fn attached_workflow_closes_a_cycle(world: &mut dyn World) {
+    deploy(world);
+    let script = json!([[{"sleep": 1000}, call("machine/a", "exclusive", json!([[]]))]]);
+    world.start("saga/a/run", script.clone());
+    let output = world.call("machine/a/exclusive", json!([[call("saga/a", "run", script)]]));
+    assert!(output.to_string().contains("deadlock"), "{output}");
+}
+
+fn orphan_reports_its_failure(world: &mut dyn World) {
+    deploy(world);
+    let child = call("machine/child", "run", json!([["signal", "fail"]]));
+    let parent = world.start("saga/a/run", json!([[child]]));
+    world.until_equal(vec!["waiting".to_owned()], || states(world, "machine/child"));
+    world.kill(&parent);
+    assert!(world.until_dead("machine/child").detail.contains("has failed"));
+}
+
 fn one_waiter_passes_per_turn(world: &mut dyn World) {
     deploy(world);
     (1..=3).for_each(|n| drop(world.start("machine/a/run", json!([["pass", {"note": n}]]))));
@@ -284,4 +304,16 @@ fn raced_sleep_restarts_when_it_ends(world: &mut dyn World) {
     world.call("machine/b/paid", json!([7]));
     assert_eq!(world.result(&signalled).unwrap(), json!([7, 1]));
     assert_eq!(world.result(&timed_out).unwrap(), json!([2]));
+}
+
+fn restart_keeps_its_timeout(world: &mut dyn World) {
+    deploy(world);
+    let again = json!([{"restart_in_race": [8000, []]}, "version"]);
+    let (began, task) = (
+        world.elapsed(),
+        world.start("machine/a/run", json!([[{"restart_in_race": [8000, again]}]])),
+    );
+    world.deploy("machine-2");
+    assert_eq!(world.result(&task).unwrap(), json!(["timeout", 2]));
+    assert!(world.elapsed() - began < Duration::from_secs(16));
 }

@@ -131,7 +131,7 @@ fn is_behind(imports: &Imports) -> bool {
 /// Until when a task that is about to start has to wait for the grain's upgrade, if it has to. `may_drain` is false for one
 /// that has waited once already.
 fn drain(effects: &TurnEffects, is_awaited: bool, may_drain: bool, drain_ms: u64, now_ms: u64) -> Option<Option<u64>> {
-    match effects.is_drained() {
+    match effects.tasks().is_some_and(Tasks::is_drained) {
         // Only the search for cycles can tell whether an old task waits for this one.
         true if is_awaited => Some(None),
         // It looks again after that time, in case the deploy has been rolled back.

@@ -92,13 +92,13 @@ pub(super) fn failure_of_request(repeats: &Repeats, result: &[u8]) -> Option<(Ta
 
 /// The attempts of a wait after one has failed, or `None` if the time for them is up.
 pub(super) fn postponed(wait: &Wait, failure: &TaskError, least_pause_ms: u64, now_ms: u64) -> Option<Repeats> {
-    let repeats = wait
-        .repeats
-        .as_deref()
-        .filter(|it| it.until_ms.is_none_or(|until_ms| now_ms < until_ms))?;
+    let repeats = wait.repeats.as_deref().filter(|it| {
+        it.until_ms
+            .is_none_or(|until_ms| now_ms.saturating_add(least_pause_ms) < until_ms)
+    })?;
     let longest_ms = (now_ms.saturating_sub(wait.since_ms) / 4).clamp(SHORT_PAUSE_MS, LONGEST_PAUSE_MS);
     let pause_ms = doubled(FIRST_PAUSE_MS, repeats.attempts.saturating_sub(1), longest_ms);
-    let due_ms = now_ms + pause_ms.max(least_pause_ms.min(REQUEST_RETRY_LIMIT_MS));
+    let due_ms = now_ms + pause_ms.max(least_pause_ms);
     Some(Repeats {
         is_sent: false,
         is_undelivered: false,

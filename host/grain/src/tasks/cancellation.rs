@@ -35,7 +35,7 @@ pub(super) fn cancel(ledger: &mut Ledger, id: TaskId, withholding: Withholding) 
         return;
     }
     if !progress.is_cancelled {
-        endings::cancel_children(ledger, id);
+        endings::cancel_children(ledger, id, &[]);
         repeats::cancel(ledger, id);
     }
     table::update(ledger, id, |progress| {
@@ -69,13 +69,23 @@ pub(super) fn cancel_named(ledger: &mut Ledger, message: &Message) -> Result<(),
 }
 
 /// Cancels the task that a wait is for if it is the waiter's child. Otherwise only the wait ends.
-pub(super) fn cancel_callee(ledger: &mut Ledger, caller: &(GrainName, WaitId)) {
+pub(super) fn cancel_callee(ledger: &mut Ledger, caller: &(GrainName, WaitId), args: &[u8]) {
     let Some((id, task)) = replies::awaited_by(ledger, caller) else {
         return;
     };
-    let is_parent = task.run.as_ref().is_none_or(|run| run.parent.as_ref() == Some(caller));
-    if is_parent && task.callers.len() == 1 {
-        return cancel(ledger, id, Withholding::Passive);
+    // A parent that has run again awaits its workflow with another wait.
+    let is_sender = |(grain, wait): &(GrainName, WaitId)| *grain == caller.0 && wait.task == caller.1.task;
+    let is_parent = task
+        .run
+        .as_ref()
+        .is_none_or(|run| run.parent.as_ref().is_some_and(is_sender));
+    let is_spared = task.is_workflow && args == endings::PARENT_RUNS_AGAIN;
+    if is_parent && !is_spared && task.callers.iter().all(is_sender) {
+        cancel(ledger, id, Withholding::Passive);
+        // Without a caller, the child reports a failure of its compensation itself.
+        if args.is_empty() {
+            return;
+        }
     }
     let why = format!(
         "the task was cancelled, and no longer waits for `{}` of {}, which goes on",

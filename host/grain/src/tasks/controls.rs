@@ -58,6 +58,7 @@ pub(crate) fn apply_control(ledger: &mut Ledger, id: TaskId, control: Control) -
     match control {
         // A workflow's grain is deleted when this result expires.
         Control::Release if task.is_workflow => return false,
+        Control::Release if ledger.tasks().is_some_and(|tasks| repeats::has_open_call(tasks, id)) => return false,
         Control::Release => table::remove_task(ledger, id),
         Control::Kill => {
             let resume_ms = task.run.as_ref().and_then(|_| restarts::rewind(ledger, id));
@@ -98,7 +99,7 @@ pub(crate) fn complete_for_task(ledger: &mut Ledger, delivery: &Delivery) -> Opt
     };
     let result = match message.reply_to {
         Some(wait) if message.is_internal() => {
-            cancellation::cancel_callee(ledger, &(sender.grain.clone(), wait));
+            cancellation::cancel_callee(ledger, &(sender.grain.clone(), wait), &message.args);
             Ok(())
         }
         None if *message.method == *CANCEL_TASK => cancellation::cancel_named(ledger, message),

@@ -22,6 +22,11 @@ const KEPT_ARGUMENTS: usize = 256;
 /// How long a result stays although the table is large, or its grain is deleted. Its caller has fetched it by then.
 const RESULT_LEAST_MS: u64 = 60_000;
 
+/// The arguments of a [`CANCEL`] whose sender will not hear how the child ends.
+pub(super) const PARENT_IS_GONE: &[u8] = b"1";
+/// Those of one whose sender runs again. It would attach to a workflow, which therefore goes on.
+pub(super) const PARENT_RUNS_AGAIN: &[u8] = b"2";
+
 /// Gives a task its result. Its calls go on, and so do its requests unless it `is_killed`.
 pub(crate) fn end_task(ledger: &mut Ledger, id: TaskId, result: TaskResult, is_killed: bool) {
     let Some((task, before)) = table::task_of(ledger, id).zip(table::progress_of(ledger, id)) else {
@@ -29,7 +34,7 @@ pub(crate) fn end_task(ledger: &mut Ledger, id: TaskId, result: TaskResult, is_k
     };
     // A task that has failed keeps what a rerun needs.
     let may_rerun = result.is_err() && task.run.as_ref().is_some_and(|run| !run.is_handler);
-    release_waits(ledger, id, is_killed);
+    release_waits(ledger, id, is_killed, PARENT_IS_GONE);
     signals::note_unread(ledger, id, id);
     if !may_rerun {
         table::remove_signals(ledger, id);
@@ -67,6 +72,8 @@ pub(crate) fn end_task(ledger: &mut Ledger, id: TaskId, result: TaskResult, is_k
         groups::fill_places(ledger, &place.group, place.limit);
     }
     end_run(ledger);
+    // It may have been woken for one.
+    signals::offer_shared(ledger);
     if task.is_workflow {
         return;
     }
@@ -100,14 +107,14 @@ fn end_run(ledger: &mut Ledger) {
 }
 
 /// Gives up all waits of a task, because its function is gone.
-pub(super) fn release_waits(ledger: &mut Ledger, id: TaskId, cancels_requests: bool) {
+pub(super) fn release_waits(ledger: &mut Ledger, id: TaskId, cancels_requests: bool, for_children: &[u8]) {
     if table::task_of(ledger, id).is_some_and(|task| table::edition_of(&task) >= 3) {
-        cancel_children(ledger, id);
+        cancel_children(ledger, id, for_children);
     }
     let waits = ledger.tasks().into_iter().flat_map(|tasks| tasks.waits_of(id));
     for (id, wait) in Vec::from_iter(waits.map(|(id, wait)| (id, wait.clone()))) {
         match wait.is_unsent() {
-            true => repeats::abandon(ledger, id, &wait, None),
+            true => repeats::abandon(ledger, id, &wait, None, true),
             false => withdraw(ledger, id, cancels_requests),
         }
     }
@@ -115,7 +122,7 @@ pub(super) fn release_waits(ledger: &mut Ledger, id: TaskId, cancels_requests: b
 }
 
 /// Asks the callees of a task's unshielded waits to cancel the tasks that those are for.
-pub(super) fn cancel_children(ledger: &mut Ledger, id: TaskId) {
+pub(super) fn cancel_children(ledger: &mut Ledger, id: TaskId, args: &[u8]) {
     let (Some(task), Some(tasks)) = (table::task_of(ledger, id), ledger.tasks()) else {
         return;
     };
@@ -124,7 +131,7 @@ pub(super) fn cancel_children(ledger: &mut Ledger, id: TaskId) {
     let callees = tasks.waits_of(id).filter(|(_, wait)| is_callee(wait));
     let callees: Vec<_> = callees.filter_map(|(id, it)| Some((id, it.callee.clone()?))).collect();
     for (wait, callee) in callees {
-        outbox::send(ledger, task.call.about(wait, (callee, CANCEL, Vec::new())));
+        outbox::send(ledger, task.call.about(wait, (callee, CANCEL, args.to_vec())));
     }
 }
 
@@ -195,7 +202,7 @@ pub(crate) fn expire_tasks(ledger: &mut Ledger) -> bool {
         let is_workflow = workflow.is_some();
         if is_reported && workflow.is_some_and(|task| table::edition_of(&task) >= 3) {
             table::update(ledger, id, |progress| progress.due_ms = Some(TIME_LIMIT_MS));
-        } else if is_workflow && is_busy {
+        } else if is_workflow && is_busy || ledger.tasks().is_some_and(|tasks| repeats::has_open_call(tasks, id)) {
             table::update(ledger, id, |progress| progress.due_ms = Some(wall_ms + RESULT_LEAST_MS));
         } else {
             is_over |= is_workflow;
@@ -214,7 +221,9 @@ fn make_room(ledger: &mut Ledger) {
             end.is_none_or(|(at_ms, _)| at_ms.abs_diff(ledger.wall_ms) >= RESULT_LEAST_MS)
         };
         let is_spare = |id: &TaskId| tasks.tasks.get(id).is_none_or(|task| !task.is_workflow);
-        let may_go = |id: &TaskId| is_spare(id) && (tasks.ended.len() > ENDED_LIMIT || is_old(id));
+        let may_go = |id: &TaskId| {
+            is_spare(id) && (tasks.ended.len() > ENDED_LIMIT || is_old(id)) && !repeats::has_open_call(tasks, *id)
+        };
         match tasks.ended.iter().map(|(_, id)| *id).find(may_go) {
             Some(id) => table::remove_task(ledger, id),
             None => return,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use granary_core::api::Code;
 use granary_core::system::{
-    Attempt, EventKind, Message, Repeats, TaskError, TaskId, Unsent, UnsentRequest, Wait, WaitId,
+    Attempt, EventKind, Message, Repeats, TaskError, TaskId, Tasks, Unsent, UnsentRequest, Wait, WaitId, WaitKind,
 };
 
 use super::table::{describe, label, with_repeats};
@@ -34,7 +34,10 @@ pub(crate) fn is_expected(ledger: &Ledger, id: WaitId, reply: &Message) -> bool 
 pub(crate) fn fail_call(ledger: &mut Ledger, id: WaitId, failure: TaskError) {
     let Some(wait) = table::wait_of(ledger, id) else { return };
     if has_outlived_task(ledger, id) {
-        return abandon(ledger, id, &wait, Some(&failure));
+        let has_ended = table::progress_of(ledger, id.task).is_none_or(|it| it.end.is_some());
+        abandon(ledger, id, &wait, Some(&failure), has_ended);
+        // The calls of a rerun may be waiting for this one.
+        return table::wake(ledger, id.task);
     }
     match backoff::postponed(&wait, &failure, 0, ledger.wall_ms) {
         Some(repeats) => postpone(ledger, id, &wait, repeats),
@@ -57,6 +60,12 @@ pub(crate) fn repeats_request(ledger: &mut Ledger, id: WaitId, number: u64, resu
     postponed
         .map(|(wait, repeats)| postpone(ledger, id, &wait, repeats))
         .is_some()
+}
+
+/// Whether a call of a task may yet come back. An ended task stays until then, because only it can make the dead letter.
+pub(super) fn has_open_call(tasks: &Tasks, task: TaskId) -> bool {
+    let mut waits = tasks.waits_of(task);
+    waits.any(|(_, wait)| wait.kind == WaitKind::Call && wait.repeats.as_ref().is_some_and(|it| it.next.is_some()))
 }
 
 fn has_outlived_task(ledger: &Ledger, id: WaitId) -> bool {
@@ -94,13 +103,24 @@ pub(super) fn note_failure(ledger: &mut Ledger, id: WaitId, wait: &Wait) {
     reports::report_stall(ledger, id.task, wait);
 }
 
-/// Gives up a call or request that is between two attempts, because its task is gone. The callee keeps it as a dead letter.
-pub(super) fn abandon(ledger: &mut Ledger, id: WaitId, wait: &Wait, failure: Option<&TaskError>) {
+/// Gives up the calls and requests that are between attempts, because a rerun makes them again. A dead letter would invite a
+/// second charge.
+pub(super) fn drop_unsent(ledger: &mut Ledger, task: TaskId) {
+    for (id, wait, _) in repeating(ledger, task)
+        .into_iter()
+        .filter(|(_, wait, _)| wait.is_unsent())
+    {
+        abandon(ledger, id, &wait, None, false);
+    }
+}
+
+/// Gives up a call or request that is between two attempts. If it `buries`, the callee keeps a call as a dead letter.
+pub(super) fn abandon(ledger: &mut Ledger, id: WaitId, wait: &Wait, failure: Option<&TaskError>, buries: bool) {
     let Some(repeats) = &wait.repeats else { return };
     let mut error = failure
         .or(repeats.failure.as_ref())
         .map_or_else(|| "it was never sent".to_owned(), describe);
-    if let Some(Unsent::Call(call)) = repeats.next.as_ref().filter(|_| repeats.can_be_buried) {
+    if let Some(Unsent::Call(call)) = repeats.next.as_ref().filter(|_| buries && repeats.can_be_buried) {
         let expired = Attempt {
             deadline_ms: Some(0),
             ..Attempt::default()

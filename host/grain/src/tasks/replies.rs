@@ -11,6 +11,9 @@ use crate::ledger::Ledger;
 use crate::messages::outbox;
 use crate::rules::Rule;
 
+/// Matches no group's hash.
+const UNKNOWN_GROUP: u64 = 0;
+
 /// Sends the result of `call` to the task that waits for it.
 pub(crate) fn send_reply(ledger: &mut Ledger, caller: (GrainName, WaitId), result: &TaskResult, call: &Message) {
     outbox::send(ledger, call.reply(caller, result));
@@ -42,7 +45,13 @@ pub(crate) fn add_caller(ledger: &mut Ledger, id: TaskId, caller: (GrainName, Wa
     if let Some((_, result)) = &progress.end {
         return send_outcome(ledger, caller, result, &task.call);
     }
-    table::update_task(ledger, id, |task| task.callers.push(caller));
+    table::update_task(ledger, id, |task| {
+        task.callers.push(caller);
+        // The caller may have a place in a group. So wherever a call of the workflow gets in line, cycles are looked for.
+        if let Some(run) = task.run.as_mut().filter(|run| run.groups.is_empty()) {
+            Arc::make_mut(run).groups.push(UNKNOWN_GROUP);
+        }
+    });
 }
 
 /// The unfinished task that a caller waits for.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::system::{
-    EventKind, Message, Progress, TASK_LIMIT, Task, TaskId, TaskRerun, TaskRun, Wait, WaitKind, Withholding,
+    EventKind, Message, Progress, TASK_LIMIT, Task, TaskId, TaskRerun, TaskRun, Wait, WaitId, WaitKind, Withholding,
 };
 
 use super::staged::full;
-use super::{endings, reports, table};
+use super::{endings, repeats, reports, table};
 use crate::ledger::Ledger;
 use crate::rules::Rule;
 
@@ -21,7 +21,7 @@ pub(crate) fn restart_tasks(ledger: &mut Ledger) {
         .filter(|(.., it)| it.is_live);
     for (id, method) in Vec::from_iter(live.map(|(id, task, _)| (id, task.call.method.clone()))) {
         if let Some(due_ms) = rewind(ledger, id) {
-            endings::release_waits(ledger, id, false);
+            endings::release_waits(ledger, id, false, endings::PARENT_RUNS_AGAIN);
             drop_function(ledger, id, due_ms);
             table::note(ledger, id, EventKind::Restarted, method, None);
         }
@@ -59,6 +59,19 @@ pub(super) fn pass(ledger: &mut Ledger, id: TaskId, wait: &Wait) {
     }
 }
 
+/// Lets the first timer among a restarted task's new waits end no later than the one that it replaces.
+pub(super) fn keep_timeout(ledger: &Ledger, id: TaskId, waits: &mut [(WaitId, Wait)]) {
+    let timeout_ms =
+        table::progress_of(ledger, id).and_then(|it| it.standing.timeout_ms.filter(|_| it.standing.must_wait));
+    let timers = waits
+        .iter_mut()
+        .map(|(_, it)| it)
+        .filter(|it| it.kind == WaitKind::Sleep);
+    if let Some((timeout_ms, first)) = timeout_ms.zip(timers.min_by_key(|it| it.number)) {
+        first.number = first.number.min(timeout_ms);
+    }
+}
+
 /// If a task could start again without repeating anything, gives it the arguments for that, and returns when it would.
 pub(super) fn rewind(ledger: &mut Ledger, id: TaskId) -> Option<u64> {
     let (_, task, progress) = ledger.tasks()?.entry(id)?;
@@ -68,8 +81,15 @@ pub(super) fn rewind(ledger: &mut Ledger, id: TaskId) -> Option<u64> {
     }
     let point = ledger.tasks()?.marked_wait(id)?.clone();
     let must_wait = point.kind != WaitKind::Sleep && table::edition_of(task) >= 3;
+    let timers = ledger
+        .tasks()?
+        .awaited(id)
+        .filter(|it| must_wait && it.kind == WaitKind::Sleep);
+    let timeout_ms = timers.map(|it| it.number).min();
     set_call(ledger, id, point.restart.as_deref());
-    table::update(ledger, id, |progress| progress.standing.must_wait = must_wait);
+    table::update(ledger, id, |it| {
+        (it.standing.must_wait, it.standing.timeout_ms) = (must_wait, timeout_ms)
+    });
     Some(if point.kind == WaitKind::Sleep {
         point.number
     } else {
@@ -111,6 +131,12 @@ pub(crate) fn rerun(ledger: &mut Ledger, request: &TaskRerun, is_held: bool) -> 
         .ok_or_else(|| CallFailure::before(Code::UnknownTask, format!("the grain has no task {id}")))?;
     check_rerun(ledger, request, &task, &progress)?;
     let has_ended = progress.end.is_some();
+    if is_held && !has_ended && task.callers.iter().any(|(grain, _)| *grain == task.call.target) {
+        let detail = format!(
+            "cannot rerun task {id}, because the task that awaits it keeps their grain on the old code: rerun or kill that one"
+        );
+        return Err(CallFailure::before(Code::PreconditionFailed, detail));
+    }
     let resume_ms = if has_ended {
         progress.standing.resume_ms
     } else {
@@ -118,7 +144,8 @@ pub(crate) fn rerun(ledger: &mut Ledger, request: &TaskRerun, is_held: bool) -> 
     };
     let due_ms = resume_ms.unwrap_or(0).max(ledger.wall_ms);
     if !has_ended {
-        endings::release_waits(ledger, id, true);
+        repeats::drop_unsent(ledger, id);
+        endings::release_waits(ledger, id, true, endings::PARENT_RUNS_AGAIN);
     }
     reports::remove_report(ledger, id);
     let given = request.args.clone().map(|args| Message {
@@ -137,6 +164,7 @@ pub(crate) fn rerun(ledger: &mut Ledger, request: &TaskRerun, is_held: bool) -> 
     let is_in_line = place
         .zip(ledger.tasks())
         .is_some_and(|(it, tasks)| tasks.groups.is_full(&it.group, it.limit));
+    let is_awaited = !has_ended && !task.callers.is_empty();
     // At the end of the line, because those in it have not had their turn yet.
     let order = if is_in_line {
         ledger.next_number()
@@ -152,7 +180,8 @@ pub(crate) fn rerun(ledger: &mut Ledger, request: &TaskRerun, is_held: bool) -> 
         }
         // If no other task pins the grain, this commit releases it again.
         (it.awaits_upgrade, it.needs_new_code) = (is_held && !is_in_line, is_held && !is_in_line);
-        it.due_ms.take_if(|_| is_held || is_in_line);
+        // One that is awaited stays due, for the search for cycles.
+        it.due_ms.take_if(|_| is_in_line || is_held && !is_awaited);
     });
     table::note(ledger, id, EventKind::Rerun, task.call.method.clone(), None);
     Ok(())

@@ -159,11 +159,6 @@ impl TurnEffects {
         self.pins().next().is_some() && self.pins().all(is_brief)
     }
 
-    /// Whether an operator holds new tasks back, and the upgrade can come.
-    pub fn is_drained(&self) -> bool {
-        self.pins().any(|(.., it)| it.standing.is_drained) && !self.pins().any(|(.., it)| it.standing.is_streaming)
-    }
-
     fn pins(&self) -> impl Iterator<Item = (TaskId, &Task, &Progress)> {
         let tasks = self.tasks().into_iter();
         tasks.flat_map(|tasks| tasks.pinning.iter().filter_map(|id| tasks.entry(*id)))

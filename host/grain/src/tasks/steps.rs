@@ -105,7 +105,12 @@ fn accept_step(ledger: &mut Ledger, mut step: StagedStep) {
         progress.steps += 1;
         progress.last_wait = progress.last_wait.max(last_wait);
         let standing = &mut progress.standing;
-        (standing.withholding, standing.must_wait, standing.resume_ms) = Default::default();
+        (
+            standing.withholding,
+            standing.must_wait,
+            standing.timeout_ms,
+            standing.resume_ms,
+        ) = Default::default();
         standing.is_streaming |= is_streaming && edition.is_some();
         // A deploy may have changed the limit while the task was in line.
         standing
@@ -159,6 +164,7 @@ fn accept_waits(ledger: &mut Ledger, step: &mut StagedStep) {
     step.withdrawn
         .iter()
         .for_each(|id| endings::withdraw(ledger, *id, true));
+    restarts::keep_timeout(ledger, step.task, &mut step.waits);
     for (id, mut wait) in step.waits.drain(..) {
         bodies::check_body_wait(ledger, id, &mut wait);
         if wait.is_unsent() {

@@ -74,6 +74,10 @@ pub(super) fn view_of(ledger: &Ledger, id: TaskId, request: &TaskRequest) -> Opt
         let brief = |error: &TaskError| TaskError::new(&error.code, shortened(&error.message));
         *result = Arc::new((**result).as_ref().map(|_| Box::default()).map_err(brief));
     }
+    if progress.awaits_upgrade && tasks.is_drained() {
+        // It is due only to see whether the drain still holds.
+        progress.due_ms = None;
+    }
     let mut view = TaskView {
         id,
         state: progress.state(ledger.wall_ms),

@@ -44,6 +44,8 @@ pub enum Step {
     Restart(Box<Step>, Vec<Step>),
     /// Races a signal with a sleep that is such a restart point.
     RestartOnTimeout(u64, Vec<Step>),
+    /// Like that, but the signal is the restart point.
+    RestartInRace(u64, Vec<Step>),
     /// Cancels the workflow of a `saga`, if this is one too.
     Cancel(String),
     /// Outputs so many bytes.
@@ -189,6 +191,12 @@ async fn take(task: &Task<Machine>, step: Step) -> Result<Option<Value>, CallErr
         Step::RestartOnTimeout(time, script) => {
             let race = task.timeout(ms(time), task.signal("paid"));
             return Ok(Some(race.restart_with((script,)).await??));
+        }
+        Step::RestartInRace(time, script) => {
+            return Ok(Some(
+                task.timeout(ms(time), task.signal("paid").restart_with((script,)))
+                    .await??,
+            ));
         }
         Step::Cancel(key) => task.context().cancel::<Machine>(&key).expect("the key is valid"),
         Step::Pad(bytes) => return Ok(Some(json!("x".repeat(bytes)))),

@@ -43,6 +43,7 @@ pub(super) fn line(task: &Task) -> String {
 fn awaited(wait: &Wait) -> String {
     match &wait.until {
         Some(until) => format!("{} until {until}", wait.kind),
+        None if wait.kind == "condition" && wait.label.starts_with("a place") => escape::line(&wait.label).to_string(),
         None => format!("{} {}", wait.kind, escape::line(&wait.label))
             .trim_end()
             .to_owned(),
@@ -107,7 +108,7 @@ fn relative(task: &Relative) -> String {
     format!("{} {}", address(&task.r#type, &task.key), task.id)
 }
 
-/// The signals that a task's earlier run has taken, as far as its timeline goes back.
+/// The signals that a task's earlier run has taken or missed, as far as its timeline goes back.
 pub(super) fn taken_signals(task: &Task) -> Option<String> {
     let earlier = task
         .timeline
@@ -116,13 +117,13 @@ pub(super) fn taken_signals(task: &Task) -> Option<String> {
         .skip(1)
         .take_while(|event| event.kind != "rerun");
     let taken = earlier
-        .filter(|event| event.kind == "waited")
+        .filter(|event| event.kind == "waited" || event.kind == "ignored")
         .filter_map(|event| event.label.strip_prefix("signal "));
     let mut names = Vec::from_iter(taken.map(|name| escape::line(name).to_string()));
     names.reverse();
     (!names.is_empty()).then(|| {
         format!(
-            "its earlier run has taken these signals, which it will not get again: {}",
+            "it will not get these signals, which its earlier run has taken or which came after its end: {}",
             names.join(", ")
         )
     })

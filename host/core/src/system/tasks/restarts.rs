@@ -16,6 +16,16 @@ impl Tasks {
         self.awaited(task).all(Wait::is_passive).then_some(point)
     }
 
+    /// Whether an operator holds new tasks back, and the upgrade can come.
+    pub fn is_drained(&self) -> bool {
+        let standings = || {
+            self.pinning
+                .iter()
+                .filter_map(|id| Some(&self.progress.get(id)?.standing))
+        };
+        standings().any(|it| it.is_drained) && !standings().any(|it| it.is_streaming)
+    }
+
     /// The waits that a task has not given up, and those that its steps may have to repeat.
     pub fn awaited(&self, task: TaskId) -> impl Iterator<Item = &Wait> + Clone {
         self.waits_of(task)

@@ -44,6 +44,8 @@ pub struct Standing {
     pub withholding: Withholding,
     /// Whether it has been restarted before its wait had ended, so that its first step may only wait again.
     pub must_wait: bool,
+    /// When that wait would have timed out. Otherwise each deploy would postpone the timeout.
+    pub timeout_ms: Option<u64>,
     /// Whether an operator holds new tasks back until this one no longer pins the grain.
     pub is_drained: bool,
     /// Whether it streams a response, which may never end.
@@ -51,7 +53,7 @@ pub struct Standing {
     /// Set if it has ended with no step since its start or restart point: when it would have gone on.
     pub resume_ms: Option<u64>,
 }
-fields!(Standing: place, report, withholding, must_wait, is_drained, is_streaming, resume_ms);
+fields!(Standing: place, report, withholding, must_wait, timeout_ms, is_drained, is_streaming, resume_ms);
 
 /// A task's place in a group, or in the line for one.
 #[derive(Clone, Debug, PartialEq, Eq)]
