@@ -29,11 +29,13 @@ fn command(host: &Host, verb: &str, task: &str, flags: &[&str]) -> Ended {
     granary(host, &[&["tasks", verb, grain, id], flags].concat())
 }
 
+/// Returns the command's remarks.
 fn deploy_second(host: &Host) -> String {
     let module = built::module("machine-2");
     granary(host, &["deploy", module.to_str().unwrap(), "--now"])
-        .ok()
-        .to_owned()
+        .expect(0)
+        .stderr
+        .clone()
 }
 
 fn until_state(host: &Host, task: &str, state: &str) {

@@ -144,9 +144,9 @@ fn request_outlasts_a_busy_server(world: &mut dyn World) {
     deploy(world);
     let origin = world.serve("saga");
     let post = |path: &str, retry_for: u64| json!({"post": [format!("{origin}{path}"), retry_for]});
-    let script = json!([[post("/busy/6", 60_000), post("/busy/100", 500)]]);
-    assert_eq!(world.call("saga/a/run", script), json!([201, 503]));
-    assert_eq!(world.request_count("/busy/6"), 7);
+    let script = json!([[post("/busy/3", 60_000), post("/busy/100", 500)]]);
+    assert_eq!(world.call("saga/a/run", script), json!([201, 500]));
+    assert_eq!(world.request_count("/busy/3"), 4);
 }
 
 fn requests_queue(world: &mut dyn World) {

@@ -17,7 +17,7 @@ pub(crate) const RESPONSE: (u16, &str) = (201, "ok");
 /// The same for a path that has had so many requests. `/busy/N` refuses the first N.
 pub(crate) fn response(path: &str, earlier: usize) -> (u16, &'static str) {
     match path.strip_prefix("/busy/") {
-        Some(count) if earlier < count.parse().unwrap() => (503, "later"),
+        Some(count) if earlier < count.parse().unwrap() => (500, "later"),
         _ => RESPONSE,
     }
 }

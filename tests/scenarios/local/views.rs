@@ -51,6 +51,10 @@ fn dead_letter(id: u64, letter: &system::DeadLetter, attempted: Option<&Attempte
     }
 }
 
+/// A listing has no arguments for the replies and cancellations of tasks.
 fn parse(json: &[u8]) -> Value {
+    if json.is_empty() {
+        return Value::Null;
+    }
     serde_json::from_slice(json).unwrap()
 }
