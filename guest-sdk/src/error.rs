@@ -426,7 +426,7 @@ pub(crate) const CANCELLED_IN_DOUBT: &str = "the task was cancelled, and its cal
 
 /// Codes of calls whose turn did not run, or ran and left no trace in its grain. A host never uses them for a call
 /// whose outcome is unknown.
-const WITHOUT_EFFECT: [&str; 26] = [
+const WITHOUT_EFFECT: [&str; 25] = [
     "bad_arguments",
     "bad_cursor",
     "bad_row",
@@ -446,7 +446,6 @@ const WITHOUT_EFFECT: [&str; 26] = [
     "overloaded",
     "quota",
     "read_only_verb",
-    "task_ended",
     "trap",
     "turn_timeout",
     "unauthenticated",

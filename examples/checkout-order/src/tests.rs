@@ -192,7 +192,8 @@ fn competing_orders_never_oversell_whatever_fails() {
             charges += u32::from(is_accepted);
             Ok(Response::new(if is_accepted { 201 } else { 402 }, ""))
         });
-        host.advance(HOLD);
+        // A reservation that has trapped is repeated, and its hold begins later.
+        host.advance(2 * HOLD);
         let is_paid = |key: &&str| host.state(key, Order::status) == Some(Status::Paid);
         assert_eq!(ORDERS.into_iter().filter(is_paid).count(), charges as usize);
         assert!(charges <= 2);

@@ -77,6 +77,8 @@ const EXAMPLES: &[&str] = &[
     "tasks wait order/17 TASK_ID",
     "tasks cancel order/17 TASK_ID",
     "tasks retry order --all",
+    "tasks rerun order/17 TASK_ID --repeat-effects",
+    "tasks drain machine",
     "tasks kill order --all --method checkout",
     "token --valid 10m",
     "top --by memory",
