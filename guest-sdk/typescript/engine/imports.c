@@ -315,6 +315,10 @@ NATIVE(is_foreign) { return JS_NewInt32(ctx, granary_in_foreign_code); }
 
 NATIVE(set_foreign) { return granary_in_foreign_code = JS_VALUE_GET_INT(argv[0]), JS_UNDEFINED; }
 
+NATIVE(require_binding) { return granary_requires_binding = true, JS_UNDEFINED; }
+
+NATIVE(set_in_method) { return granary_in_method = JS_ToBool(ctx, argv[0]), JS_UNDEFINED; }
+
 NATIVE(watch_garbage) { return granary_watch_garbage(ctx), JS_UNDEFINED; }
 
 NATIVE(job_owners) { return granary_job_owners(ctx); }
@@ -394,6 +398,8 @@ static const struct {
     {"setOwner", 1, set_owner},
     {"mark", 0, mark},
     {"setMark", 1, set_mark},
+    {"requireBinding", 0, require_binding},
+    {"setInMethod", 1, set_in_method},
     {"foreign", 0, is_foreign},
     {"setForeign", 1, set_foreign},
     {"watchGarbage", 0, watch_garbage},

@@ -3,20 +3,25 @@
 int64_t granary_owner;
 bool granary_mark;
 uint8_t granary_in_foreign_code;
+bool granary_requires_binding, granary_in_method;
 
-// A function that foreign code has created belongs to no known task. `SHARED` is a flag beside the creator.
-static const uint32_t UNKNOWN_CREATOR = 0x7fffffff, SHARED = 0x80000000;
+// A function that foreign code has created belongs to no known task, and all methods that are not tasks count as one creator.
+// `SHARED` is a flag beside the creator.
+static const uint32_t UNKNOWN_CREATOR = 0x7fffffff, METHOD = 0x7ffffffe, SHARED = 0x80000000;
 
-static uint32_t current_task(void) { return granary_owner >> 1 & UNKNOWN_CREATOR; }
+static uint32_t current_creator(void) {
+    uint32_t task = granary_owner >> 1 & UNKNOWN_CREATOR;
+    return !task && granary_in_method ? METHOD : task;
+}
 
-uint32_t granary_creator(void) { return granary_in_foreign_code ? UNKNOWN_CREATOR : current_task(); }
+uint32_t granary_creator(void) { return granary_in_foreign_code ? UNKNOWN_CREATOR : current_creator(); }
 
 void granary_enter(JSValueConst function, bool is_job) {
     uint32_t *creator = &JS_VALUE_GET_OBJ(function)->u.func.creator;
-    if ((*creator & ~SHARED) == current_task()) {
+    if ((*creator & ~SHARED) == current_creator()) {
         granary_in_foreign_code &= ~GRANARY_FOREIGN;
         // As in `granary_is_foreign`, what its creator calls itself is no job, and serves whoever calls it later.
-        if (!is_job && !(*creator & SHARED)) *creator |= SHARED;
+        if (!granary_requires_binding && !is_job && !(*creator & SHARED)) *creator |= SHARED;
     } else if (!(*creator & SHARED)) {
         granary_in_foreign_code |= GRANARY_FOREIGN;
     }

@@ -16,6 +16,12 @@ extern bool granary_mark;
 enum { GRANARY_FOREIGN = 1, GRANARY_GUESSED = 2 };
 extern uint8_t granary_in_foreign_code;
 
+// Edition 3: a function stays foreign to other tasks after its creator has called it, since it may still be queued afterwards.
+extern bool granary_requires_binding;
+
+// Edition 3: a method that is not a task is running. The functions that it creates are foreign to every task.
+extern bool granary_in_method;
+
 // Runs the jobs of the current owner and those without one, and sets the others aside. False after an exception.
 // It calls a `watcher` before each job, as `JobWatcher` in src/runtime/host.ts describes.
 bool granary_run_jobs(JSContext *ctx, JSValueConst watcher);

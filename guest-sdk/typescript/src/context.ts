@@ -236,8 +236,8 @@ export const ctx = {
     if (!host.foreign() && task?.caller !== undefined && task !== step.task) return parseCaller(task.caller);
     if (host.foreign() || isRunningForOther()) {
       throw new TypeError(
-        "another task has created this code, or it runs in another task's step, so its caller is unknown: wrap a job " +
-          'in `ctx.bind` before you queue it, and create a function that tasks share in top-level code',
+        "another task or method has created this code, or it runs in another task's step, so its caller is unknown: " +
+          'queue a job from a task and wrap it in `ctx.bind`, and create a function that tasks share in top-level code',
       );
     }
     return parseCaller(host.caller());

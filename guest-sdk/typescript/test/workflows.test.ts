@@ -285,3 +285,24 @@ test("a function of another task has no user unless it is bound, whatever the qu
     }
   }
 });
+
+test('nor has a function that its own task has already called', async () => {
+  for (const shape of ['near', 'deep', 'drained'] satisfies Shape[]) {
+    const host = new TestHost(modules);
+    const file = (user: string) => host.start<Desk>('desk', 'a', { user }).fileTried(shape);
+    const [ann, bob] = [await file('ann'), await file('bob')];
+    assert.equal(await ann.result(), 'ann');
+    assert.match(await bob.result(), /ctx\.bind|outlived/, shape);
+  }
+});
+
+test("a job that a plain method has queued never sees the user of a task's step", async () => {
+  for (const shape of ['near', 'deep', 'drained', 'chained'] satisfies Shape[]) {
+    const host = new TestHost(modules);
+    const ann = await host.start<Desk>('desk', 'a', { user: 'ann' }).file('first', shape, 'first', true);
+    assert.equal(await host.grain<Desk>('desk', 'a', { user: 'bob' }).leaveJob('left', shape), 'bob');
+    assert.equal(await ann.result(), 'ann');
+    const seen = new Map(await host.grain<Desk>('desk', 'a').all());
+    assert.match(`${seen.get('left')}`, /ctx\.bind|outlived/, shape);
+  }
+});

@@ -68,6 +68,7 @@ export function prepare(): void {
   host.hideFields = hideFields;
   const { edition, sources, packageClasses = '' }: Setup = JSON.parse(host.setup);
   project.edition = edition;
+  if (edition >= 3) host.requireBinding();
   declarePackageClasses(packageClasses);
   translateStacks(sources);
 }
@@ -110,6 +111,7 @@ function call(name: string, json: string): string | Fault {
   if (method?.respond) host.watchGarbage();
   const args = method ? decodeArguments(method, json) : [];
   if (typeof args === 'string') return [BAD_ARGUMENTS, args];
+  const marksFunctions = hasTasks && project.edition >= 3;
   try {
     instance ??= activate();
     if (!method && hasTasks && name === '#task') return stepOrPoll(instance);
@@ -117,6 +119,7 @@ function call(name: string, json: string): string | Fault {
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
     if (method.isRow) return evaluateRow(instance, method);
     if (hasTasks && !method.isRead) catchUp();
+    if (marksFunctions) host.setInMethod(true);
     const returned = instance[name]?.(...args);
     const result = settle(method.respond ? method.respond(returned, args[0]) : returned);
     return writeOutput(result, method.hasPlainResult, 'the result', name);
@@ -124,6 +127,8 @@ function call(name: string, json: string): string | Fault {
     const ended = fault(error, name);
     if (!instance && project.edition > 1) ended[0] = ACTIVATION_FAILED;
     return ended;
+  } finally {
+    if (marksFunctions) host.setInMethod(false);
   }
 }
 

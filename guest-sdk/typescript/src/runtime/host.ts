@@ -126,6 +126,9 @@ interface Host {
   /** Whether another task than the owner has created the running code: see engine/jobs.h. */
   foreign(): number;
   setForeign(flags: number): void;
+  /** These two make more functions foreign in edition 3: see engine/jobs.h. */
+  requireBinding(): void;
+  setInMethod(isInMethod: boolean): void;
   /** Has the end of this turn free the cycles that it makes from now on. */
   watchGarbage(): void;
   /** The task of each queued job that has one. */

@@ -127,6 +127,26 @@ export class Desk {
     return await QUEUES[shape](slowSubject.bind(undefined, 20)).catch((error) => `${error}`);
   }
 
+  /** The task calls its job once before it queues it. */
+  @users
+  @task
+  async fileTried(shape: Shape): Promise<string> {
+    const job = () => slowSubject(20);
+    await job();
+    return await QUEUES[shape](job).catch((error) => `${error}`);
+  }
+
+  /** Leaves a job in a busy queue, and returns the user that a function of its own sees. */
+  @users
+  leaveJob(id: string, shape: Shape): string {
+    const job = async () => {
+      this.filed.push([id, await subjectLater().catch((error) => `${error}`)]);
+      return id;
+    };
+    void QUEUES[shape](job);
+    return [id].map(() => subject()).join();
+  }
+
   @users
   note(id: string): string {
     this.filed.push([id, subject()]);
