@@ -115,3 +115,17 @@ fn a_workspace_builds_all_its_guests_or_the_one_that_is_named() {
     }
     build(root, &["--package", "order"], None).expect(2);
 }
+
+#[test]
+fn a_build_names_the_statics_that_a_deploy_resets() {
+    let folder = tempfile::tempdir().unwrap();
+    let guest = folder.path().join("guest");
+    write_guest(&guest, "guest", "[workspace]\n");
+    fs::write(guest.join("src/lib.rs"), format!("{LIBRARY}\npub mod invoices;")).unwrap();
+    fs::create_dir(guest.join("src/invoices")).unwrap();
+    let source = "use std::sync::atomic::AtomicU64;\npub static LAST: AtomicU64 = AtomicU64::new(0);";
+    fs::write(guest.join("src/invoices/mod.rs"), source).unwrap();
+    let built = build(&guest, &[], None);
+    let warning = "src/invoices/mod.rs:2: a deploy resets the static `LAST`";
+    assert!(built.expect(0).stderr.contains(warning), "{built:?}");
+}

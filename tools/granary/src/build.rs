@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::output::{note, out};
 use crate::workspace::{self, Builder, Guest, Package};
-use crate::{Failure, crate_types, init_hook, type_name};
+use crate::{Failure, crate_types, init_hook, statics, type_name};
 
 const TARGET: &str = "wasm32-wasip1";
 /// Linker flags of a module, whatever flags the environment or a configuration gives. A guest has a small stack of its
@@ -142,6 +142,7 @@ fn write(file: &Path, module: &[u8]) -> Result<(), Failure> {
 /// Builds a crate's modules: all in one build for [`Aim::ShortBuild`], and otherwise each in its own.
 fn modules_of_crate(guest: &Guest, package: &Package, aim: Aim) -> Result<Vec<PathBuf>, Failure> {
     let built = module_of_crate(guest, package, aim, None)?;
+    statics::warn(&guest.folder.join("src"));
     let mut first = read(&built)?;
     let kinds = crate_types::take_list(&mut first);
     if kinds.is_empty() {

@@ -87,6 +87,7 @@ mod settle;
 mod signals;
 mod sources;
 mod static_dir;
+mod statics;
 mod status;
 mod streams;
 mod supervisor;
