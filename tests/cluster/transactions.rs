@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use granary_tests::cli::{self, granary};
 use granary_tests::cluster::prepared_member;
@@ -214,6 +214,38 @@ fn a_type_restored_from_the_archive_has_its_total() {
         )
         .ok();
         check_total(host);
+    }
+}
+
+#[test]
+fn forks_of_one_moment_have_both_halves_of_a_transfer_or_neither() {
+    let archive = tempfile::tempdir().unwrap();
+    let path = archive.path().to_str().unwrap();
+    let host = Host::start_with(&["--archive", path, "--archive-interval", "100ms"]);
+    host.deploy("teller");
+    archived(&host, "teller");
+    for key in ["a", "b"] {
+        let open = host.client().call(&format!("teller/{key}/run"), r#"[[{"add": 100}]]"#);
+        open.expect(200);
+    }
+    archived(&host, "teller");
+    for _ in 0..8 {
+        let script = r#"[[{"add": -1}, {"call": ["b", [{"add": 1}]]}]]"#;
+        host.client().call("teller/a/run", script).expect(200);
+    }
+    archived(&host, "teller");
+    // At the time of the root's decision, the payee has usually stored only its intent.
+    let history = granary(&host, &["history", "teller/a", "-n", "8", "--json"]);
+    assert_eq!(history.ok().lines().count(), 8);
+    for (number, commit) in history.ok().lines().enumerate() {
+        let at_ms = serde_json::from_str::<Value>(commit).unwrap()["at_ms"].as_u64();
+        let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(at_ms.unwrap())).to_string();
+        let balances = ["a", "b"].map(|key| {
+            let fork = format!("{key}-{number}");
+            granary(&host, &["fork", &format!("teller/{key}"), &fork, "--at", &time]).ok();
+            host.client().call(&format!("teller/{fork}/balance"), "[]").integer()
+        });
+        assert_eq!(balances[0] + balances[1], 200, "{balances:?} at {time}");
     }
 }
 
