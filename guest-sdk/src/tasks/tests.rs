@@ -148,7 +148,7 @@ impl Guest {
 
     /// Takes the fields of the step that matter, and returns those of the report that are not empty.
     fn try_call(&mut self, fields: Value) -> Result<Value, Fault> {
-        let mut step = json!({"live": [], "results": [], "isCancelled": false, "killed": []});
+        let mut step = json!({"live": [], "results": [], "isCancelled": false, "cancelsFirst": false, "killed": []});
         step.as_object_mut()
             .unwrap()
             .extend(fields.as_object().unwrap().clone());
@@ -251,7 +251,7 @@ fn a_wrong_start_is_a_fault() {
 }
 
 #[test]
-fn a_poll_reports_a_task_until_it_has_run_and_the_step_evaluates_the_condition_again() {
+fn a_poll_reports_a_condition_while_it_holds_and_the_step_evaluates_the_condition_again() {
     let mut guest = Guest::default();
     let poll = |guest: &mut Guest, open: bool| {
         guest.set(open);
@@ -262,15 +262,15 @@ fn a_poll_reports_a_task_until_it_has_run_and_the_step_evaluates_the_condition_a
         json!({"waits": [{"number": 1, "kind": {"kind": "condition"}}]})
     );
     assert_eq!(poll(&mut guest, false), json!({}));
-    assert_eq!(poll(&mut guest, true), json!({"ready": [A]}));
-    assert_eq!(poll(&mut guest, false), json!({"ready": [A]}));
+    assert_eq!(poll(&mut guest, true), json!({"satisfied": [A]}));
+    assert_eq!(poll(&mut guest, false), json!({}));
     assert_eq!(guest.step(json!([]), 0), json!({}));
-    assert_eq!(poll(&mut guest, true), json!({"ready": [A]}));
+    assert_eq!(poll(&mut guest, true), json!({"satisfied": [A]}));
     let other = guest.call(json!({"live": [A], "task": B, "start": {"method": "refuse", "args": "[]"}}));
-    assert_eq!((&other["ready"], DROPS.get()), (&json!([A]), 0));
+    assert_eq!((&other["satisfied"], DROPS.get()), (&json!([A]), 0));
     assert_eq!(
         guest.step(json!([]), 0),
-        json!({"withdrawn": [1], "outcome": value("null")})
+        json!({"hasPassedCondition": true, "withdrawn": [1], "outcome": value("null")})
     );
     assert_eq!(DROPS.get(), 1);
 }
