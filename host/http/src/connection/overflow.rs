@@ -35,7 +35,13 @@ const HEAD_BYTES: usize = 1024;
 
 const HEALTH: [&str; 2] = ["/healthz", "/readyz"];
 /// The metrics, and what `granary status` reads.
-const STATUS: [&str; 4] = ["/metrics", "/v1/cluster", "/v1/modules", "/v1/deliveries"];
+const STATUS: [&str; 5] = [
+    "/metrics",
+    "/v1/cluster",
+    "/v1/modules",
+    "/v1/deliveries",
+    "/v1/stalled-tasks",
+];
 
 /// The tasks of a listener's connections beyond the limits.
 #[derive(Default)]
