@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::own_crate::new_script_of_edition_2;
+use crate::tasks::drop_report;
 use crate::typescript::{has_tools, link_packages};
 
 /// Larger than a response that a callback may get.
@@ -124,6 +125,7 @@ fn a_task_reads_responses_in_parts() {
     granary_in(&project, host, &["deploy"], &[]).ok();
     let refused = host.client().call("scripted/a/run", &fetching(&server, "/", ""));
     refused.problem(409, "origin_not_allowed");
+    drop_report(host, "scripted/a", "origin_not_allowed");
     server.allow(host, "scripted");
     secrets::set(host, "scripted", "key", server.origin()).ok();
 

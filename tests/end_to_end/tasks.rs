@@ -36,6 +36,16 @@ fn id(task: &str) -> &str {
     task.rsplit_once('/').unwrap().1
 }
 
+/// Checks that a task of this grain is reported as failed with `code`, and drops the report.
+pub(crate) fn drop_report(host: &Host, grain: &str, code: &str) {
+    wait::until("the failed task is reported", || {
+        let letters = granary(host, &["dead-letters"]);
+        let is_it = |line: &str| line.starts_with(grain) && line.contains(code) && line.contains("has failed");
+        letters.ok().lines().any(is_it).then_some(())
+    });
+    granary(host, &["dead-letters", "drop", grain, "--all"]).ok();
+}
+
 fn every_kind_of_wait(host: &Host) {
     assert_eq!(call(host, "worker/sleeps/nap", "[20]").integer(), 1);
     assert_eq!(read(host, "sleeps", "get"), 11);
@@ -82,6 +92,7 @@ fn every_kind_of_wait(host: &Host) {
     let server = WebServer::start(|_, _| (200, "grüß".into()));
     let args = json!([server.url("/page")]).to_string();
     call(host, "worker/waits/download", &args).problem(409, "origin_not_allowed");
+    drop_report(host, "worker/waits", "origin_not_allowed");
     server.allow(host, "worker");
     assert_eq!(call(host, "worker/waits/download", &args).value(), "grüß");
 }
