@@ -158,6 +158,12 @@ export function isDateTime(text: string): boolean {
   return new Date(text.slice(0, 10)).getUTCDate() === Number(text.slice(8, 10));
 }
 
+/** A time in a state, which an export of a database may have written: ISO 8601 also has the offsets `+0100` and `+01`. */
+export function readStoredTime(text: string): Date | undefined {
+  const time = text.replace(/(:\d\d(?:\.\d+)?[+-]\d\d)(\d\d)?$/, (_, start, minutes = '00') => `${start}:${minutes}`);
+  return isDateTime(time) ? new Date(time.toUpperCase()) : undefined;
+}
+
 /** Decodes a member, and adds its place to the path of a mismatch. */
 function member(decode: Decoder, json: unknown, key: string | number): unknown {
   try {

@@ -168,6 +168,15 @@ test("the JSON forms of the type's API are converted", async () => {
   assert.deepEqual(await run('return [self.days === self.other, [...self.other][0] instanceof Date]'), [true, true]);
 });
 
+test("a stored time may have any of ISO 8601's offsets", async () => {
+  for (const text of ['2030-01-01T00:00:00.000+0000', '2030-01-01 01:00:00+01', '2029-12-31T18:30-0530']) {
+    for (const at of [text, { $date: text }]) {
+      host.load('store', 'a', { at });
+      assert.equal(await run('return self.at.toISOString()'), '2030-01-01T00:00:00.000Z', text);
+    }
+  }
+});
+
 test('a plain object that fits a class becomes an instance, unless that would end its sharing', async () => {
   const cats = { a: { lives: 1 }, b: { $ref: 0 } };
   host.load('store', 'a', { cats, anything: { $ref: 0 }, $objects: [{ lives: 9 }] });

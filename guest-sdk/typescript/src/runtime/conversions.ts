@@ -3,7 +3,7 @@
 
 import { classByName, classByPrototype, fieldsByPrototype, type Named, stem, Uncarried } from '../classes.ts';
 import { fromBase64 } from '../json.ts';
-import { isDateTime } from '../schema.ts';
+import { readStoredTime } from '../schema.ts';
 import { FORMS, PRIMITIVES, type Shape, type StateType } from '../state-types.ts';
 import { define, instantiate } from './fields.ts';
 import { host } from './host.ts';
@@ -44,7 +44,8 @@ export class Converter {
     }
     if (typeof value !== 'string') return undefined;
     const shapes = typeAt(index).shapes.map(shapeAt);
-    if (shapes.some(({ form }) => form === FORMS.date) && isDateTime(value)) return [new Date(value.toUpperCase())];
+    const time = shapes.some(({ form }) => form === FORMS.date) && readStoredTime(value);
+    if (time) return [time];
     try {
       return shapes.some(({ prototype }) => prototype === Uint8Array.prototype) ? [fromBase64(value)] : undefined;
     } catch {
@@ -156,7 +157,7 @@ function findDuplicate(values: unknown[]): [number, number] {
 function flawOfText(text: string, shapes: Shape[]): string | undefined {
   if (shapes.some(({ form }) => form === FORMS.date)) {
     // With a day and a time that exist, only the text's form can be at fault.
-    const isWellFormed = isDateTime(text.replace(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d/i, '2000-01-01T00:00:00'));
+    const isWellFormed = readStoredTime(text.replace(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d/i, '2000-01-01T00:00:00'));
     return isWellFormed
       ? 'names a day or a time that does not exist'
       : 'is not an ISO 8601 date and time with an offset, such as 2030-01-31T12:00:00Z';

@@ -4,7 +4,7 @@ import { type Class, classByName, type Link, registerClass, stem, Uncarried } fr
 import { CallError, EffectError, GrainError } from '../errors.ts';
 import { FetchResult } from '../fetch.ts';
 import { fromBase64 } from '../json.ts';
-import { isDateTime } from '../schema.ts';
+import { readStoredTime } from '../schema.ts';
 import { define, initializersOf, instantiate, TYPED_ARRAY } from './fields.ts';
 import { formatKey } from './paths.ts';
 
@@ -163,7 +163,9 @@ function readDate(text: unknown): Date {
   if (typeof text === 'string') {
     const date = new Date(text.toUpperCase());
     const iso: string | null = date.toJSON();
-    if (iso && (iso === text || iso.split('T')[0] === text || isDateTime(text))) return date;
+    if (iso && (iso === text || iso.split('T')[0] === text)) return date;
+    const time = readStoredTime(text);
+    if (time) return time;
   }
   throw new Refusal(
     `the state has a \`$date\` that is not a valid ISO 8601 date: ${JSON.stringify(text).slice(0, 60)}`,
