@@ -139,6 +139,10 @@ fn find_looks_up_values_prefixes_and_ranges() {
         assert!(refused.expect(1).stderr.contains(code), "{refused:?}");
     }
 
+    for (value, key) in [("null", "e"), (r#""null""#, "d")] {
+        let page = find(&format!("by_name {value} --watch --count 1 --json"));
+        assert_eq!(json_lines(page.ok())[0]["rows"][0]["key"], key);
+    }
     let words = "find member by_team blue --gte -1 --watch --count 2 --json";
     let mut watch = Running::start(&host.url(), &Vec::from_iter(words.split(' ')));
     assert!(watch.until_line("rows").contains(r#""key":"d""#));

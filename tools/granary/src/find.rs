@@ -156,10 +156,9 @@ impl Find {
         }
     }
 
-    /// The lookup as query parameters, which are all text.
+    /// The lookup as query parameters, which are all text except for `equals.json`.
     fn query(&self) -> Result<String, Failure> {
         let lookup = self.lookup();
-        let equals = lookup.equals.into_iter().flatten().map(|value| ("equals", Some(value)));
         let bounds = [
             ("prefix", lookup.prefix),
             ("gt", lookup.gt),
@@ -169,7 +168,8 @@ impl Find {
         ];
         let order = if self.desc { "desc" } else { "asc" };
         let mut query = format!("order={order}&limit={}&partial={}", self.limit, self.partial);
-        for (name, value) in equals.chain(bounds) {
+        query += &format!("&equals.json={}", segment(&granary_api::encode(&lookup.equals)));
+        for (name, value) in bounds {
             let Some(value) = value else { continue };
             let text: String = serde_json::from_str(value.get())
                 .map_err(|_| Failure::Usage(format!("--watch cannot look for {value}")))?;
