@@ -26,6 +26,7 @@ use super::connection::arrival::{Ends, Entrance};
 use super::error::HttpError;
 use super::facts::HostFacts;
 use super::headers::Client;
+use super::intended_wait::IntendedWait;
 use super::memory::Memory;
 use super::metrics::Metrics;
 use super::services::Services;
@@ -246,10 +247,11 @@ pub(super) type Shared = State<Arc<Api>>;
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> axum::response::Response {
-        let (code, (id, is_public)) = (self.code(), ROUTED.get());
+        let (code, waited, (id, is_public)) = (self.code(), self.waited, ROUTED.get());
         let error = if is_public { self.for_user(id) } else { self };
         let mut response = HttpError::into_response(error, id).map(axum::body::Body::new);
         response.extensions_mut().insert(code);
+        response.extensions_mut().insert(IntendedWait(waited));
         response
     }
 }

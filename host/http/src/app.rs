@@ -83,11 +83,12 @@ pub(crate) async fn answer<B: Body<Data = Bytes> + Unpin>(
         .key(&segments)
         .and_then(|key| GrainKey::new(&key).map_err(|error| error.to_string()));
     let key = key.map_err(|error| HttpError::new(Code::BadKey, format!("the path gives an invalid key: {error}")))?;
-    let exchange = Exchange {
+    let mut exchange = Exchange {
         api,
         arrival,
         parts,
         url: &url,
+        waited: std::time::Duration::ZERO,
     };
     let target = (GrainName::new(mount.kind.clone(), key), mount.handler.clone());
     exchange.run(target, body, allowed_origin).await.map(Some)

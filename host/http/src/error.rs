@@ -3,6 +3,8 @@
 mod page;
 mod users;
 
+use std::time::Duration;
+
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use granary_api::problem::Problem;
@@ -31,6 +33,8 @@ pub(super) struct HttpError {
     public: Option<usize>,
     /// The task whose result this is.
     pub(super) task: Option<TaskId>,
+    /// How long the request has waited because its caller asked for that.
+    pub(super) waited: Duration,
 }
 
 impl HttpError {
@@ -193,6 +197,7 @@ impl From<CallFailure> for HttpError {
             is_outcome: false,
             public: None,
             task: None,
+            waited: Duration::ZERO,
         }
     }
 }

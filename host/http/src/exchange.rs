@@ -21,6 +21,7 @@ use super::arguments::{body, path};
 use super::connection::arrival::{Ends, Entrance};
 use super::cors::{allow_origin, preflight_reply};
 use super::error::HttpError;
+use super::intended_wait::IntendedWait;
 use super::metrics::Metrics;
 use super::routes::{grains, invoke};
 use super::{ReplyBody, Response, app, dashboard, headers, static_files};
@@ -58,6 +59,7 @@ where
     let is_chunked = parts.headers.contains_key(header::TRANSFER_ENCODING);
     let mut allowed_origin = None;
     let answer = checked(api, rest, ends, (id, part_of), &parts, &mut body, &mut allowed_origin).await;
+    let waited = IntendedWait::of(&answer);
     let (mut response, code) = match answer {
         Ok(response) => {
             let code = response.extensions().get::<Code>().copied();
@@ -98,7 +100,7 @@ where
         end_span(span, response.status(), code);
     }
     let took = started.elapsed();
-    api.metrics.answered(code, took);
+    api.metrics.answered(code, took.saturating_sub(waited));
     if let Some(note) = noted {
         note.log(id, &response, code, took.as_micros() as u64);
     }

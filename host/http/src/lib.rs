@@ -49,6 +49,7 @@ mod facts;
 #[doc(hidden)]
 pub mod fuzzing;
 mod headers;
+mod intended_wait;
 mod memory;
 mod metrics;
 mod openapi;

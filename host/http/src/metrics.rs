@@ -44,7 +44,7 @@ fn of_requests(registry: &Registry) -> Result<(IntCounterVec, Histogram), promet
     let seconds = Histogram::with_opts(
         HistogramOpts::new(
             "granary_http_request_seconds",
-            "Time from receiving the request headers to the response",
+            "Time from receiving the request headers to the response, without waits for changes and tasks",
         )
         .buckets(SECONDS.to_vec()),
     )?;

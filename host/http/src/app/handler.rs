@@ -30,6 +30,7 @@ use crate::access::{Principal, cookies};
 use crate::api::{Api, is_load};
 use crate::arguments::body::{self, Limits};
 use crate::error::HttpError;
+use crate::intended_wait::IntendedWait;
 use crate::memory::Memory;
 use crate::routes::invoke::{after_turn, deployed_within, no_room};
 use crate::streams::handshake::{Handshake, items};
@@ -44,6 +45,8 @@ pub(super) struct Exchange<'a> {
     pub(super) arrival: Arrival,
     pub(super) parts: &'a Parts,
     pub(super) url: &'a Url,
+    /// How long it has waited for handlers that are tasks.
+    pub(super) waited: Duration,
 }
 
 /// A grain and the name of its handler.
@@ -51,7 +54,7 @@ type Target = (GrainName, String);
 
 impl Exchange<'_> {
     pub(super) async fn run<B: Body<Data = Bytes> + Unpin>(
-        &self,
+        &mut self,
         target: Target,
         body: &mut Option<B>,
         allowed_origin: &mut Option<HeaderValue>,
@@ -59,7 +62,7 @@ impl Exchange<'_> {
         let mut of_front_doors = HeaderMap::new();
         let mut response = match self.follow(target, body, (allowed_origin, &mut of_front_doors)).await {
             Ok(response) => response,
-            Err(error) if of_front_doors.is_empty() => return Err(error),
+            Err(error) if of_front_doors.is_empty() => return self.with_wait(Err(error)),
             // Without the front door's CORS headers, a page would see only a network error. The body has been read.
             Err(error) => self.error_response(error),
         };
@@ -75,7 +78,15 @@ impl Exchange<'_> {
         let options = response.headers_mut().entry(header::X_CONTENT_TYPE_OPTIONS);
         options.or_insert(HeaderValue::from_static("nosniff"));
         caching::restrict(&self.parts.headers, response.status(), response.headers_mut());
-        Ok(response)
+        self.with_wait(Ok(response))
+    }
+
+    /// An extension costs an allocation, which a handler that is no task is spared.
+    fn with_wait(&self, outcome: Result<Response, HttpError>) -> Result<Response, HttpError> {
+        match self.waited.is_zero() {
+            true => outcome,
+            false => IntendedWait(self.waited).mark(outcome),
+        }
     }
 
     fn error_response(&self, error: HttpError) -> Response {
@@ -114,7 +125,7 @@ impl Exchange<'_> {
     }
 
     async fn follow<B: Body<Data = Bytes> + Unpin>(
-        &self,
+        &mut self,
         mut target: Target,
         body: &mut Option<B>,
         (allowed_origin, of_front_doors): (&mut Option<HeaderValue>, &mut HeaderMap),
@@ -288,7 +299,7 @@ impl Exchange<'_> {
 
     /// Runs the handler, and waits for its task if it is one. Returns its result, or the first part and the rest.
     async fn call(
-        &self,
+        &mut self,
         target: &Target,
         user: &Arc<User>,
         args: Vec<u8>,
@@ -312,7 +323,10 @@ impl Exchange<'_> {
             .tasks
             .read_response(&target.0, id, self.api.config.deadline_limit);
         let mut reader = Reader::new(self.api, pieces, Principal::User(user.clone()));
-        let first = reader.next().await.map_err(|error| error.after_start(id))?;
+        let began = Instant::now();
+        let first = reader.next().await;
+        self.waited += began.elapsed();
+        let first = first.map_err(|error| error.after_start(id))?;
         Ok((first.json, (!first.is_last).then_some(reader)))
     }
 

@@ -23,6 +23,7 @@ use crate::api::{Api, Caller};
 use crate::arguments::path::grain_type;
 use crate::arguments::{body, query};
 use crate::error::HttpError;
+use crate::intended_wait::IntendedWait;
 use crate::memory::Memory;
 use crate::{Response, arguments, full, headers};
 
@@ -125,12 +126,25 @@ pub(crate) async fn task_result(
     (grain, id, is_handler): (&GrainName, TaskId, bool),
     timeout: Duration,
 ) -> Result<Response, HttpError> {
-    let mut draining = api.draining.subscribe();
+    let (mut draining, began) = (api.draining.subscribe(), Instant::now());
     let reply = tokio::select! {
-        reply = api.services.tasks.wait(grain, id, timeout) => reply?,
+        reply = api.services.tasks.wait(grain, id, timeout) => reply,
         // The caller gets the ID before the connection closes, and does not hold up a restart.
-        _ = draining.wait_for(|is_draining| *is_draining) => None,
+        _ = draining.wait_for(|is_draining| *is_draining) => Ok(None),
     };
+    let waited = IntendedWait(began.elapsed());
+    waited.mark(match reply {
+        Ok(reply) => respond_for_task(api, caller, (id, is_handler), reply).await,
+        Err(failure) => Err(failure.into()),
+    })
+}
+
+async fn respond_for_task(
+    api: &Api,
+    caller: &Caller,
+    (id, is_handler): (TaskId, bool),
+    reply: Option<Reply>,
+) -> Result<Response, HttpError> {
     let Some(mut reply) = reply else {
         let mut response = http::Response::new(full(granary_api::encode(&Pending { task: id.to_string() })));
         headers::json(response.headers_mut());

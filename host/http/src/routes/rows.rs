@@ -1,6 +1,6 @@
 //! Lookups, the state of indexes and the change feed. `docs/reference/rows.md` is the specification.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::extract::{Extension, Path, RawQuery, Request, State};
 use axum::http::{Method, header};
@@ -19,6 +19,7 @@ use crate::arguments::path::grain_type;
 use crate::arguments::{body, query};
 use crate::error::HttpError;
 use crate::headers;
+use crate::intended_wait::IntendedWait;
 
 const CHANGES_DEFAULT: usize = 1000;
 const CHANGES_LIMIT: usize = 10_000;
@@ -150,12 +151,14 @@ pub(crate) async fn changes(
         }
     }
     let _place = api.place()?;
-    let changes = api
-        .services
-        .rows
-        .changes(&kind, request, || *api.draining.borrow())
-        .await?;
-    respond(&api, &caller, &changes).await
+    let (began, wait) = (Instant::now(), request.wait);
+    let is_stopping = || *api.draining.borrow();
+    let changes = api.services.rows.changes(&kind, request, is_stopping).await;
+    let waited = IntendedWait(began.elapsed().min(wait));
+    waited.mark(match changes {
+        Ok(changes) => respond(&api, &caller, &changes).await,
+        Err(failure) => Err(failure.into()),
+    })
 }
 
 async fn respond(api: &Api, caller: &Caller, body: &impl serde::Serialize) -> Result<Response, HttpError> {
