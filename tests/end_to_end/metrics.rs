@@ -1,8 +1,9 @@
 //! docs/reference/metrics.md lists what `/metrics` shows, and the alerts and the dashboard use nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
-use granary_tests::{Host, built};
+use granary_tests::{Host, Request, built, tasks, wait};
 
 /// What Prometheus appends to a histogram's name for its series.
 const OF_HISTOGRAMS: [&str; 3] = ["_bucket", "_sum", "_count"];
@@ -64,6 +65,35 @@ fn the_runbook_has_a_remedy_for_every_alert() {
         names("tools/packaging/prometheus/alerts.yml"),
         names("docs/operations/runbook.md")
     );
+}
+
+#[test]
+fn waits_for_changes_and_tasks_are_no_latency_and_a_cancellation_is_told_from_a_failure() {
+    let host = Host::start();
+    host.deploy("member");
+    host.deploy("worker");
+    let cursor = host.client().fetch("/v1/changes/member").value()["cursor"].take();
+    let poll = format!("/v1/changes/member?wait=300ms&cursor={}", cursor.as_str().unwrap());
+    check_uncounted(&host, 0.3, || _ = host.client().fetch(&poll).expect(200));
+
+    let task = tasks::start(&host, "worker/a/nap", "[3600000]");
+    let result = Request::new("GET", format!("/v1/tasks/{task}/result")).header("granary-timeout", "300ms");
+    check_uncounted(&host, 0.25, || _ = host.client().send(&result).expect(202));
+
+    tasks::control(&host, &task, "cancel").expect(200);
+    wait::until_equal("the task is counted", [Some(1.0); 2], || {
+        ["granary_tasks_failed_total", "granary_tasks_cancelled_total"].map(|name| host.metric(name))
+    });
+}
+
+/// Checks that the latency histogram leaves out this much of a request's time, however slow the rest of it is.
+#[track_caller]
+fn check_uncounted(host: &Host, seconds: f64, request: impl FnOnce()) {
+    let counted = || host.metric("granary_http_request_seconds_sum").unwrap();
+    let (began, before) = (Instant::now(), counted());
+    request();
+    let (latency, took) = (counted() - before, began.elapsed().as_secs_f64());
+    assert!(latency <= took - seconds, "{latency} s of {took} s are counted");
 }
 
 /// The metrics of the documentation: each one's name, with its label in braces if it has one, and its kind.

@@ -184,6 +184,7 @@ fn retries_keep_their_key_and_each_request_has_its_own() {
         host.counted("granary_outgoing_requests_total", "outcome", "success"),
         101
     );
+    assert_eq!(host.metric("granary_outgoing_failures_total"), Some(0.0));
 }
 
 #[test]
@@ -270,6 +271,7 @@ fn bodies_of_the_largest_size_pass_and_a_larger_response_is_an_error() {
     assert_eq!(results(&host, "a", 1)[0]["body_bytes"], BODY_LIMIT);
     fetch(&host, "a", json!({"url": server.url("/oversized")}));
     assert_eq!(results(&host, "a", 2)[1]["code"], "response_too_large");
+    assert_eq!(host.metric("granary_outgoing_failures_total"), Some(1.0));
 }
 
 #[test]

@@ -91,10 +91,14 @@ metrics! {
     tasks_completed: IntCounter = "granary_tasks_completed_total";
     /// Tasks that have returned an error, or were cancelled or killed.
     tasks_failed: IntCounter = "granary_tasks_failed_total";
+    /// Those of them that were cancelled or killed.
+    tasks_cancelled: IntCounter = "granary_tasks_cancelled_total";
     /// Requests by which this host woke a grain that was due.
     wakeups: IntCounter = "granary_wakeups_total";
     /// Guests' HTTP requests that ended on this host, by outcome.
     outgoing_requests: OutgoingRequests = "granary_outgoing_requests_total";
+    /// Those that got no response, or the status 401, 403, 408, 429, or 500 and above.
+    outgoing_failures: IntCounter = "granary_outgoing_failures_total";
     /// Attempts that those requests took, including retries.
     outgoing_attempts: IntCounter = "granary_outgoing_attempts_total";
     /// Guests' HTTP requests that this host is sending.
@@ -111,6 +115,8 @@ metrics! {
     lookups: IntCounter = "granary_lookups_total";
     /// Those that may have lacked rows.
     incomplete_lookups: IntCounter = "granary_lookups_incomplete_total";
+    /// Valid lookups that ended with an error.
+    failed_lookups: IntCounter = "granary_lookups_failed_total";
     /// Times that this host asked a grain for its row, because replicas disagreed or two grains wanted one value.
     row_reads: IntCounter = "granary_row_reads_total";
     /// Times that this host read a topic's history for its subscriptions.

@@ -96,7 +96,7 @@ impl RowService {
         let Err(failure) = require_row(&current) else {
             return Ok(current);
         };
-        self.modules.confirm_current(&current).await?;
+        self.modules.confirm_current(kind, Some(current.revision)).await?;
         Err(failure)
     }
 

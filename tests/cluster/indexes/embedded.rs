@@ -41,6 +41,7 @@ fn a_replica_that_is_behind_is_not_believed_and_one_alone_is_incomplete() {
     let lookup = members.lookup("by_team", &json!({})).header("granary-timeout", "2s");
     let problem = members.send(&lookup).problem(503, "incomplete");
     assert_eq!(problem["retryable"], true);
+    assert!(members.metric("granary_lookups_failed_total") >= 1.0);
     assert_eq!(texts(items(&problem["error"]["missing"]), "reason")[0], "hosts");
     let partial = members.lookup("by_team", &json!({"partial": true}));
     let page = members.send(&partial.header("granary-timeout", "2s")).value();

@@ -541,13 +541,15 @@ async fn a_read_from_just_before_a_deploy_does_not_confirm_the_old_revision() {
     let (maker, _) = Host::join(&engine, &agreement).await;
     maker.deploy(&kind(), 0).await;
     let (other, _) = Host::join(&engine, &agreement).await;
-    let used = other.modules.current(&kind()).unwrap();
-    for _ in 0..2 {
-        other.modules.confirm_current(&used).await.unwrap();
+    let used = other.modules.current(&kind()).unwrap().revision;
+    for (kind, used) in [(kind(), Some(used)), (GrainType::new("unheard").unwrap(), None)] {
+        for _ in 0..2 {
+            other.modules.confirm_current(&kind, used).await.unwrap();
+        }
+        maker.deploy(&kind, 1).await;
+        let refused = other.modules.confirm_current(&kind, used).await.unwrap_err();
+        assert_eq!(refused.code, Code::Overloaded);
     }
-    maker.deploy(&kind(), 1).await;
-    let refused = other.modules.confirm_current(&used).await.unwrap_err();
-    assert_eq!(refused.code, Code::Overloaded);
 }
 
 #[tokio::test]

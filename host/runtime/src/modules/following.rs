@@ -156,21 +156,17 @@ impl Modules {
         Ok(revisions)
     }
 
-    /// Fails with a retryable error if the cluster has left this revision. For a caller that is about to be told that the
-    /// revision lacks something.
+    /// Fails with a retryable error if the cluster's revision of a type is not `used`, which is `None` if this host has
+    /// none. For a caller that is about to be told that the revision lacks something.
     #[boxed]
-    pub async fn confirm_current(&self, used: &Deployment) -> Result<(), CallFailure> {
+    pub async fn confirm_current(&self, kind: &GrainType, used: Option<Revision>) -> Result<(), CallFailure> {
+        let has_left = |agreed: &Agreed| agreed.table.current(kind).is_some_and(|it| Some(it.revision) != used);
         // A read that began earlier may have missed a deploy that the caller knows of.
         let (shared, arrived) = (&self.shared, Some(Instant::now()));
-        let is_known = |newest: &Agreed| has_left(newest, used) || *shared.read_as_of() >= arrived;
-        Box::pin(shared.ask_until(is_known)).await?;
-        self.refuse_if_behind(used)
-    }
-
-    /// [`confirm_current`](Self::confirm_current) from what this host has heard, without asking the others.
-    pub fn refuse_if_behind(&self, used: &Deployment) -> Result<(), CallFailure> {
-        if has_left(&self.shared.newest(), used) {
-            let detail = format!("this host does not run the current revision of `{}` yet", used.kind);
+        let is_known = |newest: &Agreed| has_left(newest) || *shared.read_as_of() >= arrived;
+        let newest = Box::pin(shared.ask_until(is_known)).await?;
+        if has_left(&newest) {
+            let detail = format!("this host does not run the current revision of `{kind}` yet");
             return Err(CallFailure::before(Code::Overloaded, detail));
         }
         Ok(())
@@ -204,11 +200,6 @@ impl Modules {
     pub async fn stored_revisions(&self, kind: &GrainType) -> Option<BTreeSet<Revision>> {
         self.shared.kept(kind).await.ok()
     }
-}
-
-fn has_left(agreed: &Agreed, used: &Deployment) -> bool {
-    let current = agreed.table.current(&used.kind);
-    current.is_some_and(|it| it.revision != used.revision)
 }
 
 impl Shared {

@@ -218,7 +218,12 @@ impl<'a> Sender<'a> {
                 Err(code) => span.fail(code.as_str()),
             }
         }
-        let counters = &self.task.service.host.metrics.outgoing_requests;
+        let metrics = &self.task.service.host.metrics;
+        // Other statuses, such as 404 and 409, are answers that an application may expect.
+        if matches!(result, Err(_) | Ok(401 | 403 | 408 | 429 | 500..)) {
+            metrics.outgoing_failures.inc();
+        }
+        let counters = &metrics.outgoing_requests;
         let counter = match result {
             Ok(..400) => &counters.success,
             Ok(_) => &counters.http_error,

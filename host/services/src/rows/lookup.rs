@@ -56,17 +56,19 @@ impl RowService {
         lookup: &Lookup,
         user: Option<&User>,
     ) -> Result<Prepared, CallFailure> {
-        let found = self.modules.find(kind).await.and_then(|it| it.deployed());
-        let deployment = found.map_err(|failure| without_type(failure, kind, name, user))?;
-        let failure = match Plan::new(&deployment, name, lookup, user) {
-            Ok(plan) => return Ok(Prepared { deployment, plan }),
-            Err(failure) => failure,
+        let revisions = self.modules.find(kind).await;
+        let used = revisions.as_ref().ok().map(|it| it.current().revision);
+        let failure = match revisions.and_then(|it| it.deployed()) {
+            Ok(deployment) => match Plan::new(&deployment, name, lookup, user) {
+                Ok(plan) => return Ok(Prepared { deployment, plan }),
+                Err(failure) => failure,
+            },
+            Err(failure) => without_type(failure, kind, name, user),
         };
-        match failure.code {
-            // No refusal of a user waits for other hosts, so that users cannot tell which names exist.
-            Code::Forbidden => self.modules.refuse_if_behind(&deployment)?,
-            Code::UnknownIndex => self.modules.confirm_current(&deployment).await?,
-            _ => {}
+        // A deploy that this host has not heard of may allow the lookup. A user waits for that answer also if the type
+        // does not exist, and so cannot tell which names do.
+        if matches!(failure.code, Code::Forbidden | Code::UnknownIndex) {
+            self.modules.confirm_current(kind, used).await?;
         }
         Err(failure)
     }
@@ -93,6 +95,7 @@ impl RowService {
     ) -> Result<(Page, Option<Vec<u8>>), CallFailure> {
         self.host.metrics.lookups.inc();
         let current = lookup.deployment.deployed();
-        self.coordinator().look_up(current, lookup, timeout).await
+        let found = self.coordinator().look_up(current, lookup, timeout).await;
+        found.inspect_err(|_| self.host.metrics.failed_lookups.inc())
     }
 }

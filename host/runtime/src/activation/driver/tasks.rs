@@ -1,5 +1,6 @@
 //! Reports what commits do to a grain's tasks.
 
+use granary_core::api::Code;
 use granary_core::guest::LogLevel;
 use granary_core::system::{Edit, Effects, EffectsChange, EventKind, Pull, Pulled, TaskEdit, TaskEvent, TaskId, Tasks};
 
@@ -27,7 +28,7 @@ pub(super) fn report(grain: &Grain, change: &EffectsChange, effects: Option<&Eff
     for edit in &change.edits {
         has_changed |= matches!(edit, Edit::Task(_));
         if let Edit::Task(TaskEdit::Event(at, Some(event))) = edit {
-            report_event(grain, at.task, event);
+            report_event(grain, at.task, event, effects);
         }
     }
     if has_changed && !effects.and_then(Effects::tasks).is_some_and(Tasks::is_pinned) {
@@ -35,7 +36,7 @@ pub(super) fn report(grain: &Grain, change: &EffectsChange, effects: Option<&Eff
     }
 }
 
-fn report_event(grain: &Grain, task: TaskId, event: &TaskEvent) {
+fn report_event(grain: &Grain, task: TaskId, event: &TaskEvent, effects: Option<&Effects>) {
     let (metrics, label) = (&grain.parts.metrics, &event.label);
     // The host's log gets no text of the guest's, as for a dead letter.
     match (event.kind, &event.error) {
@@ -43,6 +44,9 @@ fn report_event(grain: &Grain, task: TaskId, event: &TaskEvent) {
         (EventKind::Ended, None) => metrics.tasks_completed.inc(),
         (EventKind::Ended, Some(error)) => {
             metrics.tasks_failed.inc();
+            if matches!(code_of(effects, task), Some(Code::Cancelled | Code::Killed)) {
+                metrics.tasks_cancelled.inc();
+            }
             tracing::info!(grain = %grain.name, %task, method = %label, "a task has failed; see `granary tasks`");
             grain.note(LogLevel::Warn, format!("task {task} (`{label}`) has failed: {error}"));
         }
@@ -62,4 +66,10 @@ fn report_event(grain: &Grain, task: TaskId, event: &TaskEvent) {
         }
         _ => {}
     }
+}
+
+/// The code of the error with which a task has ended. Its event has only the text.
+fn code_of(effects: Option<&Effects>, task: TaskId) -> Option<Code> {
+    let (_, result) = effects?.tasks()?.progress.get(&task)?.end.as_ref()?;
+    Code::from_word(&result.as_ref().as_ref().err()?.code)
 }
