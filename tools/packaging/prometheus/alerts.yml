@@ -66,6 +66,15 @@ groups:
             Guests are trapping or exceeding limits, and their turns are rolled back. The log names the grains, methods and causes. If this
             started with a deploy, run `granary rollback TYPE`.
 
+      - alert: GranaryLookupsFail
+        expr: rate(granary_lookups_failed_total[5m]) / rate(granary_lookups_total[5m]) > 0.01
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of lookups on {{ $labels.instance }} are failing"
+          description: >-
+            An index is incomplete, or too few replicas respond. `granary indexes TYPE` says why, and names the grains at fault.
+
       # Latency
       - alert: GranarySlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(granary_http_request_seconds_bucket[5m]))) > 1
@@ -231,6 +240,31 @@ groups:
           summary: "Messages or schedules on {{ $labels.instance }} have been waiting for {{ $value | humanizeDuration }}"
           description: >-
             `granary status` names the grains, and `granary inspect TYPE/KEY --effects` shows what the receiver is retrying and why.
+
+      # The lower bounds on the counts keep a single failure on a quiet host from firing these two.
+      - alert: GranaryTasksFail
+        expr: >-
+          (increase(granary_tasks_failed_total[15m]) - increase(granary_tasks_cancelled_total[15m]) >= 5)
+          / (increase(granary_tasks_failed_total[15m]) - increase(granary_tasks_cancelled_total[15m])
+          + increase(granary_tasks_completed_total[15m])) > 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of tasks on {{ $labels.instance }} end with an error"
+          description: >-
+            `granary tasks ls TYPE --state failed` lists them, and `granary logs` has their errors. Cancelled and killed tasks do not count.
+
+      - alert: GranaryOutgoingRequestsFail
+        expr: >-
+          (sum by (job, instance) (increase(granary_outgoing_failures_total[15m])) >= 5)
+          / sum by (job, instance) (increase(granary_outgoing_requests_total[15m])) > 0.05
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of grains' HTTP requests from {{ $labels.instance }} are failing"
+          description: >-
+            After their retries, they got no response, or the status 401, 403, 408, 429 or 5xx. The outcomes of
+            granary_outgoing_requests_total tell which. Check the other service, the allowed origins and the secrets.
 
       - alert: GranaryIntentStuck
         expr: granary_oldest_intent_seconds > 0

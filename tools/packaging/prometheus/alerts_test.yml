@@ -19,6 +19,13 @@ tests:
       - { series: 'granary_turns_total{job="granary", instance="a"}', values: "0+3000x240" }
       - { series: 'granary_failed_turns_total{job="granary", instance="a"}', values: "0+3x240" }
       - { series: 'granary_log_stalls_total{job="granary", instance="a"}', values: "7x240" }
+      - { series: 'granary_lookups_total{job="granary", instance="a"}', values: "0+1000x240" }
+      - { series: 'granary_lookups_failed_total{job="granary", instance="a"}', values: "0+1x240" }
+      - { series: 'granary_tasks_completed_total{job="granary", instance="a"}', values: "0+20x240" }
+      - { series: 'granary_tasks_failed_total{job="granary", instance="a"}', values: "0+51x240" }
+      - { series: 'granary_tasks_cancelled_total{job="granary", instance="a"}', values: "0+50x240" }
+      - { series: 'granary_outgoing_requests_total{job="granary", instance="a", outcome="http_error"}', values: "0+100x240" }
+      - { series: 'granary_outgoing_failures_total{job="granary", instance="a"}', values: "0+1x240" }
       - { series: 'granary_memory_budget_bytes{job="granary", instance="a"}', values: "1000x240" }
       - { series: 'granary_memory_private_bytes{job="granary", instance="a"}', values: "300x240" }
       - { series: 'granary_memory_grain_bytes{job="granary", instance="a"}', values: "500x240" }
@@ -439,6 +446,44 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="GranaryArchiveGap", alertstate="firing", instance="a", job="granary", severity="warning"}'
             value: 1
+
+  - name: lookups, tasks and outgoing requests fail
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_lookups_total{job="granary", instance="a"}', values: "0+100x60" }
+      - { series: 'granary_lookups_failed_total{job="granary", instance="a"}', values: "0+5x60" }
+      - { series: 'granary_tasks_completed_total{job="granary", instance="a"}', values: "0+4x60" }
+      - { series: 'granary_tasks_failed_total{job="granary", instance="a"}', values: "0+1x60" }
+      - { series: 'granary_tasks_cancelled_total{job="granary", instance="a"}', values: "0x60" }
+      - { series: 'granary_outgoing_requests_total{job="granary", instance="a", outcome="http_error"}', values: "0+10x60" }
+      - { series: 'granary_outgoing_failures_total{job="granary", instance="a"}', values: "0+1x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryLookupsFail", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+          - labels: 'ALERTS{alertname="GranaryOutgoingRequestsFail", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+          - labels: 'ALERTS{alertname="GranaryTasksFail", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: the only lookup, task and outgoing request of a quiet host fail
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_lookups_total{job="granary", instance="a"}', values: "0x10 1x50" }
+      - { series: 'granary_lookups_failed_total{job="granary", instance="a"}', values: "0x10 1x50" }
+      - { series: 'granary_tasks_completed_total{job="granary", instance="a"}', values: "0x60" }
+      - { series: 'granary_tasks_failed_total{job="granary", instance="a"}', values: "0x10 1x50" }
+      - { series: 'granary_tasks_cancelled_total{job="granary", instance="a"}', values: "0x60" }
+      - { series: 'granary_outgoing_requests_total{job="granary", instance="a", outcome="http_error"}', values: "0x10 1x50" }
+      - { series: 'granary_outgoing_failures_total{job="granary", instance="a"}', values: "0x10 1x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 17m
+        exp_samples: []
 
   - name: GranaryIntentStuck fires
     interval: 30s
