@@ -8,7 +8,7 @@ use tokio_postgres::types::Type;
 
 use super::database::{Database, Parameter, identifier};
 use super::layout::Column;
-use super::values::{literal, storable};
+use super::values::{literal, storable, with_replacements};
 use crate::Failure;
 
 /// The name in `_extra` for a whole row that cannot be taken apart, because a name in it has a lone surrogate.
@@ -47,7 +47,7 @@ impl Batch {
         self.keys.len() as u64
     }
 
-    /// The key and the property of a value that fits no column.
+    /// The key and the property of a value that fits no column exactly.
     pub(super) fn example_of_extra(&self) -> Option<&(String, String)> {
         self.example_of_extra.as_ref()
     }
@@ -97,13 +97,13 @@ impl Batch {
         let properties: BTreeMap<String, &RawValue> = present.map(|(name, value)| (storable(&name), value)).collect();
         let mut extra: BTreeMap<&str, &str> = properties.iter().map(|(name, it)| (name.as_str(), it.get())).collect();
         for (column, values) in columns.iter().zip(&mut self.values) {
-            let value = properties
-                .get(&column.property)
-                .and_then(|value| literal(value, column.kind));
-            if value.is_some() {
+            let value = properties.get(&column.property);
+            let exact = value.and_then(|value| literal(value, column.kind));
+            if exact.is_some() {
                 extra.remove(column.property.as_str());
             }
-            values.push(value);
+            // One character must not hide a whole text from SQL. The exact value stays in `_extra`.
+            values.push(exact.or_else(|| literal(&with_replacements(value?)?, column.kind)));
         }
         if let Some(property) = extra.keys().next() {
             self.example_of_extra = Some((key.to_owned(), (*property).to_owned()));
