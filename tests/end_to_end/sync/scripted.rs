@@ -27,6 +27,11 @@ impl Target {
     fn sql(&self, statements: &str) -> String {
         self.server.sql(&self.database, statements)
     }
+
+    /// Spares the next sync its wait for one that may still be running.
+    fn expire_leases(&self) {
+        self.sql("UPDATE granary_sync SET updated_at = updated_at - interval '1 minute'");
+    }
 }
 
 /// One test, because a server takes longer to start than all of its parts to run.
@@ -42,6 +47,11 @@ fn no_value_and_no_order_of_events_corrupts_the_table() {
     an_interrupted_scan_deletes_nothing_until_it_ends(&target);
     a_late_response_does_not_overwrite_a_newer_row(&target);
     columns_follow_revisions(&target);
+    // Each of these waits for some seconds.
+    std::thread::scope(|scope| {
+        scope.spawn(|| once_scans_if_the_feed_cannot_confirm_that_it_is_current(&target));
+        a_restored_copy_gets_only_a_table_that_no_sync_keeps(&target);
+    });
 }
 
 fn odd_names_and_values_are_kept(target: &Target) {
@@ -94,6 +104,10 @@ fn odd_names_and_values_are_kept(target: &Target) {
         ]
         .join("\n")
     );
+    assert_eq!(
+        target.sql(r#"SELECT key_2, "any", f FROM "o""dd" WHERE key = '␀bad\0'"#),
+        "a\u{fffd}|[\"\u{fffd}\"]|"
+    );
 }
 
 fn an_interrupted_scan_deletes_nothing_until_it_ends(target: &Target) {
@@ -108,8 +122,11 @@ fn an_interrupted_scan_deletes_nothing_until_it_ends(target: &Target) {
         target.sql("SELECT string_agg(key, '' ORDER BY key), bool_or(scanning) FROM scan, granary_sync WHERE table_name = 'scan'")
     };
     target.sync(&feed, "scan").ok();
-    target.sync(&feed, "scan").expect(1);
+    target.expire_leases();
+    let reset = target.sync(&feed, "scan");
+    assert!(reset.expect(1).stderr.contains("as after a restore"), "{reset:?}");
     assert_eq!(state(), "abc|t");
+    target.expire_leases();
     target.sync(&feed, "scan").ok();
     assert_eq!(state(), "ab|f");
 }
@@ -166,10 +183,70 @@ fn columns_follow_revisions(target: &Target) {
     };
     assert_eq!(after(1, "n, _extra ->> 'early'"), r#"1|"e""#);
     assert_eq!(after(2, "n, early, _extra"), "1|e|");
-    target.sql("CREATE VIEW total AS SELECT sum(n) FROM shape");
+    target.sql("CREATE VIEW total AS SELECT sum(n) FROM shape; CREATE INDEX by_n ON shape (n, early)");
+    let warnings = || target.sync(&feed, "shape").expect(0).stderr.clone();
+    assert_eq!(warnings(), "");
     assert_eq!(after(3, "n, n_bigint, early, _extra"), "|1|e|\ntwo|||");
     assert_eq!(target.sql("SELECT * FROM total"), "1");
+    let warned = warnings();
+    for part in [
+        "`n_bigint` is NULL for values that do not fit its type, but is still used by: index by_n, view total. Recreate those with `n`",
+        "the column `early`, which is still used by: index by_n",
+    ] {
+        assert!(warned.contains(part), "{warned}");
+    }
     assert_eq!(after(2, "n, n_text"), "1|\n|two");
+    assert_eq!(warnings(), "");
+}
+
+/// The list of a host that is down has the only change of `a`.
+fn once_scans_if_the_feed_cannot_confirm_that_it_is_current(target: &Target) {
+    let feed = WebServer::start(|request, earlier| match (cursor(request), earlier) {
+        (None, _) => description(1, json!({ "n": { "type": "integer" } })),
+        (Some(""), 0) => changes(1, "1", &["reset", "unconfirmed"], &[("a", r#"{"n": 1}"#)]),
+        (Some(""), _) => changes(1, "1", &["reset", "unconfirmed"], &[("a", r#"{"n": 2}"#)]),
+        (Some(_), _) => changes(1, "1", &["unconfirmed"], &[]),
+    });
+    for expected in ["1|t", "2|t"] {
+        let before = target.sql("SELECT now()");
+        target.sync(&feed, "absent").ok();
+        let state = format!("SELECT n, current_at > '{before}' FROM absent, granary_sync WHERE table_name = 'absent'");
+        assert_eq!(target.sql(&state), expected);
+    }
+}
+
+/// The copy is from before a deploy that changed the type of `n`.
+fn a_restored_copy_gets_only_a_table_that_no_sync_keeps(target: &Target) {
+    let original = WebServer::start(|request, _| match cursor(request) {
+        None => description(2, json!({ "n": { "type": "string" } })),
+        Some("original") => {
+            // As a host would, instead of keeping the sync and the database busy.
+            std::thread::sleep(std::time::Duration::from_millis(500));
+            changes(2, "original", &[], &[])
+        }
+        Some(_) => changes(2, "original", &["reset"], &[("a", "{}"), ("late", "{}")]),
+    });
+    let copy = WebServer::start(|request, _| match cursor(request) {
+        None => description(1, json!({ "n": { "type": "boolean" } })),
+        Some("copy") => changes(1, "copy", &[], &[]),
+        Some(_) => changes(1, "copy", &["reset"], &[("a", "{}")]),
+    });
+    let url = target.server.url(&target.database);
+    let running = Running::start(original.origin(), &["sync", "t", &url, "--table", "contested"]);
+    running.until_line("current");
+    let state = || {
+        target.sql(
+            "SELECT count(*), min(jsonb_array_length(columns)), min(scan) FROM contested, granary_sync \
+             WHERE table_name = 'contested'",
+        )
+    };
+    let refused = target.sync(&copy, "contested");
+    assert!(refused.expect(1).stderr.contains("another sync keeps"), "{refused:?}");
+    assert_eq!(state(), "2|1|1");
+    drop(running);
+    target.expire_leases();
+    target.sync(&copy, "contested").ok();
+    assert_eq!(state(), "1|2|2");
 }
 
 /// The cursor of a request to the feed, which may be empty; `None` for a request of the description.
@@ -192,8 +269,9 @@ fn description(revision: u32, properties: Value) -> (u16, Vec<u8>) {
 /// Rows are text, because a `Value` can hold neither a lone surrogate nor every number.
 fn changes(revision: u32, cursor: &str, flags: &[&str], rows: &[(&str, &str)]) -> (u16, Vec<u8>) {
     let (reset, scanning) = (flags.contains(&"reset"), flags.contains(&"scanning"));
+    let current = !scanning && !flags.contains(&"unconfirmed");
     let rest = json!({
-        "cursor": cursor, "reset": reset, "scanning": scanning, "current": !scanning, "lag_ms": null, "revision": revision,
+        "cursor": cursor, "reset": reset, "scanning": scanning, "current": current, "lag_ms": null, "revision": revision,
     });
     let rows = rows
         .iter()

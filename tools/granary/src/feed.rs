@@ -24,6 +24,16 @@ pub(crate) fn read(client: &Client, kind: &str, cursor: Option<&str>, wait: Dura
     client.answer(Method::GET, &path, Vec::new())
 }
 
+/// Whether the host would start over instead of continuing this cursor. An invalid one is left for [`read`] to report.
+pub(crate) fn would_reset(client: &Client, kind: &str, cursor: &str) -> Result<bool, Failure> {
+    let path = format!("/v1/changes/{}?limit=1&cursor={}", segment(kind), segment(cursor));
+    let answer = client.answer(Method::GET, &path, Vec::new())?;
+    if !answer.status.is_success() && answer.code() == "bad_cursor" {
+        return Ok(false);
+    }
+    Ok(accepted(answer)?.read::<Changes>()?.reset)
+}
+
 /// Turns an error response into a failure, which is [`Failure::NotNow`] for a host or proxy that may recover.
 pub(crate) fn accepted(answer: Answer) -> Result<Answer, Failure> {
     let is_busy = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&answer.status);
@@ -55,6 +65,11 @@ impl Retries {
             endless: DELAYS,
             unconfirmed_since: None,
         }
+    }
+
+    /// How long the feed has been unable to confirm that it is current.
+    pub(crate) fn unconfirmed_for(&self) -> Duration {
+        self.unconfirmed_since.map(|since| since.elapsed()).unwrap_or_default()
     }
 
     /// Records that a response has been consumed, and pauses if it has brought nothing.

@@ -8,6 +8,7 @@ mod column_type;
 mod database;
 mod layout;
 mod table;
+mod takeover;
 mod values;
 
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ use self::column_type::ColumnType;
 use self::database::Database;
 use self::layout::Properties;
 use self::table::{Table, TableName};
+use self::takeover::{LEASE, Takeover};
 use crate::address::segment;
 use crate::client::Client;
 use crate::feed::{self, Retries};
@@ -35,6 +37,9 @@ use crate::{Failure, Target, escape};
 const WAIT: Duration = Duration::from_secs(5);
 /// The same while the hosts upgrade grains, whose end the feed does not announce.
 const UPGRADE_WAIT: Duration = Duration::from_secs(1);
+/// How long `--once` waits for a host that is down, before it reads all rows from the other replicas.
+const ABSENCE_WAIT: Duration = Duration::from_secs(5);
+const TAKEOVER_POLL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Keep a PostgreSQL table current with the rows of a type
@@ -74,6 +79,12 @@ struct Syncer<'a> {
     upgrades: Option<(Revision, Option<RowUpgrades>)>,
     /// Why `--once` fails after it has written all other rows.
     stuck: Option<String>,
+    /// The cursor of this sync's last batch.
+    own_cursor: Option<String>,
+    /// The number and the start of the last scan that this sync has begun, after the revision's upgrades.
+    own_scan: Option<(i64, Instant)>,
+    /// The warnings about retired columns that have been logged.
+    left_behind: Vec<String>,
 }
 
 /// What the table is built from.
@@ -106,6 +117,9 @@ impl SyncTable {
             warned: None,
             upgrades: None,
             stuck: None,
+            own_cursor: None,
+            own_scan: None,
+            left_behind: Vec::new(),
         };
         let mut has_connected = false;
         loop {
@@ -126,14 +140,46 @@ impl Syncer<'_> {
         let name = self.name.clone();
         loop {
             let revision = self.describe()?;
+            self.await_takeover(database, &revision)?;
             let table = Table::prepare(database, &name, &self.command.kind, &revision)?;
+            self.name_left_behind(&table)?;
             let earlier = self.upgrades.take().filter(|(of, _)| *of == revision);
+            self.own_scan.take_if(|_| earlier.is_none());
             let mut upgrades = earlier.map_or(Some(RowUpgrades::default()), |(_, upgrades)| upgrades);
             let is_done = self.fill(table, &revision, &mut upgrades);
             self.upgrades = Some((revision, upgrades));
             if is_done? {
                 return Ok(());
             }
+        }
+    }
+
+    /// Returns once this sync may write the table. That includes its columns, for a restored copy may run another revision.
+    fn await_takeover(&self, database: &Database, revision: &Revision) -> Result<(), Failure> {
+        let (name, kind, mut since) = (&self.name, &self.command.kind, None::<Instant>);
+        loop {
+            let waited = since.map(|it| it.elapsed()).unwrap_or_default();
+            let last = Table::last_batch(database, name, kind, revision)?;
+            let Some((cursor, idle)) = last.filter(|(cursor, _)| self.own_cursor.as_ref() != Some(cursor)) else {
+                return Ok(());
+            };
+            let takeover = Takeover::decide(idle, waited);
+            if takeover == Takeover::Now || !feed::would_reset(&self.client, kind, &cursor)? {
+                return Ok(());
+            }
+            if takeover == Takeover::Refuse {
+                return Err(Failure::Refused(format!(
+                    "another sync keeps the table {name} current from another cluster, such as a restored copy or its \
+                     original: check --host, stop that sync, or choose another name with --table"
+                )));
+            }
+            if since.is_none() {
+                note!(
+                    "granary: {name}: the host cannot continue the table's cursor; waiting until no sync has written it for {LEASE:?}"
+                );
+                since = Some(Instant::now());
+            }
+            std::thread::sleep(TAKEOVER_POLL);
         }
     }
 
@@ -153,8 +199,7 @@ impl Syncer<'_> {
                 }
                 next_check = Instant::now() + UPGRADE_WAIT;
             }
-            let requested = Instant::now();
-            let mut changes = self.read(&table, wait)?;
+            let (mut changes, requested) = self.next(&table, wait, upgrades.is_none())?;
             // A restored cluster reuses revision numbers, as does another one, but both reset the feed.
             if (changes.revision != revision.number || changes.reset) && self.describe()? != *revision {
                 return Ok(false);
@@ -165,6 +210,10 @@ impl Syncer<'_> {
             let Some(deleted) = table.apply(&changes, &batch, requested)? else {
                 return Ok(false);
             };
+            self.own_cursor = Some(changes.cursor.clone());
+            if changes.reset {
+                self.own_scan = upgrades.is_none().then(|| (table.scan(), requested));
+            }
             self.unreported = (self.unreported.0 + batch.written(), self.unreported.1 + deleted);
             self.warn(&batch);
             if table.is_ready_to_rename() {
@@ -224,8 +273,38 @@ impl Syncer<'_> {
         })
     }
 
-    fn read(&self, table: &Table<'_>, wait: Duration) -> Result<Changes, Failure> {
-        let answer = feed::read(&self.client, &self.command.kind, table.cursor(), wait)?;
+    /// The next response, and the time as of which it makes the table current, if it does.
+    ///
+    /// While a host is down, the feed cannot confirm that, because a change may be in that host's list alone. A scan
+    /// reads quorums instead, and so finds every write from before its start, which is all that `--once` needs.
+    fn next(&self, table: &Table<'_>, wait: Duration, is_upgraded: bool) -> Result<(Changes, Instant), Failure> {
+        let (requested, may_settle) = (Instant::now(), self.command.once && is_upgraded && !table.is_scanning());
+        let own_scan = self.own_scan.filter(|(number, _)| table.scan() >= *number);
+        if may_settle && own_scan.is_none() && self.retries.unconfirmed_for() >= ABSENCE_WAIT {
+            note!(
+                "granary: {}: the feed cannot confirm that it is current, as while a host is down, so all rows are read again",
+                self.name
+            );
+            return Ok((self.read(None, wait)?, requested));
+        }
+        let mut changes = self.read(table.cursor(), wait)?;
+        if changes.reset && table.cursor().is_some() {
+            note!(
+                "granary: {}: the host cannot continue the table's cursor, as after a restore, so all rows are read again",
+                self.name
+            );
+        }
+        match own_scan.filter(|_| may_settle && !changes.reset && feed::is_unconfirmed(&changes)) {
+            Some((_, began)) => {
+                changes.current = true;
+                Ok((changes, began))
+            }
+            None => Ok((changes, requested)),
+        }
+    }
+
+    fn read(&self, cursor: Option<&str>, wait: Duration) -> Result<Changes, Failure> {
+        let answer = feed::read(&self.client, &self.command.kind, cursor, wait)?;
         if !answer.status.is_success() && answer.code() == "bad_cursor" {
             // Starting over would replace the table's rows, and the cause may be a wrong --host.
             return Err(Failure::Refused(format!(
@@ -237,13 +316,23 @@ impl Syncer<'_> {
         feed::accepted(answer)?.read()
     }
 
+    /// PostgreSQL ties a view to a column and not to its name. Every run says so, until the view has been replaced.
+    fn name_left_behind(&mut self, table: &Table<'_>) -> Result<(), Failure> {
+        let warnings = table.left_behind()?;
+        for warning in warnings.iter().filter(|it| !self.left_behind.contains(it)) {
+            note!("granary: warning: {}: {}", self.name, escape::line(warning));
+        }
+        self.left_behind = warnings;
+        Ok(())
+    }
+
     fn warn(&mut self, batch: &Batch) {
         let Some((key, property)) = batch.example_of_extra() else {
             return;
         };
         if self.warned.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
             let (key, property) = (escape::key(key), escape::line(property));
-            note!("granary: warning: `{property}` of {key} fits no column; such values are kept in `_extra`");
+            note!("granary: warning: `{property}` of {key} fits no column exactly; such values are kept in `_extra`");
             self.warned = Some(Instant::now());
         }
     }

@@ -3,6 +3,8 @@
 //! A column is never dropped or given another type: views depend on it, and grains that have not been upgraded still
 //! have values for it. A property whose type has changed gets a further column.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::column_type::ColumnType;
@@ -58,6 +60,20 @@ pub(super) fn next_swap(columns: &[Column], properties: &Properties) -> Option<(
             .position(|it| it.property == *property && it.kind == *kind)?;
         (main != current).then_some((main, current))
     })
+}
+
+/// The columns of an earlier type, each with the main column that has taken its name, and those of removed properties.
+pub(super) fn retired<'a>(columns: &'a [Column], properties: &Properties) -> BTreeMap<&'a str, Option<&'a str>> {
+    let successor = |column: &Column| {
+        let Some((_, kind)) = properties.iter().find(|(property, _)| *property == column.property) else {
+            return Some(None);
+        };
+        // Until the swap, the main column still has the earlier type.
+        let main = columns.iter().find(|it| it.property == column.property)?;
+        (main.kind == *kind && column.kind != *kind).then_some(Some(main.name.as_str()))
+    };
+    let retired = columns.iter().filter_map(|it| Some((it.name.as_str(), successor(it)?)));
+    retired.collect()
 }
 
 /// `stem` and `suffix`, shortened and numbered as needed. It avoids the names of properties, which may be added next.

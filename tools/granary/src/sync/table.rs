@@ -7,10 +7,11 @@
 //! deletes the rows with another mark.
 
 use std::fmt;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use granary_api::rows::Changes;
 use serde::Deserialize;
+use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use super::Revision;
@@ -36,6 +37,15 @@ const RELATION: &str = "SELECT c.relfilenode || '/' || (SELECT count(*) FROM pg_
                         WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) \
                         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
                         WHERE n.nspname::text = $1 AND c.relname = $2::name";
+
+/// The views, indexes, policies and other objects that use some columns. A view does so through its rule.
+const DEPENDENTS: &str = "SELECT a.attname::text, string_agg(DISTINCT coalesce(\
+                          pg_describe_object('pg_class'::regclass, r.ev_class, 0), \
+                          pg_describe_object(d.classid, d.objid, d.objsubid)), ', ') FROM pg_depend d \
+                          JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.refobjid, d.refobjsubid) \
+                          LEFT JOIN pg_rewrite r ON d.classid = 'pg_rewrite'::regclass AND r.oid = d.objid \
+                          WHERE d.refclassid = 'pg_class'::regclass AND d.refobjid = $1::regclass \
+                          AND a.attname::text = ANY ($2) GROUP BY 1 ORDER BY 1";
 
 /// The value of `--table`.
 #[derive(Clone)]
@@ -109,13 +119,7 @@ impl<'a> Table<'a> {
     ) -> Result<Table<'a>, Failure> {
         let mut remarks = Vec::new();
         let table = database.transaction(|| {
-            let mut table = Table {
-                database,
-                properties: &revision.properties,
-                schema: schema(database, name)?,
-                name: &name.name,
-                state: State::default(),
-            };
+            let mut table = Table::new(database, name, revision)?;
             let mut relation = table.open(name, kind)?;
             let mut is_changed = table.check_source(name, &revision.deploys)?;
             is_changed |= table.notice_losses(&relation, &mut remarks);
@@ -132,12 +136,64 @@ impl<'a> Table<'a> {
         Ok(table)
     }
 
+    /// The cursor that [`prepare`](Self::prepare) would find, and how long ago it was stored. It changes no column.
+    pub(super) fn last_batch(
+        database: &'a Database,
+        name: &'a TableName,
+        kind: &str,
+        revision: &'a Revision,
+    ) -> Result<Option<(String, Duration)>, Failure> {
+        database.transaction(|| {
+            let mut table = Table::new(database, name, revision)?;
+            let relation = table.open(name, kind)?;
+            table.check_source(name, &revision.deploys)?;
+            table.notice_losses(&relation, &mut Vec::new());
+            let query = format!(
+                "SELECT abs(extract(epoch FROM clock_timestamp() - updated_at))::float8 FROM {} WHERE table_name = $1",
+                table.qualified(STATE_TABLE)
+            );
+            let rows = database.query(&query, &[(&table.name, Type::TEXT)])?;
+            let seconds: Option<f64> = rows.first().and_then(|row| row.get(0));
+            let age = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+            Ok(table.state.cursor.zip(age))
+        })
+    }
+
+    /// A warning for each column that a deploy has retired, and that views or other objects still use.
+    pub(super) fn left_behind(&self) -> Result<Vec<String>, Failure> {
+        let retired = layout::retired(&self.state.columns, self.properties);
+        if retired.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (table, names) = (self.qualified(self.name), Vec::from_iter(retired.keys()));
+        let parameters = [(&table as _, Type::TEXT), (&names as _, Type::TEXT_ARRAY)];
+        let rows = (self.database).transaction(|| self.database.query(DEPENDENTS, &parameters))?;
+        let warning = |row: &Row| {
+            let (column, users): (&str, &str) = (row.get(0), row.get(1));
+            match retired.get(column).copied().flatten() {
+                Some(main) => format!(
+                    "the column `{column}` is NULL for values that do not fit its type, but is still used by: {users}. \
+                     Recreate those with `{main}`"
+                ),
+                None => {
+                    format!("the row no longer has a value for the column `{column}`, which is still used by: {users}")
+                }
+            }
+        };
+        Ok(rows.iter().map(warning).collect())
+    }
+
     pub(super) fn cursor(&self) -> Option<&str> {
         self.state.cursor.as_deref()
     }
 
     pub(super) fn is_scanning(&self) -> bool {
         self.state.cursor.is_none() || self.state.scanning
+    }
+
+    /// The number of the scan that is under way, or else of the last one.
+    pub(super) fn scan(&self) -> i64 {
+        self.state.scan
     }
 
     pub(super) fn columns(&self) -> &[Column] {
@@ -175,6 +231,16 @@ impl<'a> Table<'a> {
             (state.cursor, state.scanning) = (Some(changes.cursor.clone()), changes.scanning);
             self.save_position(changes, requested)?;
             Ok(Some(deleted))
+        })
+    }
+
+    fn new(database: &'a Database, name: &'a TableName, revision: &'a Revision) -> Result<Table<'a>, Failure> {
+        Ok(Table {
+            database,
+            properties: &revision.properties,
+            schema: schema(database, name)?,
+            name: &name.name,
+            state: State::default(),
         })
     }
 
