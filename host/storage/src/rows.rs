@@ -13,19 +13,22 @@
 //! **Not here:** what a record is and which entries it has (`granary_protocol::rows`).
 
 mod batching;
+mod empty_ranges;
 mod reads;
+mod scrub;
 pub(crate) mod source;
 mod table;
 #[cfg(test)]
 mod tests;
 mod tree;
 mod upkeep;
+mod walk;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use granary_core::commit::Commit;
 use granary_core::id::{GrainType, Lsn};
@@ -37,10 +40,13 @@ use self::batching::{Batching, GrainUpdates, Needs, Queued};
 use self::table::Writer;
 use self::tree::{Tree, TreeError};
 pub use self::upkeep::Unsettled;
-use crate::{Damage, StorageError};
+use crate::StorageError;
 
 /// Grains whose updates are written in one batch, which the tree holds in memory twice.
 const BATCH_GRAINS: usize = 1024;
+
+/// How long a lookup waits for a tree that takes no writes. After that, other replicas have to answer.
+const CONGESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 const UNPOISONED: &str = "no thread panics while it holds a lock of the rows";
 
@@ -188,21 +194,24 @@ impl LocalRows {
         undiscarded.map_or(Ok(()), |why| Err(std::io::Error::other(why).into()))
     }
 
-    /// Rewrites the tree, which verifies it and removes deleted rows from its files. The copy may take `room` bytes.
-    pub(crate) fn scrub(&self, damage: &Damage, room: u64) {
-        let Some(view) = self.with_tree(|tree| Ok(tree.files())) else {
-            return;
-        };
-        if view.bytes() > room {
-            tracing::warn!(bytes = view.bytes(), room, "not enough free space to scrub the indexes");
-        } else if let Err(error) = view.compact() {
-            self.fail(&mut self.lock(), view.name(), &error);
-            damage.file_repaired(tree::ROWS_DIR);
-        }
-    }
-
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect(UNPOISONED)
+    }
+
+    /// Takes the lock once the tree accepts writes, or at once for a read that has none to make. A read may give up.
+    fn lock_for(&self, needs: Needs<'_>) -> Option<MutexGuard<'_, State>> {
+        let (is_read, mut began) = (matches!(needs, Needs::Lookup | Needs::Grains(..)), None);
+        loop {
+            let state = self.lock();
+            if !state.tree.as_ref().is_some_and(Tree::is_congested) || is_read && !self.has_queued() {
+                return Some(state);
+            }
+            drop(state);
+            if is_read && began.get_or_insert_with(Instant::now).elapsed() >= CONGESTION_TIMEOUT {
+                return None;
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 
     /// Applies the durable part of the queue, and then runs `work`. Returns `None` without a tree, or if that has failed.
@@ -212,7 +221,7 @@ impl LocalRows {
 
     /// Like [`Self::with_tree`], but may leave the rows in the queue that `work` does not need.
     fn with_tree_for<T>(&self, needs: Needs<'_>, work: impl FnOnce(&mut Tree) -> Result<T, TreeError>) -> Option<T> {
-        let (mut state, durable) = (self.lock(), self.durable());
+        let (mut state, durable) = (self.lock_for(needs)?, self.durable());
         let is_steady = state
             .tree
             .as_ref()

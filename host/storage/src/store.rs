@@ -429,7 +429,7 @@ impl Storage for SledStorage {
         if self.scrub_modules(pace)? && scrub::grains(self.sources(), pace)? {
             self.heads.scrub(pace)?;
             let (free, reserve) = self.room().bytes();
-            self.rows().scrub(self.damage(), free.saturating_sub(reserve));
+            self.rows().scrub(self.damage(), free.saturating_sub(reserve), pace)?;
         }
         Ok(())
     }

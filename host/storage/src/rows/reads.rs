@@ -17,6 +17,7 @@ use super::table::{EntryValue, Writer, keeps_table};
 use super::tree::{
     Catalog, IndexTable, KEY_PREFIX, Part, Progress, Slot, Table, TreeError, View, grain_key, key, keys_after,
 };
+use super::walk::{Snapshot, every};
 use super::{LocalRows, UNPOISONED};
 use crate::StorageError;
 
@@ -242,10 +243,15 @@ fn state(view: &View, table: &Table, index: &IndexTable) -> Result<IndexState, T
     let mut lacking_keys = Vec::new();
     // The count saves a pass over the removed keys, which the tree keeps until it compacts them.
     if index.lacking > 0 {
-        view.scan(keys_after(index.number, Part::Lacking, None), false, |key, _| {
-            lacking_keys.push(grain_key(key)?);
-            Ok(lacking_keys.len() < LACKING_KEYS.min(index.lacking as usize))
-        })?;
+        view.walk(
+            keys_after(index.number, Part::Lacking, None),
+            false,
+            every,
+            |key, ()| {
+                lacking_keys.push(grain_key(key)?);
+                Ok(lacking_keys.len() < LACKING_KEYS.min(index.lacking as usize))
+            },
+        )?;
     }
     Ok(IndexState {
         is_defined: true,
@@ -265,35 +271,37 @@ fn entries(view: &View, table: &Table, index: &IndexTable, scan: &Scan) -> Resul
     };
     let range = key(number, part, &scan.range.start)..key(number, part, &scan.range.end);
     let (mut found, mut bytes) = (Vec::new(), 0);
-    let is_all = view.scan(range, scan.range.is_descending, |key, value| {
-        let (stamp, key_at, mut reason): EntryValue = match is_primary {
-            true => match primary_entry(postcard::from_bytes::<Slot>(value)?.record) {
-                Some(entry) => entry,
-                None => return Ok(true),
-            },
-            false => postcard::from_bytes(value)?,
-        };
-        if found.len() >= scan.limit.max(1) || bytes >= RESPONSE_BYTES {
-            return Ok(false);
-        }
-        let entry = Entry {
-            bytes: key[KEY_PREFIX..].to_vec(),
-            key_at,
-        };
-        if let Reason::Row(row) = &mut reason {
-            if !scan.with_rows {
-                *row = None;
-            } else if let Some(grain) = entry.key().filter(|_| row.is_none())
-                && let Some(Content::Row(json, shape)) = view.slot(table, &grain)?.map(|it| it.record.content)
-            {
-                *row = Some((json, shape));
+    let decode = |value: &[u8]| match is_primary {
+        true => Ok(primary_entry(postcard::from_bytes::<Slot>(value)?.record)),
+        false => every(value),
+    };
+    let is_all = view.walk(
+        range,
+        scan.range.is_descending,
+        decode,
+        |key, (stamp, key_at, mut reason)| {
+            if found.len() >= scan.limit.max(1) || bytes >= RESPONSE_BYTES {
+                return Ok(false);
             }
-            bytes += row.as_ref().map_or(0, |(json, _)| json.len());
-        }
-        bytes += key.len();
-        found.push(Found { entry, stamp, reason });
-        Ok(true)
-    })?;
+            let entry = Entry {
+                bytes: key[KEY_PREFIX..].to_vec(),
+                key_at,
+            };
+            if let Reason::Row(row) = &mut reason {
+                if !scan.with_rows {
+                    *row = None;
+                } else if let Some(grain) = entry.key().filter(|_| row.is_none())
+                    && let Some(Content::Row(json, shape)) = view.slot(table, &grain)?.map(|it| it.record.content)
+                {
+                    *row = Some((json, shape));
+                }
+                bytes += row.as_ref().map_or(0, |(json, _)| json.len());
+            }
+            bytes += key.len();
+            found.push(Found { entry, stamp, reason });
+            Ok(true)
+        },
+    )?;
     Ok(HostPage {
         found,
         has_more: !is_all,

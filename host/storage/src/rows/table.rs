@@ -180,6 +180,8 @@ impl<'a> Writer<'a> {
         if !is_news && (&old.record, old.place) == (&new.record, new.place) {
             return Ok(());
         }
+        // Settling may drop former rows without removing any key.
+        self.batch.is_replacing |= !old.record.formers.is_empty();
         let layout = self.table.layout.clone();
         let primary = Index::PRIMARY;
         let indexes = || [&primary].into_iter().chain(&layout.indexes);

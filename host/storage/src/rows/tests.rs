@@ -1,5 +1,6 @@
 //! The rows on disk, against a plain map.
 
+mod scrubs;
 mod unclaimed;
 
 use std::collections::BTreeMap;
@@ -290,31 +291,6 @@ fn snapshot(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
             return first;
         }
     }
-}
-
-#[test]
-fn a_scrub_leaves_neither_a_deleted_row_nor_a_copy_in_the_index_files() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut world = World::new(dir.path());
-    world.define(&["a"]);
-    let scrubbed = |world: &World| {
-        world.work();
-        world.storage.rows().scrub(world.storage.damage(), u64::MAX);
-        let tables = files(&dir.path().join(ROWS_DIR)).into_iter();
-        let tables = tables.filter(|path| path.parent().unwrap().ends_with("tables"));
-        Vec::from_iter(tables.map(|path| std::fs::read(path).unwrap_or_default()))
-    };
-    let copies = |tables: Vec<Vec<u8>>| {
-        let has_row = |table: &&Vec<u8>| table.windows(9).any(|it| it == b"918273645");
-        tables.iter().filter(has_row).count()
-    };
-    world.put("k", (1, 918_273_645), u64::MAX);
-    (0..3).for_each(|_| assert_eq!(copies(scrubbed(&world)), 1));
-    world.delete("k");
-    world.work();
-    let unsettled = world.storage.rows().unsettled(&kind(), None, Duration::ZERO);
-    world.storage.rows().settle(&kind(), &unsettled.records, None);
-    assert_eq!(copies(scrubbed(&world)), 0);
 }
 
 #[test]

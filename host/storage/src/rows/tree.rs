@@ -6,7 +6,7 @@
 //! rows/NAME/       the tree (fjall)
 //!
 //! 0 catalog        the next number, and the numbers whose keys are being removed
-//! 0 scrub          nothing; a scrub writes it to make fjall flush
+//! 0 scrub          true if nothing was replaced since the last scrub, which writes an empty value to make fjall flush
 //! 0 table TYPE     a `Table`
 //! N record KEY     a `Slot`, for the table with the number N
 //! N change POS     a `Change`
@@ -20,11 +20,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::{fs, ops};
 
 use fjall::config::{CompressionPolicy, PartitioningPolicy, PinningPolicy};
 use fjall::{
-    CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode, Readable, Slice,
+    AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode, Readable,
+    Slice,
 };
 use granary_base::syncs;
 use granary_core::id::{GrainKey, GrainType, Lsn};
@@ -34,7 +36,11 @@ use granary_protocol::rows::record::Record;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::empty_ranges::{EmptyRanges, Epoch};
+
 pub(super) const ROWS_DIR: &str = "rows";
+/// The threads that flush and compact.
+pub(super) const WORKERS: usize = 2;
 const CURRENT: &str = "current";
 const SYNCS: &str = "syncs";
 /// A tree of another format is not migrated, but rebuilt.
@@ -174,22 +180,35 @@ pub(super) struct Tree {
 #[derive(Clone)]
 pub(super) struct Files {
     name: u64,
-    keys: Keyspace,
-    db: Database,
+    pub(super) keys: Keyspace,
+    pub(super) db: Database,
+    pub(super) shared: Arc<Shared>,
+}
+
+/// What the handles of a tree know beside its files.
+pub(super) struct Shared {
+    pub(super) empty_ranges: EmptyRanges,
+    /// The runs in the first level from which writers wait. Only a scrub's compaction sets a limit.
+    pub(super) max_runs: AtomicUsize,
+    /// Counts the batches that have removed or replaced rows. It is 0 if the files hold no such rows.
+    replacements: AtomicU64,
 }
 
 /// The tree at one moment.
 pub(super) struct View {
     snapshot: fjall::Snapshot,
+    pub(super) epoch: Epoch,
     pub(super) files: Files,
 }
 
 /// Changes that take effect together.
 pub(super) struct Batch {
     inner: OwnedWriteBatch,
-    keys: Keyspace,
+    files: Files,
     /// `None` removes the key.
     changes: Vec<(Vec<u8>, Option<Slice>)>,
+    /// Whether it leaves data in the files that a scrub has to remove.
+    pub(super) is_replacing: bool,
 }
 
 pub(super) fn key(number: u32, part: Part, rest: &[u8]) -> Vec<u8> {
@@ -273,7 +292,9 @@ impl Tree {
             fs::remove_dir_all(root)?;
         }
         // A reader may still use a failed tree, so the new one has another directory.
-        Tree::at(root.as_deref(), random()?, incarnation)
+        let tree = Tree::at(root.as_deref(), random()?, incarnation)?;
+        tree.replacements().map_or(Ok(()), |count| tree.mark_clean(count))?;
+        Ok(tree)
     }
 
     fn at(root: Option<&Path>, name: u64, incarnation: u32) -> Result<Tree, TreeError> {
@@ -281,7 +302,7 @@ impl Tree {
         let db = Database::builder(root.map_or_else(temporary, |root| root.join(format!("{name:016x}"))))
             .temporary(root.is_none())
             .cache_size(CACHE_BYTES)
-            .worker_threads(2)
+            .worker_threads(WORKERS)
             .max_cached_files(Some(128))
             .max_journaling_size(64 << 20)
             .manual_journal_persist(true)
@@ -298,8 +319,14 @@ impl Tree {
                 .data_block_compression_policy(CompressionPolicy::new([CompressionType::None, CompressionType::Lz4]))
         };
         let keys = db.keyspace("rows", options)?;
+        let is_clean = keys.get(key(0, Part::Scrub, &[]))?.is_some_and(|it| !it.is_empty());
+        let shared = Arc::new(Shared {
+            empty_ranges: EmptyRanges::default(),
+            max_runs: AtomicUsize::new(usize::MAX),
+            replacements: AtomicU64::new((!is_clean).into()),
+        });
         let mut tree = Tree {
-            files: Files { name, keys, db },
+            files: Files { name, keys, db, shared },
             root: root.map(Path::to_owned),
             incarnation,
             durable: Lsn(0),
@@ -347,8 +374,31 @@ impl Tree {
         self.files.clone()
     }
 
+    /// Whether writers should wait for a scrub's compaction, before fjall makes them.
+    pub(super) fn is_congested(&self) -> bool {
+        let max_runs = self.files.shared.max_runs.load(Ordering::Relaxed);
+        max_runs < usize::MAX && self.files.keys.tree.l0_run_count() >= max_runs
+    }
+
+    /// A number that changes whenever a row is removed or replaced. `None` if the files hold no such row.
+    pub(super) fn replacements(&self) -> Option<u64> {
+        Some(self.files.shared.replacements.load(Ordering::Relaxed)).filter(|count| *count > 0)
+    }
+
+    /// Records that the files hold no removed or replaced row, unless [`Tree::replacements`] has changed since.
+    pub(super) fn mark_clean(&self, replacements: u64) -> Result<(), TreeError> {
+        if self.replacements() != Some(replacements) {
+            return Ok(());
+        }
+        self.files.shared.replacements.store(0, Ordering::Relaxed);
+        let mut batch = self.batch();
+        batch.put(key(0, Part::Scrub, &[]), &true)?;
+        batch.commit()
+    }
+
     pub(super) fn view(&self) -> View {
         View {
+            epoch: self.files.shared.empty_ranges.epoch(),
             snapshot: self.files.db.snapshot(),
             files: self.files(),
         }
@@ -357,8 +407,9 @@ impl Tree {
     pub(super) fn batch(&self) -> Batch {
         Batch {
             inner: self.files.db.batch().durability(None),
-            keys: self.files.keys.clone(),
+            files: self.files(),
             changes: Vec::new(),
+            is_replacing: false,
         }
     }
 
@@ -397,42 +448,23 @@ impl Files {
     pub(super) fn name(&self) -> u64 {
         self.name
     }
-
-    pub(super) fn bytes(&self) -> u64 {
-        self.keys.disk_space()
-    }
-
-    /// Rewrites all files, without what has been deleted.
-    pub(super) fn compact(&self) -> Result<(), TreeError> {
-        self.flush()?;
-        self.keys.major_compact()?;
-        self.flush()
-    }
-
-    /// Only when fjall replaces a memtable that is not empty does it give up old versions and remove obsolete files.
-    fn flush(&self) -> Result<(), TreeError> {
-        self.keys.insert(key(0, Part::Scrub, &[]), [])?;
-        self.keys.rotate_memtable()?;
-        while self.keys.sealed_memtable_count() > 0 {
-            // Fails if the flush has. `rotate_memtable_and_wait` would wait for ever then.
-            self.db.persist(PersistMode::Buffer)?;
-            std::thread::sleep(std::time::Duration::from_millis(10));
-        }
-        Ok(())
-    }
 }
 
 impl View {
+    pub(super) fn bytes(&self, key: &[u8]) -> Result<Option<Slice>, TreeError> {
+        Ok(self.snapshot.get(&self.files.keys, key)?)
+    }
+
     pub(super) fn get<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, TreeError> {
-        let value = self.snapshot.get(&self.files.keys, key)?;
-        Ok(value.map(|value| postcard::from_bytes(&value)).transpose()?)
+        Ok(self.bytes(key)?.map(|value| postcard::from_bytes(&value)).transpose()?)
     }
 
     pub(super) fn slot(&self, table: &Table, grain: &GrainKey) -> Result<Option<Slot>, TreeError> {
         self.get(&key(table.number, Part::Record, grain.as_str().as_bytes()))
     }
 
-    /// Visits keys and values until `visit` returns false. Returns whether it has seen all.
+    /// Visits keys and values until `visit` returns false. Returns whether it has seen all. It steps over every removed key, so
+    /// a range that is read repeatedly needs a walk (`walk.rs`).
     pub(super) fn scan(
         &self,
         range: ops::Range<Vec<u8>>,
@@ -451,24 +483,6 @@ impl View {
         }
         Ok(true)
     }
-
-    /// Visits a table's changes after a place, in the same way.
-    pub(super) fn changes(
-        &self,
-        table: &Table,
-        (start, count): Place,
-        mut visit: impl FnMut(Place, Change) -> Result<bool, TreeError>,
-    ) -> Result<bool, TreeError> {
-        let range =
-            change_key(table.number, (start, count.saturating_add(1)))..key(table.number, Part::Change, &[0xff]);
-        self.scan(range, false, |key, value| {
-            let place = key[KEY_PREFIX..]
-                .try_into()
-                .map(u128::from_be_bytes)
-                .map_err(io::Error::other)?;
-            visit(((place >> 64) as u64, place as u64), postcard::from_bytes(value)?)
-        })
-    }
 }
 
 impl Batch {
@@ -481,17 +495,28 @@ impl Batch {
 
     pub(super) fn remove(&mut self, key: Vec<u8>) {
         self.changes.push((key, None));
+        self.is_replacing = true;
     }
 
     pub(super) fn commit(mut self) -> Result<(), TreeError> {
+        let Files { keys, shared, .. } = &self.files;
+        if self.is_replacing && shared.replacements.fetch_add(1, Ordering::Relaxed) == 0 {
+            self.changes.push((key(0, Part::Scrub, &[]), None));
+        }
         // The memtable is a skip list. Neighbouring keys share most of their search path, which then is in the CPU's cache.
         self.changes.sort_by(|a, b| a.0.cmp(&b.0));
+        let mut inserted = Vec::with_capacity(self.changes.len());
         for (key, value) in self.changes {
+            let key = Slice::from(key);
             match value {
-                Some(value) => self.inner.insert(&self.keys, key, value),
-                None => self.inner.remove(&self.keys, key),
+                Some(value) => {
+                    inserted.push(key.clone());
+                    self.inner.insert(keys, key, value);
+                }
+                None => self.inner.remove(keys, key),
             }
         }
+        shared.empty_ranges.insert(inserted);
         Ok(self.inner.commit()?)
     }
 }
