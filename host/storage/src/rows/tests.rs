@@ -2,6 +2,7 @@
 
 mod scrubs;
 mod unclaimed;
+mod walks;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
