@@ -43,6 +43,43 @@ fn team(host: &Host, team: &str) -> BTreeSet<String> {
     keys(&answer(host, &format!("/v1/find/member/by_team?equals={team}&limit=1000"))["rows"])
 }
 
+/// Runs `work` while a transaction with an ID and a snapshot is open, which has begun with `statement`.
+fn beside_transaction(postgres: &Postgres, database: &str, statement: &str, work: impl FnOnce()) {
+    let sql = |statements: &str| postgres.sql(database, statements);
+    sql("DROP SEQUENCE IF EXISTS gate; CREATE SEQUENCE gate");
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            sql(&format!(
+                "DO $$ BEGIN {statement}; PERFORM pg_current_xact_id(), setval('gate', 2); FOR i IN 1 .. 6000 LOOP \
+                 EXIT WHEN (SELECT last_value FROM gate) = 3; PERFORM pg_sleep(0.02); END LOOP; END $$"
+            ))
+        });
+        wait::until_equal("the transaction is open", "2".to_owned(), || {
+            sql("SELECT last_value FROM gate")
+        });
+        work();
+        sql("SELECT setval('gate', 3)");
+    });
+}
+
+fn until_built_is_noted(postgres: &Postgres, database: &str) {
+    wait::until_equal("all indexes are noted as built", "t".to_owned(), || {
+        let noted = "SELECT bool_and(coalesce(b.is_confirmed AND i.id = ANY (b.indexes), false)) \
+            FROM granary.row_indexes i LEFT JOIN granary.row_built b USING (tab)";
+        postgres.sql(database, noted)
+    });
+}
+
+/// Stores a member's row again, as a host does that knows none of its indexes.
+fn write_without_layout(key: &str) -> String {
+    format!(
+        "SELECT granary.put_row(t, g, r.version, r.module, r.content, r.shape, r.json || ' '::bytea, '{{}}', \
+            r.entries[1:1], r.wanted, '{{}}') \
+         FROM granary.row_tables t, granary.grains g, granary.rows r \
+         WHERE t.kind = 'member' AND g.kind = t.kind AND r.tab = t.id AND r.key = g.key AND g.key = '{key}'"
+    )
+}
+
 /// A consumer of the change feed.
 #[derive(Clone, Default)]
 struct Consumer(Option<String>);
@@ -109,8 +146,8 @@ fn rows_from_before_their_tables_are_found_once_the_owner_has_created_those() {
 }
 
 #[test]
-fn the_feed_waits_for_an_open_transaction_and_resets_a_consumer_behind_purged_deletions() {
-    if !postgres::is_there("the_feed_waits_for_an_open_transaction_and_resets_a_consumer_behind_purged_deletions") {
+fn the_feed_waits_only_for_commits_and_resets_a_consumer_behind_purged_deletions() {
+    if !postgres::is_there("the_feed_waits_only_for_commits_and_resets_a_consumer_behind_purged_deletions") {
         return;
     }
     let postgres = Postgres::start().pooled();
@@ -121,22 +158,30 @@ fn the_feed_waits_for_an_open_transaction_and_resets_a_consumer_behind_purged_de
     join(&host, "a", "red");
     assert_eq!(consumer.catch_up(&host), (true, set(&["a"])));
 
-    sql("CREATE TABLE gate ()");
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            sql("DO $$ BEGIN PERFORM pg_current_xact_id(); FOR i IN 1 .. 3000 LOOP \
-                 EXIT WHEN EXISTS (SELECT FROM gate); PERFORM pg_sleep(0.02); END LOOP; END $$")
-        });
-        wait::until_equal("the transaction is open", "1".to_owned(), || {
-            sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
-        });
-        join(&host, "b", "red");
-        assert_eq!(team(&host, "red"), set(&["a", "b"]));
-        let page = consumer.next(&host, 7);
-        assert_eq!((&page["changes"], &page["current"]), (&json!([]), &json!(false)));
-        sql("INSERT INTO gate DEFAULT VALUES");
+    beside_transaction(&postgres, "postgres", "CREATE TABLE unrelated ()", || {
+        beside_transaction(
+            &postgres,
+            &database,
+            "PERFORM FROM granary.grains, granary.rows",
+            || {
+                join(&host, "b", "red");
+                assert_eq!(consumer.catch_up(&host), (false, set(&["b"])));
+            },
+        );
+        // A commit that is under way has this lock.
+        beside_transaction(
+            &postgres,
+            &database,
+            "LOCK granary.grains IN ROW EXCLUSIVE MODE",
+            || {
+                join(&host, "b", "blue");
+                assert_eq!(team(&host, "blue"), set(&["b"]));
+                let page = consumer.next(&host, 7);
+                assert_eq!((&page["changes"], &page["current"]), (&json!([]), &json!(false)));
+            },
+        );
+        assert_eq!(consumer.catch_up(&host), (false, set(&["b"])));
     });
-    assert_eq!(consumer.catch_up(&host), (false, set(&["b"])));
 
     let mut behind = consumer.clone();
     host.served("member/a/leave", "[]");
@@ -148,6 +193,41 @@ fn the_feed_waits_for_an_open_transaction_and_resets_a_consumer_behind_purged_de
     });
     assert_eq!(consumer.catch_up(&host), (false, set(&[])));
     assert_eq!(behind.catch_up(&host), (true, set(&["b"])));
+}
+
+#[test]
+fn a_lookup_does_not_read_the_old_versions_that_an_open_transaction_keeps() {
+    if !postgres::is_there("a_lookup_does_not_read_the_old_versions_that_an_open_transaction_keeps") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let sql = |statements: &str| postgres.sql(&database, statements);
+    let host = start(&postgres.url(&database));
+    host.deploy("member");
+    join(&host, "a", "red");
+    assert_eq!(team(&host, "red"), set(&["a"]));
+    until_built_is_noted(&postgres, &database);
+    // The pages that the second of two lookups touches, so that planning does not count.
+    let pages = || {
+        let id = sql("SELECT min(id) FROM granary.row_indexes");
+        let since = sql("SELECT since FROM granary.row_tables");
+        let scan =
+            format!("SELECT FROM granary.scan_rows('member', {since}, {id}, '', '\\xff', false, 9, true, 9999, 9)");
+        let output = sql(&format!("{scan}; EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {scan}"));
+        let plan: Value = serde_json::from_str(&output).unwrap();
+        plan[0]["Plan"]["Shared Hit Blocks"].as_u64().unwrap()
+    };
+    let before = pages();
+    beside_transaction(&postgres, &database, "NULL", || {
+        // What writes, a former set of indexes and hours of upkeep leave behind.
+        sql("DO $$ BEGIN FOR i IN 1 .. 1000 LOOP \
+             UPDATE granary.rows SET change = change + 1, indexes = indexes || 0::bigint; \
+             UPDATE granary.rows SET change = change - 1, indexes = array_remove(indexes, 0); \
+             UPDATE granary.row_tables SET used_at = now(); END LOOP; END $$");
+        let during = pages();
+        assert!(during < 2 * before, "{during} pages instead of {before}");
+    });
 }
 
 #[test]
@@ -249,10 +329,8 @@ fn rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_re
     ["a", "b"].iter().for_each(|key| join(&host, key, "red"));
     assert_eq!(team(&host, "red"), set(&["a", "b"]));
 
-    sql(
-        "SELECT granary.move_entries(tab, key, entries, entries[1:1]) FROM granary.rows WHERE key = 'b' FOR UPDATE; \
-         UPDATE granary.rows SET indexes = '{}', entries = entries[1:1] WHERE key = 'b'",
-    );
+    until_built_is_noted(&postgres, &database);
+    sql(&write_without_layout("b"));
     assert_eq!(team(&host, "red"), set(&["a", "b"]));
 
     let deletion = Request::new("DELETE", "/v1/modules/gone?confirm=gone");
@@ -288,7 +366,7 @@ fn only_a_value_without_a_claim_has_its_index_checked_again() {
         assert_eq!(sql("SELECT count(*) FROM granary.row_unclaimed"), "0");
         match knows_the_index {
             true => members.set("late", Some("ann"), "red", 2),
-            false => drop(sql("UPDATE granary.rows SET indexes = '{}' WHERE key = 'late'")),
+            false => drop(sql(&write_without_layout("late"))),
         }
         members.until_duplicate("by_name", &["late", "other"]);
         members.delete("other");

@@ -6,7 +6,7 @@
 //! never wrong.
 //!
 //! The tables are created when the first type gets a row. That needs format level 3, so hosts of earlier releases never
-//! meet them, and a cluster without rows pays nothing. They are in `schema/rows.sql`.
+//! meet them, and a cluster without rows pays nothing. They are in `schema/row_tables.sql`.
 //!
 //! **Not here:** encoding entries and merging pages (`granary_protocol::rows`).
 

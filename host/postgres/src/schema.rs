@@ -8,14 +8,22 @@ use crate::error::Error;
 /// Migration N brings the schema to version N + 1. Released ones never change. Hosts of the previous release keep
 /// running during an upgrade, so a migration must leave their statements working.
 const MIGRATIONS: [&str; 1] = [include_str!("schema/1.sql")];
-/// The tables and functions for rows, which are created on first use.
-const ROWS: [&str; 4] = [
+/// The tables for rows, which are created on first use, each with their names: those that 0.4.0 has, and those added since.
+const ROW_TABLES: (&str, &str) = (
+    include_str!("schema/row_tables.sql"),
+    "granary.row_schema, granary.row_tables, granary.row_indexes, granary.rows, granary.row_entries, granary.row_unclaimed",
+);
+const NEWER_ROW_TABLES: (&str, &str) = (include_str!("schema/row_built.sql"), "granary.row_built");
+/// Hosts of 0.4.0 call these too, so their signatures never change.
+const ROW_FUNCTIONS: [&str; 3] = [
     include_str!("schema/rows.sql"),
     include_str!("schema/row_reads.sql"),
     include_str!("schema/row_upkeep.sql"),
-    include_str!("schema/row_start.sql"),
 ];
-/// The version that they put into `granary.row_schema`.
+/// Waits for the commits that run the old functions. The first lock holds up no commit, and makes an autovacuum give way.
+const AWAIT_COMMITS: &str = "SET LOCAL lock_timeout = '2s'; LOCK granary.grains IN SHARE UPDATE EXCLUSIVE MODE; \
+    SET LOCAL lock_timeout = '500ms'; LOCK granary.grains IN SHARE MODE";
+/// The version in `granary.row_schema`.
 const ROWS_VERSION: i32 = 1;
 /// The settings of the functions that access grains. The lock timeout keeps repeated requests from piling up on the
 /// server behind one that waits for a standby.
@@ -73,10 +81,42 @@ pub(crate) async fn create_rows(client: &Client) -> Result<(), Error> {
         let why = "the role may not create the tables for rows: start one host as the owner of the schema granary";
         return Err(Error::Refused(why.to_owned()));
     }
-    let script = ROWS.concat().replace("{index_plans}", INDEX_PLANS);
-    client.batch_execute(&script).await?;
+    let start = include_str!("schema/row_start.sql").to_owned();
+    let script = [granted(ROW_TABLES), granted(NEWER_ROW_TABLES), row_functions(), start];
+    client.batch_execute(&script.concat()).await?;
     tracing::info!("created the database's tables for rows");
     Ok(())
+}
+
+/// Brings tables for rows that 0.4.0 has created up to date, in one transaction. It fails if another host does so at the
+/// same time. The version stays, because hosts of both releases work with either set of functions.
+pub(crate) async fn update_rows(client: &Client) -> Result<(), Error> {
+    let state = "SELECT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'granary' AND tablename = 'row_built'), \
+        has_schema_privilege('granary', 'CREATE') AND pg_has_role(relowner, 'USAGE') \
+        FROM pg_class WHERE oid = 'granary.rows'::regclass";
+    let state = client.query_typed_one(state, &[]).await?;
+    if state.get(0) {
+        return Ok(());
+    }
+    if !state.get::<_, bool>(1) {
+        let why = "the role may not update the functions for rows, so long transactions still delay lookups and the \
+            change feed: start one host as the owner of granary.rows";
+        return Err(Error::Refused(why.to_owned()));
+    }
+    let functions = row_functions().replace("CREATE FUNCTION", "CREATE OR REPLACE FUNCTION");
+    let script = [&granted(NEWER_ROW_TABLES), &functions, AWAIT_COMMITS];
+    client.batch_execute(&script.concat()).await?;
+    tracing::info!("updated the database's functions for rows");
+    Ok(())
+}
+
+/// Creates tables with the privileges of `granary.grains`.
+fn granted((script, names): (&str, &str)) -> String {
+    script.to_owned() + &include_str!("schema/row_grants.sql").replace("{tables}", names)
+}
+
+fn row_functions() -> String {
+    ROW_FUNCTIONS.concat().replace("{index_plans}", INDEX_PLANS)
 }
 
 /// A publication of all tables makes every update of a table without a key fail. This is no migration, because hosts of

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use granary_tests::postgres::{self, Postgres};
 use granary_tests::releases::{self, tasks};
-use granary_tests::{Host, built, cli, recovery};
+use granary_tests::{Host, built, cli, recovery, wait};
 
 use crate::typescript::{has_tools, link_packages};
 
@@ -35,9 +35,16 @@ fn released_tasks_and_rows_survive_in_a_database() {
         let (fixture, key, database) = (release.extract("tasks"), tasks::key(), server.create());
         server.load(&database, &fixture.path().join("database.sql"));
         let url = server.url(&database);
-        tasks::check(&Host::start_with(
-            &[tasks::flags(&key), vec!["--storage", &url]].concat(),
-        ));
+        let host = Host::start_with(&[tasks::flags(&key), vec!["--storage", &url]].concat());
+        wait::until_equal("the functions for rows are updated", "row_built".to_owned(), || {
+            server.sql(
+                &database,
+                "SELECT tablename FROM pg_tables WHERE tablename = 'row_built'",
+            )
+        });
+        tasks::check(&host);
+        // Hosts of 0.4.0 refuse any other.
+        assert_eq!(server.sql(&database, "SELECT version FROM granary.row_schema"), "1");
     }
 }
 

@@ -19,8 +19,8 @@ use super::{Indexes, UNPOISONED, ids, index_ids, number, request, table_of};
 use crate::error::Error;
 use crate::load::{load, off_thread};
 use crate::pool::{Class, Pool};
-use crate::rows;
 use crate::statement::argument;
+use crate::{rows, schema};
 
 /// Well within the time after which `granary.is_unused` lets other hosts drop an index.
 const ROUND: Duration = Duration::from_secs(5);
@@ -41,6 +41,8 @@ struct Upkeep {
     started: Instant,
     /// When each type is looked at next. `None` stands for the dropped tables.
     due: BTreeMap<Option<GrainType>, Instant>,
+    /// When to try to update the database's functions. `None` once they are current.
+    update_at: Option<Instant>,
     /// The last failure that was logged.
     failure: String,
 }
@@ -60,6 +62,7 @@ impl Indexes {
             worker: RandomState::new().hash_one(0).cast_signed(),
             started: Instant::now(),
             due: BTreeMap::new(),
+            update_at: Some(Instant::now()),
             failure: String::new(),
         };
         while let Some(pool) = pool.upgrade() {
@@ -76,6 +79,7 @@ impl Indexes {
 impl Upkeep {
     /// Takes one step for everything that is due, and returns when the next is.
     async fn round(&mut self, pool: &Arc<Pool>) -> Instant {
+        self.update_functions(pool).await;
         let now = Instant::now();
         let urgent = std::mem::take(&mut *self.indexes.urgent());
         self.due.extend(urgent.into_iter().map(|kind| (Some(kind), now)));
@@ -95,6 +99,18 @@ impl Upkeep {
             self.due.insert(kind, Instant::now() + pause);
         }
         self.due.values().copied().min().unwrap_or(now + ROUND)
+    }
+
+    async fn update_functions(&mut self, pool: &Arc<Pool>) {
+        if !self.indexes.is_installed() || self.update_at.is_none_or(|at| at > Instant::now()) {
+            return;
+        }
+        let update = |client: Arc<Client>| async move { schema::update_rows(&client).await };
+        let failure = pool.run(Class::Other, update).await.err();
+        // Each attempt may hold up commits for a moment.
+        self.update_at = failure
+            .inspect(|error| self.report(error))
+            .map(|_| Instant::now() + ROUND);
     }
 
     fn report(&mut self, error: &Error) {

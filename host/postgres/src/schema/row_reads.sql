@@ -1,4 +1,8 @@
 -- Lookups and the change feed. A STABLE function sees one snapshot in all its statements.
+--
+-- While a transaction is open anywhere in the database, a B-tree keeps an entry for every version of a row, in the order
+-- of their places on the disk. The current version is usually the last. So a row that changes often is read by a backward
+-- scan, for which the condition has to be a range: with an equality, the planner drops the order.
 
 -- The distinct values of a table's column indexes, with one probe for each.
 CREATE FUNCTION granary.index_sets(p_tab bigint) RETURNS SETOF bigint[] LANGUAGE plpgsql STABLE
@@ -7,12 +11,12 @@ DECLARE
     one bigint[];
 BEGIN
     SELECT indexes INTO one FROM granary.rows WHERE tab = p_tab AND indexes IS NOT NULL
-    ORDER BY hash_array_extended(indexes, 0) LIMIT 1;
+    ORDER BY hash_array_extended(indexes, 0) DESC LIMIT 1;
     WHILE FOUND LOOP
         RETURN NEXT one;
         SELECT indexes INTO one FROM granary.rows WHERE tab = p_tab AND indexes IS NOT NULL
-            AND hash_array_extended(indexes, 0) > hash_array_extended(one, 0)
-        ORDER BY hash_array_extended(indexes, 0) LIMIT 1;
+            AND hash_array_extended(indexes, 0) < hash_array_extended(one, 0)
+        ORDER BY hash_array_extended(indexes, 0) DESC LIMIT 1;
     END LOOP;
 END $$;
 
@@ -31,17 +35,25 @@ END $$;
 -- Returns nothing if the type has no table.
 CREATE FUNCTION granary.index_state(p_kind text, p_since bigint, p_index bigint, p_lacking_limit bigint)
 RETURNS TABLE (o_tab bigint, o_is_built boolean, o_lacking bytea[], o_check bigint[], o_is_marked boolean)
-LANGUAGE plpgsql STABLE {index_plans} AS $$
+LANGUAGE plpgsql STABLE {index_plans} SET enable_sort = off AS $$
+DECLARE
+    t record;
 BEGIN
+    SELECT id, since, loaded_to INTO t FROM granary.row_tables WHERE kind BETWEEN p_kind AND p_kind
+    ORDER BY kind DESC LIMIT 1;
+    IF t.since IS DISTINCT FROM p_since THEN
+        RETURN;
+    END IF;
     RETURN QUERY SELECT t.id,
-        t.loaded_to IS NULL
-            AND (p_index = 0 OR NOT EXISTS (SELECT FROM granary.index_sets(t.id) s WHERE p_index <> ALL (s))),
+        CASE WHEN t.loaded_to IS NOT NULL THEN false
+            WHEN p_index = 0 THEN true
+            WHEN (SELECT b.is_confirmed AND p_index = ANY (b.indexes) FROM granary.row_built b WHERE b.tab = t.id) THEN true
+            ELSE NOT EXISTS (SELECT FROM granary.index_sets(t.id) s WHERE p_index <> ALL (s)) END,
         granary.lacking(t.id, 0, p_lacking_limit)
             || CASE WHEN p_index <> 0 THEN granary.lacking(t.id, p_index, p_lacking_limit) END,
         (SELECT ARRAY[i.begun, i.passed, i.first_check] FROM granary.row_indexes i
-            WHERE i.tab = t.id AND i.id = p_index),
-        EXISTS (SELECT FROM granary.row_unclaimed u WHERE u.tab = t.id AND u.id = p_index)
-    FROM granary.row_tables t WHERE t.kind = p_kind AND t.since = p_since;
+            WHERE i.tab = t.id AND i.id BETWEEN p_index AND p_index ORDER BY i.id DESC LIMIT 1),
+        EXISTS (SELECT FROM granary.row_unclaimed u WHERE u.tab = t.id AND u.id = p_index);
 END $$;
 
 -- Returns the entries, and then one row without an entry that describes the index.
@@ -57,6 +69,7 @@ DECLARE
     prefix bytea;
     entries refcursor;
     one granary.row_entries;
+    grain bytea;
     is_held boolean;
 BEGIN
     SELECT * INTO state FROM granary.index_state(p_kind, p_since, p_index, p_lacking_limit);
@@ -76,10 +89,11 @@ BEGIN
     FOR i IN 0 .. p_limit LOOP
         FETCH entries INTO one;
         EXIT WHEN NOT FOUND OR i = p_limit OR p_bytes <= 0;
+        grain := substr(one.entry, one.key_at + 1);
         SELECT r.version, r.shape, CASE WHEN p_with_rows THEN r.json END,
             r.wanted = '{}' OR substr(one.entry, 9, one.key_at - 8) = ANY (r.entries)
         INTO STRICT o_version, o_shape, o_json, is_held
-        FROM granary.rows r WHERE r.tab = state.o_tab AND r.key = substr(one.entry, one.key_at + 1);
+        FROM granary.rows r WHERE r.tab = state.o_tab AND r.key BETWEEN grain AND grain ORDER BY r.key DESC LIMIT 1;
         o_entry := substr(one.entry, 17);
         o_key_at := one.key_at - 16;
         o_is_wanted := NOT is_held;
@@ -100,17 +114,18 @@ END $$;
 -- One row for each of the first keys, with NULLs for a grain without a record. Nothing unless the table is loaded.
 CREATE FUNCTION granary.read_rows(p_kind text, p_since bigint, p_keys bytea[], p_with_rows boolean, p_bytes bigint)
 RETURNS TABLE (o_version bigint, o_content smallint, o_is_wanting boolean, o_json bytea, o_shape bigint)
-LANGUAGE plpgsql STABLE {index_plans} AS $$
+LANGUAGE plpgsql STABLE {index_plans} SET enable_sort = off AS $$
 DECLARE
     loaded bigint;
     one bytea;
 BEGIN
-    SELECT id INTO loaded FROM granary.row_tables WHERE kind = p_kind AND since = p_since AND loaded_to IS NULL;
+    SELECT CASE WHEN since = p_since AND loaded_to IS NULL THEN id END INTO loaded FROM granary.row_tables
+    WHERE kind BETWEEN p_kind AND p_kind ORDER BY kind DESC LIMIT 1;
     FOREACH one IN ARRAY p_keys LOOP
         EXIT WHEN loaded IS NULL OR p_bytes <= 0;
         SELECT r.version, r.content, r.wanted <> '{}', CASE WHEN p_with_rows THEN r.json END, r.shape
         INTO o_version, o_content, o_is_wanting, o_json, o_shape
-        FROM granary.rows r WHERE r.tab = loaded AND r.key = one;
+        FROM granary.rows r WHERE r.tab = loaded AND r.key BETWEEN one AND one ORDER BY r.key DESC LIMIT 1;
         p_bytes := p_bytes - coalesce(length(o_json), 0);
         RETURN NEXT;
     END LOOP;
@@ -123,7 +138,7 @@ DECLARE
     own bigint := (SELECT id FROM granary.row_tables WHERE kind = p_kind AND since = p_since);
 BEGIN
     -- Hosts ask all the time, and mostly there is none.
-    IF (SELECT module FROM granary.rows WHERE tab = own AND module IS NOT NULL ORDER BY module LIMIT 1) <> p_module
+    IF (SELECT module FROM granary.rows WHERE tab = own AND module < p_module ORDER BY module LIMIT 1) IS NOT NULL
         OR (SELECT module FROM granary.rows WHERE tab = own AND module > p_module ORDER BY module LIMIT 1) IS NOT NULL
     THEN
         RETURN QUERY
@@ -187,7 +202,35 @@ BEGIN
     END IF;
 END $$;
 
--- Only the changes below the snapshot's xmin are listed: a running transaction could still add some before any other.
+-- The oldest transaction that may write rows which this snapshot lacks.
+--
+-- One that writes rows locks the grains or row_tables for writing before it gets its ID, and until it has ended. So if
+-- pg_locks shows a transaction without such a lock, and that is still running afterwards, it is somebody else's.
+CREATE FUNCTION granary.oldest_writer() RETURNS bigint LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    seen pg_snapshot := pg_current_snapshot();
+    unrelated bigint[];
+BEGIN
+    unrelated := ARRAY(
+        SELECT unnest(ids) FROM (
+            SELECT array_agg(transactionid::text::bigint)
+                FILTER (WHERE locktype = 'transactionid' AND mode = 'ExclusiveLock' AND granted) AS ids
+            FROM pg_locks GROUP BY virtualtransaction
+            HAVING NOT coalesce(bool_or(
+                mode IN ('RowShareLock', 'RowExclusiveLock')
+                AND relation IN ('granary.grains'::regclass, 'granary.row_tables'::regclass)
+                AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+            ), false)
+        ) others
+    );
+    -- pg_locks has only the lower 32 bits of an ID.
+    RETURN least(pg_snapshot_xmax(seen)::text::bigint, (
+        SELECT min(x::text::bigint) FROM pg_snapshot_xip(seen) x
+        WHERE x::text::bigint & 4294967295 <> ALL (unrelated) OR pg_xact_status(x) IS DISTINCT FROM 'in progress'
+    ));
+END $$;
+
+-- Only the changes before the oldest writer's are listed, because it could still add some before any later one.
 -- A position is always that of a committed change, because after a crash the IDs of other transactions may be reused.
 CREATE FUNCTION granary.list_changes(p_kind text, p_since bigint, p_list bigint, p_after bigint[], p_limit bigint)
 RETURNS TABLE (o_list bigint, o_next bigint[], o_keys bytea[], o_unread_ms bigint, o_is_lost boolean)
@@ -195,6 +238,7 @@ LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
 DECLARE
     t granary.row_tables;
     horizon bigint;
+    latest bigint[];
     last bigint[];
 BEGIN
     SELECT * INTO t FROM granary.row_tables WHERE kind = p_kind AND since = p_since AND loaded_to IS NULL;
@@ -202,9 +246,14 @@ BEGIN
         RETURN;
     END IF;
     horizon := pg_snapshot_xmin(pg_current_snapshot())::text::bigint + t.shift;
+    latest := granary.last_change(t);
+    -- Reading pg_locks briefly holds up other backends, so a poll that finds nothing new does without.
+    IF latest[1] >= horizon AND (p_list IS DISTINCT FROM t.list OR latest <> p_after) THEN
+        horizon := granary.oldest_writer() + t.shift;
+    END IF;
     o_list := t.list;
     o_is_lost := p_list IS NOT NULL AND (p_list NOT IN (0, t.list) OR p_after < ARRAY[t.purged_change, t.purged_tie]
-        OR p_after > granary.last_change(t));
+        OR p_after > latest);
     IF p_list IS NULL OR o_is_lost THEN
         o_next := granary.last_change(t, horizon);
     ELSE

@@ -1,20 +1,4 @@
--- Puts the tables of rows.sql into service.
-
--- Every role that may use the grains may use their rows. A host that lacks a right on any table refuses to start.
-DO $$
-DECLARE
-    a record;
-BEGIN
-    FOR a IN SELECT e.* FROM pg_class c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) e
-        WHERE c.oid = 'granary.grains'::regclass
-    LOOP
-        EXECUTE format(
-            'GRANT %s ON granary.row_schema, granary.row_tables, granary.row_indexes, granary.rows, '
-                'granary.row_entries, granary.row_unclaimed TO %s',
-            a.privilege_type, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
-        );
-    END LOOP;
-END $$;
+-- Puts the tables of row_tables.sql into service.
 
 -- This lock holds up no commit. The timeout outlasts the second after which an autovacuum gives way.
 SET LOCAL lock_timeout = '2s';

@@ -124,6 +124,28 @@ BEGIN
     RETURN cardinality(gone) = 2000;
 END $$;
 
+-- Takes the next step towards a confirmed row_built, for a locked table whose rows were all just found to be in p_indexes.
+-- Returns whether there was one.
+CREATE FUNCTION granary.note_built(p_tab bigint, p_indexes bigint[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    b granary.row_built;
+BEGIN
+    SELECT * INTO b FROM granary.row_built WHERE tab = p_tab;
+    IF NOT coalesce(b.indexes, '{}') @> p_indexes THEN
+        -- Each commit is either visible to the next search, or sees the list.
+        PERFORM granary.raise_barrier();
+        INSERT INTO granary.row_built VALUES (p_tab, p_indexes, false)
+        ON CONFLICT (tab) DO UPDATE SET indexes = p_indexes, is_confirmed = false;
+    ELSIF NOT b.is_confirmed THEN
+        UPDATE granary.row_built
+        SET indexes = ARRAY(SELECT x FROM unnest(indexes) x WHERE x = ANY (p_indexes)), is_confirmed = true
+        WHERE tab = p_tab;
+    ELSE
+        RETURN false;
+    END IF;
+    RETURN true;
+END $$;
+
 -- Says what a host should do for a table that it has locked: 'load', 'index', 'wait' for another host, ask 'again', or
 -- 'rest'.
 CREATE FUNCTION granary.next_chore(p_tab bigint, p_indexes bigint[], p_worker bigint, p_kept_ms bigint, p_kept bigint)
@@ -137,7 +159,8 @@ BEGIN
         o_chore := 'wait';
     ELSIF t.loaded_to IS NULL AND NOT EXISTS (SELECT FROM granary.stale_sets(p_tab, p_indexes)) THEN
         UPDATE granary.row_tables SET worker = NULL WHERE id = p_tab AND worker = p_worker;
-        o_chore := CASE WHEN granary.purge_rows(t, p_kept_ms, p_kept) THEN 'again' ELSE 'rest' END;
+        o_chore := CASE WHEN granary.note_built(p_tab, p_indexes) THEN 'again'
+            WHEN granary.purge_rows(t, p_kept_ms, p_kept) THEN 'again' ELSE 'rest' END;
     ELSIF t.worker <> p_worker AND t.worked_at BETWEEN now() - interval '3 s' AND clock_timestamp() THEN
         o_chore := 'wait';
     ELSE
@@ -217,6 +240,7 @@ BEGIN
         RETURN 0;
     END IF;
     others := ARRAY(SELECT id FROM granary.row_indexes WHERE tab = p_tab AND id <> ALL (p_indexes));
+    PERFORM granary.narrow_built(p_tab, p_indexes || others);
     FOR i IN 1 .. cardinality(p_keys) LOOP
         SELECT indexes, entries, wanted INTO r FROM granary.rows
         WHERE tab = p_tab AND key = p_keys[i] AND version = p_versions[i] AND content = 2 FOR UPDATE SKIP LOCKED;
@@ -268,6 +292,7 @@ BEGIN
     END IF;
     IF NOT FOUND THEN
         DELETE FROM granary.row_unclaimed WHERE tab = dropped;
+        DELETE FROM granary.row_built WHERE tab = dropped;
         DELETE FROM granary.row_indexes WHERE tab = dropped;
         DELETE FROM granary.row_tables WHERE id = dropped;
     END IF;
