@@ -4,7 +4,7 @@
 //! slower changes nothing. Times are absolute and goals for a quiet machine.
 
 mod archive;
-mod call_cost;
+pub(crate) mod call_cost;
 pub(crate) mod compared;
 mod crash;
 mod effects;

@@ -3,6 +3,7 @@
 //! Loading takes most of the time, so pages and sums share a cluster, which grows from a tenth of
 //! `GRANARY_BENCH_GRAINS` to all of them.
 
+mod history;
 mod memory;
 mod pages;
 mod sum;
@@ -19,9 +20,11 @@ use crate::host::binary;
 use crate::table::{self, Row};
 
 /// The names for `--only`. The first selects all the others.
-pub(crate) const NAMES: [&str; 6] = [
+pub(crate) const NAMES: [&str; 8] = [
     "indexes",
     "indexes-writes",
+    "indexes-cpu",
+    "indexes-history",
     "indexes-pages",
     "indexes-sum",
     "indexes-memory",
@@ -31,11 +34,31 @@ pub(crate) const NAMES: [&str; 6] = [
 /// Measures the parts that `only` names, if any, and prints their results.
 pub(crate) fn measure(effort: Effort, only: &[String]) -> Outcome<()> {
     let [all, parts @ ..] = NAMES.map(|name| only.iter().any(|only| only == name));
-    let [has_writes, has_pages, has_sum, has_memory, has_replicas] = parts.map(|part| part || all);
+    let [
+        has_writes,
+        has_cpu,
+        has_history,
+        has_pages,
+        has_sum,
+        has_memory,
+        has_replicas,
+    ] = parts.map(|part| part || all);
     if has_writes {
         eprintln!("measuring indexes-writes");
         print(&writes::measure(effort, 1)?);
         print(&writes::measure(effort, 3)?);
+    }
+    match std::env::var_os(BASELINE_VARIABLE).filter(|_| has_cpu) {
+        Some(baseline) => {
+            eprintln!("measuring indexes-cpu");
+            print(&[writes::against_baseline(effort, baseline.as_ref())?]);
+        }
+        None if has_cpu => println!("indexes-cpu: set {BASELINE_VARIABLE} to another release's binary"),
+        None => {}
+    }
+    if has_history {
+        eprintln!("measuring indexes-history");
+        print(&[history::measure(effort)?]);
     }
     if has_pages || has_sum {
         measure_cluster(effort, (has_pages, has_sum))?;

@@ -37,6 +37,11 @@ impl Ticket {
         self.rank
     }
 
+    /// Moves the ticket behind all that have been postponed less often.
+    pub fn postpone(&mut self, _number: u64) {
+        self.rank += LOWEST_RANK;
+    }
+
     /// The rank.
     #[read]
     pub fn rank(&self) -> u64 {

@@ -65,7 +65,7 @@ pub(super) fn compare(effort: Effort, case: String, first: &Server, second: &Ser
 }
 
 /// Measures two sides in interleaved rounds. The row holds if the first costs at most `bar` times as much.
-pub(super) fn cpu_ratio<Side: Copy>(
+pub(crate) fn cpu_ratio<Side: Copy>(
     case: String,
     bar: f64,
     [first, second]: [Side; 2],

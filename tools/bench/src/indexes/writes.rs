@@ -1,10 +1,13 @@
-//! `w1` on a type with a row and two indexes, of which each write changes one, against the same type without a row.
+//! `w1` on a type with a row and two indexes, of which each write changes one, against the same type without a row, and
+//! against another release.
 
+use std::path::Path;
 use std::time::Duration;
 
 use super::tickets::{HOT_KEYS, PLAIN, Tickets, WITH_ROW};
 use crate::Outcome;
 use crate::cases::Effort;
+use crate::cases::call_cost::cpu_ratio;
 use crate::cases::compared::Compared;
 use crate::cluster::processor_us;
 use crate::host::binary;
@@ -12,6 +15,7 @@ use crate::load::{self, Load, Measured, Until};
 use crate::table::Row;
 
 const BAR: f64 = 0.7;
+const BAR_AGAINST_BASELINE: f64 = 1.1;
 
 /// Each type has its own `hosts`, so that neither is charged for the other's checkpoints.
 pub(super) fn measure(effort: Effort, hosts: usize) -> Outcome<[Row; 2]> {
@@ -59,4 +63,29 @@ pub(super) fn measure(effort: Effort, hosts: usize) -> Outcome<[Row; 2]> {
             ..Row::default()
         },
     ])
+}
+
+/// The CPU time of such a write on one host of this binary, against that on one of `baseline`.
+pub(super) fn against_baseline(effort: Effort, baseline: &Path) -> Outcome<Row> {
+    let start = |binary: &Path| -> Outcome<Tickets> {
+        let mut tickets = Tickets::start(binary, WITH_ROW, 1)?;
+        tickets.grow_to(HOT_KEYS)?;
+        Ok(tickets)
+    };
+    let (ours, other) = (start(&binary()?)?, start(baseline)?);
+    let (time, warm_up) = (Duration::from_secs_f64(effort.seconds()), Duration::ZERO);
+    let case = "W1 CPU time with two indexes, against the baseline".to_owned();
+    cpu_ratio(case, BAR_AGAINST_BASELINE, [&ours, &other], |tickets| {
+        let (host, before) = (&tickets.hosts[0], processor_us(&tickets.hosts)?);
+        let measured = load::run(&Load {
+            to: host.address(),
+            call: tickets.call("rerank"),
+            connections: 64,
+            keys: HOT_KEYS,
+            until: Until::Passed { warm_up, time },
+        })?;
+        // A lookup writes the rows that are still queued, and keeps the host from deferring the next ones.
+        host.request("GET", "/v1/find/ticket/by_rank?limit=1", &[])?;
+        Ok((processor_us(&tickets.hosts)? - before) / measured.calls())
+    })
 }
