@@ -2790,7 +2790,7 @@ pub mod granary {
                 }
             }
         }
-        /// Lookups in indexes, and claims of unique values. Both wait for other hosts and fail like calls. See
+        /// Lookups and counts in indexes, and claims of unique values. All wait for other hosts and fail like calls. See
         /// docs/reference/rows.md.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod rows {
@@ -2937,6 +2937,28 @@ pub mod granary {
                     f.debug_struct("Page")
                         .field("rows", &self.rows)
                         .field("cursor", &self.cursor)
+                        .field("missing", &self.missing)
+                        .finish()
+                }
+            }
+            /// The result of a count.
+            #[derive(Clone)]
+            pub struct Tally {
+                /// The number of grains with a row in the range, up to the limit.
+                pub count: u32,
+                /// Whether there are more than that.
+                pub more: bool,
+                /// Empty if the count is complete.
+                pub missing: _rt::Vec<Missing>,
+            }
+            impl ::core::fmt::Debug for Tally {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Tally")
+                        .field("count", &self.count)
+                        .field("more", &self.more)
                         .field("missing", &self.missing)
                         .finish()
                 }
@@ -3550,6 +3572,399 @@ pub mod granary {
                         _ => _rt::invalid_enum_discriminant(),
                     };
                     result17
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Counts the grains that a lookup finds, up to its `limit`, which may be 10,000 and is that by default. It takes no
+            /// cursor.
+            #[allow(async_fn_in_trait)]
+            pub fn count(
+                grain_type: &str,
+                lookup: &Lookup,
+            ) -> ::core::result::Result<Tally, CallError> {
+                unsafe {
+                    #[repr(align(8))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 16 + 26 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 16
+                            + 26 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    let vec1 = grain_type;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    *ptr0.add(::core::mem::size_of::<*const u8>()).cast::<usize>() = len1;
+                    *ptr0.add(0).cast::<*mut u8>() = ptr1.cast_mut();
+                    let Lookup {
+                        index: index2,
+                        equals: equals2,
+                        prefix: prefix2,
+                        gt: gt2,
+                        gte: gte2,
+                        lt: lt2,
+                        lte: lte2,
+                        order: order2,
+                        limit: limit2,
+                        cursor: cursor2,
+                        partial: partial2,
+                    } = lookup;
+                    let vec3 = index2;
+                    let ptr3 = vec3.as_ptr().cast::<u8>();
+                    let len3 = vec3.len();
+                    *ptr0.add(3 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len3;
+                    *ptr0
+                        .add(2 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = ptr3.cast_mut();
+                    let vec5 = equals2;
+                    let len5 = vec5.len();
+                    let layout5 = _rt::alloc::Layout::from_size_align(
+                            vec5.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                            ::core::mem::size_of::<*const u8>(),
+                        )
+                        .unwrap();
+                    let (result5, _cleanup5) = wit_bindgen::rt::Cleanup::new(layout5);
+                    for (i, e) in vec5.into_iter().enumerate() {
+                        let base = result5
+                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                        {
+                            let vec4 = e;
+                            let ptr4 = vec4.as_ptr().cast::<u8>();
+                            let len4 = vec4.len();
+                            *base
+                                .add(::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len4;
+                            *base.add(0).cast::<*mut u8>() = ptr4.cast_mut();
+                        }
+                    }
+                    *ptr0.add(5 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len5;
+                    *ptr0
+                        .add(4 * ::core::mem::size_of::<*const u8>())
+                        .cast::<*mut u8>() = result5;
+                    match prefix2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec6 = e;
+                            let ptr6 = vec6.as_ptr().cast::<u8>();
+                            let len6 = vec6.len();
+                            *ptr0
+                                .add(8 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len6;
+                            *ptr0
+                                .add(7 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr6.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(6 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match gt2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(9 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec7 = e;
+                            let ptr7 = vec7.as_ptr().cast::<u8>();
+                            let len7 = vec7.len();
+                            *ptr0
+                                .add(11 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len7;
+                            *ptr0
+                                .add(10 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr7.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(9 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match gte2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(12 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec8 = e;
+                            let ptr8 = vec8.as_ptr().cast::<u8>();
+                            let len8 = vec8.len();
+                            *ptr0
+                                .add(14 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len8;
+                            *ptr0
+                                .add(13 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr8.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(12 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match lt2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(15 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec9 = e;
+                            let ptr9 = vec9.as_ptr().cast::<u8>();
+                            let len9 = vec9.len();
+                            *ptr0
+                                .add(17 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len9;
+                            *ptr0
+                                .add(16 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr9.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(15 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match lte2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(18 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec10 = e;
+                            let ptr10 = vec10.as_ptr().cast::<u8>();
+                            let len10 = vec10.len();
+                            *ptr0
+                                .add(20 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len10;
+                            *ptr0
+                                .add(19 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr10.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(18 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    *ptr0.add(21 * ::core::mem::size_of::<*const u8>()).cast::<u8>() = (order2
+                        .clone() as i32) as u8;
+                    match limit2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            *ptr0
+                                .add(8 + 22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<i64>() = _rt::as_i64(e);
+                        }
+                        None => {
+                            *ptr0
+                                .add(22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    match cursor2 {
+                        Some(e) => {
+                            *ptr0
+                                .add(16 + 22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (1i32) as u8;
+                            let vec11 = e;
+                            let ptr11 = vec11.as_ptr().cast::<u8>();
+                            let len11 = vec11.len();
+                            *ptr0
+                                .add(16 + 24 * ::core::mem::size_of::<*const u8>())
+                                .cast::<usize>() = len11;
+                            *ptr0
+                                .add(16 + 23 * ::core::mem::size_of::<*const u8>())
+                                .cast::<*mut u8>() = ptr11.cast_mut();
+                        }
+                        None => {
+                            *ptr0
+                                .add(16 + 22 * ::core::mem::size_of::<*const u8>())
+                                .cast::<u8>() = (0i32) as u8;
+                        }
+                    };
+                    *ptr0
+                        .add(16 + 25 * ::core::mem::size_of::<*const u8>())
+                        .cast::<u8>() = (match partial2 {
+                        true => 1,
+                        false => 0,
+                    }) as u8;
+                    let ptr12 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/rows@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "count"]
+                        fn wit_import13(_: *mut u8, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import13(_: *mut u8, _: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import13(ptr0, ptr12);
+                    let l14 = i32::from(*ptr12.add(0).cast::<u8>());
+                    let result42 = match l14 {
+                        0 => {
+                            let e = {
+                                let l15 = *ptr12
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<i32>();
+                                let l16 = i32::from(
+                                    *ptr12
+                                        .add(4 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                let l17 = *ptr12
+                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l18 = *ptr12
+                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base31 = l17;
+                                let len31 = l18;
+                                let mut result31 = _rt::Vec::with_capacity(len31);
+                                for i in 0..len31 {
+                                    let base = base31
+                                        .add(i * (6 * ::core::mem::size_of::<*const u8>()));
+                                    let e31 = {
+                                        let l19 = *base.add(0).cast::<*mut u8>();
+                                        let l20 = *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len21 = l20;
+                                        let bytes21 = _rt::Vec::from_raw_parts(
+                                            l19.cast(),
+                                            len21,
+                                            len21,
+                                        );
+                                        let l22 = *base
+                                            .add(2 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>();
+                                        let l23 = *base
+                                            .add(3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let len24 = l23;
+                                        let bytes24 = _rt::Vec::from_raw_parts(
+                                            l22.cast(),
+                                            len24,
+                                            len24,
+                                        );
+                                        let l25 = *base
+                                            .add(4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>();
+                                        let l26 = *base
+                                            .add(5 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let base30 = l25;
+                                        let len30 = l26;
+                                        let mut result30 = _rt::Vec::with_capacity(len30);
+                                        for i in 0..len30 {
+                                            let base = base30
+                                                .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                            let e30 = {
+                                                let l27 = *base.add(0).cast::<*mut u8>();
+                                                let l28 = *base
+                                                    .add(::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len29 = l28;
+                                                let bytes29 = _rt::Vec::from_raw_parts(
+                                                    l27.cast(),
+                                                    len29,
+                                                    len29,
+                                                );
+                                                _rt::string_lift(bytes29)
+                                            };
+                                            result30.push(e30);
+                                        }
+                                        _rt::cabi_dealloc(
+                                            base30,
+                                            len30 * (2 * ::core::mem::size_of::<*const u8>()),
+                                            ::core::mem::size_of::<*const u8>(),
+                                        );
+                                        Missing {
+                                            reason: _rt::string_lift(bytes21),
+                                            detail: _rt::string_lift(bytes24),
+                                            keys: result30,
+                                        }
+                                    };
+                                    result31.push(e31);
+                                }
+                                _rt::cabi_dealloc(
+                                    base31,
+                                    len31 * (6 * ::core::mem::size_of::<*const u8>()),
+                                    ::core::mem::size_of::<*const u8>(),
+                                );
+                                Tally {
+                                    count: l15 as u32,
+                                    more: _rt::bool_lift(l16 as u8),
+                                    missing: result31,
+                                }
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l32 = *ptr12
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l33 = *ptr12
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len34 = l33;
+                                let bytes34 = _rt::Vec::from_raw_parts(
+                                    l32.cast(),
+                                    len34,
+                                    len34,
+                                );
+                                let l35 = *ptr12
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l36 = *ptr12
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len37 = l36;
+                                let bytes37 = _rt::Vec::from_raw_parts(
+                                    l35.cast(),
+                                    len37,
+                                    len37,
+                                );
+                                let l38 = i32::from(
+                                    *ptr12
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<u8>(),
+                                );
+                                super::super::super::granary::grain::calls::CallError {
+                                    code: _rt::string_lift(bytes34),
+                                    message: _rt::string_lift(bytes37),
+                                    error: match l38 {
+                                        0 => None,
+                                        1 => {
+                                            let e = {
+                                                let l39 = *ptr12
+                                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l40 = *ptr12
+                                                    .add(7 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len41 = l40;
+                                                <_ as From<
+                                                    _rt::Vec<_>,
+                                                >>::from(_rt::Vec::from_raw_parts(l39.cast(), len41, len41))
+                                            };
+                                            Some(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    },
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result42
                 }
             }
         }
@@ -7483,59 +7898,61 @@ macro_rules! __export_effect_grain_impl {
         =
         "component-type:wit-bindgen:0.61.1:granary:grain@0.1.0:effect-grain:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 4453] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 4530] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xe2!\x01A\x02\x01A+\x01\
-B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04call\x03\
-\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-error\x03\
-\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\x07\x01\
-p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\0\x19\
-granary:grain/calls@0.1.0\x05\0\x02\x03\0\0\x04call\x01B\x15\x02\x03\x02\x01\x01\
-\x04\0\x04call\x03\0\0\x01r\x02\x04codes\x07messages\x04\0\x07refusal\x03\0\x02\x01\
-m\x04\x05after\x02at\x05every\x04cron\x04\0\x0btiming-kind\x03\0\x04\x01r\x04\x04\
-kind\x05\x06millisw\x04crons\x04zones\x04\0\x06timing\x03\0\x06\x01j\0\x01\x03\x01\
-@\x02\x07message\x01\x08delay-msw\0\x08\x04\0\x04send\x01\x09\x01p}\x01@\x04\x04\
-names\x06timing\x07\x06methods\x04args\x0a\0\x08\x04\0\x08schedule\x01\x0b\x01j\x01\
-\x7f\x01\x03\x01@\x01\x04names\0\x0c\x04\0\x06cancel\x01\x0d\x01@\0\0\x0a\x04\0\x09\
-schedules\x01\x0e\x01@\0\0\x08\x04\0\x0bdelete-self\x01\x0f\x03\0\x1bgranary:gra\
-in/effects@0.1.0\x05\x02\x02\x03\0\x01\x07refusal\x01B\x09\x02\x03\x02\x01\x03\x04\
-\0\x07refusal\x03\0\0\x01p}\x01j\x01w\x01\x01\x01@\x04\x07request\x02\x04body\x02\
-\x08callbacks\x04args\x02\0\x03\x04\0\x05fetch\x01\x04\x01j\x01\x7f\x01\x01\x01@\
-\x01\x02idw\0\x05\x04\0\x06cancel\x01\x06\x03\0\x18granary:grain/http@0.1.0\x05\x04\
-\x01B\x03\x01ks\x01@\x01\x04names\0\0\x04\0\x03get\x01\x01\x03\0\x1agranary:grai\
-n/config@0.1.0\x05\x05\x01B\x09\x02\x03\x02\x01\x03\x04\0\x07refusal\x03\0\0\x01\
-p}\x01j\0\x01\x01\x01@\x02\x05topics\x05event\x02\0\x03\x04\0\x07publish\x01\x04\
-\x04\0\x11publish-ephemeral\x01\x04\x01@\x01\x05topics\0s\x04\0\x06cursor\x01\x05\
-\x03\0\x1agranary:grain/events@0.1.0\x05\x06\x01B\x03\x01p}\x01@\0\0\0\x04\0\x03\
-get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B\"\x01r\x02\x06metho\
-ds\x04argss\x04\0\x05start\x03\0\0\x01ks\x01ky\x01r\x04\x04codes\x07messages\x05\
-error\x02\x06status\x03\x04\0\x0atask-error\x03\0\x04\x01q\x02\x05value\x01s\0\x05\
-error\x01\x05\0\x04\0\x07outcome\x03\0\x06\x01r\x02\x06numberw\x07outcome\x07\x04\
-\0\x0aended-wait\x03\0\x08\x01ps\x01k\x01\x01p\x09\x01r\x07\x04live\x0a\x04task\x02\
-\x05start\x0b\x07results\x0c\x0cis-cancelled\x7f\x0dcancels-first\x7f\x06killed\x0a\
-\x04\0\x04step\x03\0\x0d\x01r\x04\x0agrain-types\x03keys\x06methods\x04argss\x04\
-\0\x09task-call\x03\0\x0f\x01p}\x01r\x02\x04heads\x04body\x11\x04\0\x0ctask-requ\
-est\x03\0\x12\x01q\x08\x05sleep\x01w\0\x06signal\x01s\0\x09condition\0\0\x04call\
-\x01\x10\0\x05fetch\x01\x13\0\x04body\x01w\0\x03url\x01s\0\x07respond\x01s\0\x04\
-\0\x09wait-kind\x03\0\x14\x01kw\x01r\x05\x06numberw\x04kind\x15\x07restart\x02\x0b\
-is-shielded\x7f\x09retry-for\x16\x04\0\x04wait\x03\0\x17\x01p\x18\x01pw\x01k\x07\
-\x01r\x06\x05ready\x0a\x09satisfied\x0a\x14has-passed-condition\x7f\x05waits\x19\
-\x09withdrawn\x1a\x07outcome\x1b\x04\0\x06report\x03\0\x1c\x01@\0\0\x0e\x04\0\x09\
-take-step\x01\x1e\x01@\x01\x06report\x1d\x01\0\x04\0\x08end-step\x01\x1f\x03\0\x19\
-granary:grain/tasks@0.1.0\x05\x08\x02\x03\0\0\x0acall-error\x01B\x06\x02\x03\x02\
-\x01\x09\x04\0\x0acall-error\x03\0\0\x01ks\x01j\0\x01\x01\x01@\x03\x0agrain-type\
-s\x03keys\x04task\x02\0\x03\x04\0\x06cancel\x01\x04\x03\0\x20granary:grain/cance\
-llation@0.1.0\x05\x0a\x01B\x05\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01\
-j\x01s\x01\x01\x01@\0\0\x02\x04\0\x06create\x01\x03\x03\0\x18granary:grain/urls@\
-0.1.0\x05\x0b\x01B\x17\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x02\x03\
-asc\x04desc\x04\0\x05order\x03\0\x02\x01ps\x01ks\x01kw\x01r\x0b\x05indexs\x06equ\
-als\x04\x06prefix\x05\x02gt\x05\x03gte\x05\x02lt\x05\x03lte\x05\x05order\x03\x05\
-limit\x06\x06cursor\x05\x07partial\x7f\x04\0\x06lookup\x03\0\x07\x01r\x02\x03key\
-s\x03rows\x04\0\x05found\x03\0\x09\x01r\x03\x06reasons\x06details\x04keys\x04\x04\
-\0\x07missing\x03\0\x0b\x01p\x0a\x01p\x0c\x01r\x03\x04rows\x0d\x06cursor\x05\x07\
-missing\x0e\x04\0\x04page\x03\0\x0f\x01j\x01\x10\x01\x01\x01@\x02\x0agrain-types\
-\x06lookup\x08\0\x11\x04\0\x04find\x01\x12\x01j\0\x01\x01\x01@\x03\x0agrain-type\
-s\x05indexs\x06values\x04\0\x13\x04\0\x05claim\x01\x14\x03\0\x18granary:grain/ro\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xaf\"\x01A\x02\x01A+\
+\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04ca\
+ll\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-err\
+or\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\x07\
+\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\0\
+\x19granary:grain/calls@0.1.0\x05\0\x02\x03\0\0\x04call\x01B\x15\x02\x03\x02\x01\
+\x01\x04\0\x04call\x03\0\0\x01r\x02\x04codes\x07messages\x04\0\x07refusal\x03\0\x02\
+\x01m\x04\x05after\x02at\x05every\x04cron\x04\0\x0btiming-kind\x03\0\x04\x01r\x04\
+\x04kind\x05\x06millisw\x04crons\x04zones\x04\0\x06timing\x03\0\x06\x01j\0\x01\x03\
+\x01@\x02\x07message\x01\x08delay-msw\0\x08\x04\0\x04send\x01\x09\x01p}\x01@\x04\
+\x04names\x06timing\x07\x06methods\x04args\x0a\0\x08\x04\0\x08schedule\x01\x0b\x01\
+j\x01\x7f\x01\x03\x01@\x01\x04names\0\x0c\x04\0\x06cancel\x01\x0d\x01@\0\0\x0a\x04\
+\0\x09schedules\x01\x0e\x01@\0\0\x08\x04\0\x0bdelete-self\x01\x0f\x03\0\x1bgrana\
+ry:grain/effects@0.1.0\x05\x02\x02\x03\0\x01\x07refusal\x01B\x09\x02\x03\x02\x01\
+\x03\x04\0\x07refusal\x03\0\0\x01p}\x01j\x01w\x01\x01\x01@\x04\x07request\x02\x04\
+body\x02\x08callbacks\x04args\x02\0\x03\x04\0\x05fetch\x01\x04\x01j\x01\x7f\x01\x01\
+\x01@\x01\x02idw\0\x05\x04\0\x06cancel\x01\x06\x03\0\x18granary:grain/http@0.1.0\
+\x05\x04\x01B\x03\x01ks\x01@\x01\x04names\0\0\x04\0\x03get\x01\x01\x03\0\x1agran\
+ary:grain/config@0.1.0\x05\x05\x01B\x09\x02\x03\x02\x01\x03\x04\0\x07refusal\x03\
+\0\0\x01p}\x01j\0\x01\x01\x01@\x02\x05topics\x05event\x02\0\x03\x04\0\x07publish\
+\x01\x04\x04\0\x11publish-ephemeral\x01\x04\x01@\x01\x05topics\0s\x04\0\x06curso\
+r\x01\x05\x03\0\x1agranary:grain/events@0.1.0\x05\x06\x01B\x03\x01p}\x01@\0\0\0\x04\
+\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B\"\x01r\x02\x06\
+methods\x04argss\x04\0\x05start\x03\0\0\x01ks\x01ky\x01r\x04\x04codes\x07message\
+s\x05error\x02\x06status\x03\x04\0\x0atask-error\x03\0\x04\x01q\x02\x05value\x01\
+s\0\x05error\x01\x05\0\x04\0\x07outcome\x03\0\x06\x01r\x02\x06numberw\x07outcome\
+\x07\x04\0\x0aended-wait\x03\0\x08\x01ps\x01k\x01\x01p\x09\x01r\x07\x04live\x0a\x04\
+task\x02\x05start\x0b\x07results\x0c\x0cis-cancelled\x7f\x0dcancels-first\x7f\x06\
+killed\x0a\x04\0\x04step\x03\0\x0d\x01r\x04\x0agrain-types\x03keys\x06methods\x04\
+argss\x04\0\x09task-call\x03\0\x0f\x01p}\x01r\x02\x04heads\x04body\x11\x04\0\x0c\
+task-request\x03\0\x12\x01q\x08\x05sleep\x01w\0\x06signal\x01s\0\x09condition\0\0\
+\x04call\x01\x10\0\x05fetch\x01\x13\0\x04body\x01w\0\x03url\x01s\0\x07respond\x01\
+s\0\x04\0\x09wait-kind\x03\0\x14\x01kw\x01r\x05\x06numberw\x04kind\x15\x07restar\
+t\x02\x0bis-shielded\x7f\x09retry-for\x16\x04\0\x04wait\x03\0\x17\x01p\x18\x01pw\
+\x01k\x07\x01r\x06\x05ready\x0a\x09satisfied\x0a\x14has-passed-condition\x7f\x05\
+waits\x19\x09withdrawn\x1a\x07outcome\x1b\x04\0\x06report\x03\0\x1c\x01@\0\0\x0e\
+\x04\0\x09take-step\x01\x1e\x01@\x01\x06report\x1d\x01\0\x04\0\x08end-step\x01\x1f\
+\x03\0\x19granary:grain/tasks@0.1.0\x05\x08\x02\x03\0\0\x0acall-error\x01B\x06\x02\
+\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01ks\x01j\0\x01\x01\x01@\x03\x0agr\
+ain-types\x03keys\x04task\x02\0\x03\x04\0\x06cancel\x01\x04\x03\0\x20granary:gra\
+in/cancellation@0.1.0\x05\x0a\x01B\x05\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\
+\0\0\x01j\x01s\x01\x01\x01@\0\0\x02\x04\0\x06create\x01\x03\x03\0\x18granary:gra\
+in/urls@0.1.0\x05\x0b\x01B\x1c\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01\
+m\x02\x03asc\x04desc\x04\0\x05order\x03\0\x02\x01ps\x01ks\x01kw\x01r\x0b\x05inde\
+xs\x06equals\x04\x06prefix\x05\x02gt\x05\x03gte\x05\x02lt\x05\x03lte\x05\x05orde\
+r\x03\x05limit\x06\x06cursor\x05\x07partial\x7f\x04\0\x06lookup\x03\0\x07\x01r\x02\
+\x03keys\x03rows\x04\0\x05found\x03\0\x09\x01r\x03\x06reasons\x06details\x04keys\
+\x04\x04\0\x07missing\x03\0\x0b\x01p\x0a\x01p\x0c\x01r\x03\x04rows\x0d\x06cursor\
+\x05\x07missing\x0e\x04\0\x04page\x03\0\x0f\x01r\x03\x05county\x04more\x7f\x07mi\
+ssing\x0e\x04\0\x05tally\x03\0\x11\x01j\x01\x10\x01\x01\x01@\x02\x0agrain-types\x06\
+lookup\x08\0\x13\x04\0\x04find\x01\x14\x01j\0\x01\x01\x01@\x03\x0agrain-types\x05\
+indexs\x06values\x04\0\x15\x04\0\x05claim\x01\x16\x01j\x01\x12\x01\x01\x01@\x02\x0a\
+grain-types\x06lookup\x08\0\x17\x04\0\x05count\x01\x18\x03\0\x18granary:grain/ro\
 ws@0.1.0\x05\x0c\x01B\x1d\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01p}\x01\
 q\x02\x04text\x01s\0\x06binary\x01\x02\0\x04\0\x07payload\x03\0\x03\x01ps\x01k\x05\
 \x01r\x03\x07payload\x04\x02to\x06\x06except\x05\x04\0\x07message\x03\0\x07\x01k\
@@ -7603,8 +8020,8 @@ pub use __export_effect_grain_impl as export_world;
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 4208] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xcd\x1f\x01A\x02\x01\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 4285] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x9a\x20\x01A\x02\x01\
 A%\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
@@ -7646,58 +8063,60 @@ waits\x19\x09withdrawn\x1a\x07outcome\x1b\x04\0\x06report\x03\0\x1c\x01@\0\0\x0e
 ain-types\x03keys\x04task\x02\0\x03\x04\0\x06cancel\x01\x04\x03\0\x20granary:gra\
 in/cancellation@0.1.0\x05\x0a\x01B\x05\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\
 \0\0\x01j\x01s\x01\x01\x01@\0\0\x02\x04\0\x06create\x01\x03\x03\0\x18granary:gra\
-in/urls@0.1.0\x05\x0b\x01B\x17\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01\
+in/urls@0.1.0\x05\x0b\x01B\x1c\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01\
 m\x02\x03asc\x04desc\x04\0\x05order\x03\0\x02\x01ps\x01ks\x01kw\x01r\x0b\x05inde\
 xs\x06equals\x04\x06prefix\x05\x02gt\x05\x03gte\x05\x02lt\x05\x03lte\x05\x05orde\
 r\x03\x05limit\x06\x06cursor\x05\x07partial\x7f\x04\0\x06lookup\x03\0\x07\x01r\x02\
 \x03keys\x03rows\x04\0\x05found\x03\0\x09\x01r\x03\x06reasons\x06details\x04keys\
 \x04\x04\0\x07missing\x03\0\x0b\x01p\x0a\x01p\x0c\x01r\x03\x04rows\x0d\x06cursor\
-\x05\x07missing\x0e\x04\0\x04page\x03\0\x0f\x01j\x01\x10\x01\x01\x01@\x02\x0agra\
-in-types\x06lookup\x08\0\x11\x04\0\x04find\x01\x12\x01j\0\x01\x01\x01@\x03\x0agr\
-ain-types\x05indexs\x06values\x04\0\x13\x04\0\x05claim\x01\x14\x03\0\x18granary:\
-grain/rows@0.1.0\x05\x0c\x01B\x1d\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\
-\x01p}\x01q\x02\x04text\x01s\0\x06binary\x01\x02\0\x04\0\x07payload\x03\0\x03\x01\
-ps\x01k\x05\x01r\x03\x07payload\x04\x02to\x06\x06except\x05\x04\0\x07message\x03\
-\0\x07\x01ks\x01r\x03\x05states\x04user\x09\x07is-open\x7f\x04\0\x06socket\x03\0\
-\x0a\x01j\x01s\x01\x01\x01@\x02\x05offers\x05states\0\x0c\x04\0\x06accept\x01\x0d\
-\x01j\0\x01\x01\x01@\x01\x07message\x08\0\x0e\x04\0\x04send\x01\x0f\x01@\x03\x02\
-ids\x04code{\x06reasons\0\x0e\x04\0\x05close\x01\x10\x01@\x02\x02ids\x05states\0\
-\x0e\x04\0\x09set-state\x01\x11\x01k\x0b\x01j\x01\x12\x01\x01\x01@\x01\x02ids\0\x13\
-\x04\0\x03get\x01\x14\x01j\x01\x05\x01\x01\x01@\0\0\x15\x04\0\x09list-open\x01\x16\
-\x03\0\x1bgranary:grain/sockets@0.1.0\x05\x0d\x01B\x0a\x02\x03\x02\x01\x09\x04\0\
-\x0acall-error\x03\0\0\x01m\x03\x06unseen\x07running\x04done\x04\0\x08progress\x03\
-\0\x02\x01j\x01\x03\x01\x01\x01@\x02\x02ids\x07keep-msw\0\x04\x04\0\x05begin\x01\
-\x05\x01j\0\x01\x01\x01@\x03\x02ids\x07keep-msw\x07is-done\x7f\0\x06\x04\0\x03en\
-d\x01\x07\x03\0\x1cgranary:grain/webhooks@0.1.0\x05\x0e\x01B\x0e\x02\x03\x02\x01\
-\x09\x04\0\x0acall-error\x03\0\0\x01r\x03\x07subjects\x06claimss\x0blifetime-msw\
-\x04\0\x05grant\x03\0\x02\x01ks\x01kw\x01r\x03\x07subjects\x07session\x04\x0blif\
-etime-ms\x05\x04\0\x0arevocation\x03\0\x06\x01j\x01s\x01\x01\x01@\x01\x05grant\x03\
-\0\x08\x04\0\x05issue\x01\x09\x01j\0\x01\x01\x01@\x01\x0arevocation\x07\0\x0a\x04\
-\0\x06revoke\x01\x0b\x03\0\x1agranary:grain/tokens@0.1.0\x05\x0f\x01B\"\x02\x03\x02\
-\x01\x09\x04\0\x0acall-error\x03\0\0\x01m\x0a\x06digest\x04sign\x06verify\x07enc\
-rypt\x07decrypt\x06derive\x08generate\x0aimport-key\x0aexport-raw\x0aexport-jwk\x04\
-\0\x09operation\x03\0\x02\x01m\x09\x04hmac\x07aes-gcm\x04hkdf\x06pbkdf2\x05ecdsa\
-\x07ed25519\x11rsassa-pkcs1-v1-5\x07rsa-pss\x08rsa-oaep\x04\0\x09algorithm\x03\0\
-\x04\x01m\x04\x05sha-1\x07sha-256\x07sha-384\x07sha-512\x04\0\x04hash\x03\0\x06\x01\
-m\x03\x05p-256\x05p-384\x05p-521\x04\0\x05curve\x03\0\x08\x01m\x04\x03raw\x05pkc\
-s8\x04spki\x03jwk\x04\0\x06format\x03\0\x0a\x01m\x02\x04aws4\x05whsec\x04\0\x06s\
-cheme\x03\0\x0c\x01p}\x01ks\x01k\x0d\x01r\x04\x06format\x0b\x04data\x0e\x06secre\
-t\x0f\x06scheme\x10\x04\0\x03key\x03\0\x11\x01k\x05\x01k\x07\x01k\x09\x01k\x12\x01\
-r\x0e\x09operation\x03\x09algorithm\x13\x04hash\x14\x05curve\x15\x03key\x16\x04d\
-ata\x0e\x09signature\x0e\x02iv\x0e\x07context\x0e\x04salt\x0e\x0bsalt-length{\x0a\
-iterationsy\x06lengthy\x0fpublic-exponent\x0e\x04\0\x07request\x03\0\x17\x01k\x0e\
-\x01ky\x01r\x05\x05pkcs8\x19\x04spki\x19\x06length\x1a\x0emodulus-length\x1a\x0f\
-public-exponent\x19\x04\0\x08key-info\x03\0\x1b\x01q\x04\x05bytes\x01\x0e\0\x07v\
-erdict\x01\x7f\0\x03key\x01\x1c\0\x03jwk\x01s\0\x04\0\x06output\x03\0\x1d\x01j\x01\
-\x1e\x01\x01\x01@\x01\x07request\x18\0\x1f\x04\0\x07perform\x01\x20\x03\0\x1agra\
-nary:grain/crypto@0.1.0\x05\x10\x01B\x04\x01m\x05\x05trace\x05debug\x04info\x04w\
-arn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\0\x04\0\
-\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x11\x01B\x03\x01o\x02ww\x01\
-@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0.1.0\x05\x12\
-\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x05\x0db\
-ad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x11activation-faile\
-d\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07\
-messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19\
+\x05\x07missing\x0e\x04\0\x04page\x03\0\x0f\x01r\x03\x05county\x04more\x7f\x07mi\
+ssing\x0e\x04\0\x05tally\x03\0\x11\x01j\x01\x10\x01\x01\x01@\x02\x0agrain-types\x06\
+lookup\x08\0\x13\x04\0\x04find\x01\x14\x01j\0\x01\x01\x01@\x03\x0agrain-types\x05\
+indexs\x06values\x04\0\x15\x04\0\x05claim\x01\x16\x01j\x01\x12\x01\x01\x01@\x02\x0a\
+grain-types\x06lookup\x08\0\x17\x04\0\x05count\x01\x18\x03\0\x18granary:grain/ro\
+ws@0.1.0\x05\x0c\x01B\x1d\x02\x03\x02\x01\x09\x04\0\x0acall-error\x03\0\0\x01p}\x01\
+q\x02\x04text\x01s\0\x06binary\x01\x02\0\x04\0\x07payload\x03\0\x03\x01ps\x01k\x05\
+\x01r\x03\x07payload\x04\x02to\x06\x06except\x05\x04\0\x07message\x03\0\x07\x01k\
+s\x01r\x03\x05states\x04user\x09\x07is-open\x7f\x04\0\x06socket\x03\0\x0a\x01j\x01\
+s\x01\x01\x01@\x02\x05offers\x05states\0\x0c\x04\0\x06accept\x01\x0d\x01j\0\x01\x01\
+\x01@\x01\x07message\x08\0\x0e\x04\0\x04send\x01\x0f\x01@\x03\x02ids\x04code{\x06\
+reasons\0\x0e\x04\0\x05close\x01\x10\x01@\x02\x02ids\x05states\0\x0e\x04\0\x09se\
+t-state\x01\x11\x01k\x0b\x01j\x01\x12\x01\x01\x01@\x01\x02ids\0\x13\x04\0\x03get\
+\x01\x14\x01j\x01\x05\x01\x01\x01@\0\0\x15\x04\0\x09list-open\x01\x16\x03\0\x1bg\
+ranary:grain/sockets@0.1.0\x05\x0d\x01B\x0a\x02\x03\x02\x01\x09\x04\0\x0acall-er\
+ror\x03\0\0\x01m\x03\x06unseen\x07running\x04done\x04\0\x08progress\x03\0\x02\x01\
+j\x01\x03\x01\x01\x01@\x02\x02ids\x07keep-msw\0\x04\x04\0\x05begin\x01\x05\x01j\0\
+\x01\x01\x01@\x03\x02ids\x07keep-msw\x07is-done\x7f\0\x06\x04\0\x03end\x01\x07\x03\
+\0\x1cgranary:grain/webhooks@0.1.0\x05\x0e\x01B\x0e\x02\x03\x02\x01\x09\x04\0\x0a\
+call-error\x03\0\0\x01r\x03\x07subjects\x06claimss\x0blifetime-msw\x04\0\x05gran\
+t\x03\0\x02\x01ks\x01kw\x01r\x03\x07subjects\x07session\x04\x0blifetime-ms\x05\x04\
+\0\x0arevocation\x03\0\x06\x01j\x01s\x01\x01\x01@\x01\x05grant\x03\0\x08\x04\0\x05\
+issue\x01\x09\x01j\0\x01\x01\x01@\x01\x0arevocation\x07\0\x0a\x04\0\x06revoke\x01\
+\x0b\x03\0\x1agranary:grain/tokens@0.1.0\x05\x0f\x01B\"\x02\x03\x02\x01\x09\x04\0\
+\x0acall-error\x03\0\0\x01m\x0a\x06digest\x04sign\x06verify\x07encrypt\x07decryp\
+t\x06derive\x08generate\x0aimport-key\x0aexport-raw\x0aexport-jwk\x04\0\x09opera\
+tion\x03\0\x02\x01m\x09\x04hmac\x07aes-gcm\x04hkdf\x06pbkdf2\x05ecdsa\x07ed25519\
+\x11rsassa-pkcs1-v1-5\x07rsa-pss\x08rsa-oaep\x04\0\x09algorithm\x03\0\x04\x01m\x04\
+\x05sha-1\x07sha-256\x07sha-384\x07sha-512\x04\0\x04hash\x03\0\x06\x01m\x03\x05p\
+-256\x05p-384\x05p-521\x04\0\x05curve\x03\0\x08\x01m\x04\x03raw\x05pkcs8\x04spki\
+\x03jwk\x04\0\x06format\x03\0\x0a\x01m\x02\x04aws4\x05whsec\x04\0\x06scheme\x03\0\
+\x0c\x01p}\x01ks\x01k\x0d\x01r\x04\x06format\x0b\x04data\x0e\x06secret\x0f\x06sc\
+heme\x10\x04\0\x03key\x03\0\x11\x01k\x05\x01k\x07\x01k\x09\x01k\x12\x01r\x0e\x09\
+operation\x03\x09algorithm\x13\x04hash\x14\x05curve\x15\x03key\x16\x04data\x0e\x09\
+signature\x0e\x02iv\x0e\x07context\x0e\x04salt\x0e\x0bsalt-length{\x0aiterations\
+y\x06lengthy\x0fpublic-exponent\x0e\x04\0\x07request\x03\0\x17\x01k\x0e\x01ky\x01\
+r\x05\x05pkcs8\x19\x04spki\x19\x06length\x1a\x0emodulus-length\x1a\x0fpublic-exp\
+onent\x19\x04\0\x08key-info\x03\0\x1b\x01q\x04\x05bytes\x01\x0e\0\x07verdict\x01\
+\x7f\0\x03key\x01\x1c\0\x03jwk\x01s\0\x04\0\x06output\x03\0\x1d\x01j\x01\x1e\x01\
+\x01\x01@\x01\x07request\x18\0\x1f\x04\0\x07perform\x01\x20\x03\0\x1agranary:gra\
+in/crypto@0.1.0\x05\x10\x01B\x04\x01m\x05\x05trace\x05debug\x04info\x04warn\x05e\
+rror\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\0\x04\0\x05wri\
+te\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x11\x01B\x03\x01o\x02ww\x01@\x01\
+\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0.1.0\x05\x12\x01\
+B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x05\x0dbad-a\
+rguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x11activation-failed\x04\
+\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07me\
+ssages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19\
 granary:grain/types@0.1.0\x05\x13\x04\0@granary:grain/effect-grain-with-all-of-i\
 ts-exports-removed@0.1.0\x04\0\x0b2\x01\0,effect-grain-with-all-of-its-exports-r\
 emoved\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258\

@@ -41,44 +41,46 @@ static const Type type_37 = {LIST, 8, 4, 2, 1, (const Part[]){{"element", &type_
 static const Type type_38 = {RECORD, 28, 4, 7, 3, (const Part[]){{"rows", &type_35}, {"cursor", &type_3}, {"missing", &type_37}}};
 static const Type type_39 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_38}, {"err", &type_28}}};
 static const Type type_40 = {TUPLE, 24, 4, 6, 3, (const Part[]){{"grainType", &type_1}, {"index", &type_1}, {"values", &type_2}}};
-static const Type type_41 = {TUPLE, 16, 4, 4, 2, (const Part[]){{"offer", &type_1}, {"state", &type_1}}};
-static const Type type_42 = {VARIANT, 12, 4, 3, 2, (const Part[]){{"text", &type_1}, {"binary", &type_16}}};
-static const Type type_43 = {OPTION, 12, 4, 3, 2, (const Part[]){{"none", NULL}, {"some", &type_2}}};
-static const Type type_44 = {RECORD, 32, 4, 8, 3, (const Part[]){{"payload", &type_42}, {"to", &type_43}, {"except", &type_2}}};
-static const Type type_45 = {TUPLE, 32, 4, 8, 1, (const Part[]){{"message", &type_44}}};
-static const Type type_46 = {UNSIGNED, 2, 2, 1, 0, NULL};
-static const Type type_47 = {TUPLE, 20, 4, 5, 3, (const Part[]){{"id", &type_1}, {"code", &type_46}, {"reason", &type_1}}};
-static const Type type_48 = {TUPLE, 16, 4, 4, 2, (const Part[]){{"id", &type_1}, {"state", &type_1}}};
-static const Type type_49 = {TUPLE, 8, 4, 2, 1, (const Part[]){{"id", &type_1}}};
-static const Type type_50 = {RECORD, 24, 4, 6, 3, (const Part[]){{"state", &type_1}, {"user", &type_3}, {"isOpen", &type_13}}};
-static const Type type_51 = {OPTION, 28, 4, 7, 2, (const Part[]){{"none", NULL}, {"some", &type_50}}};
-static const Type type_52 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_51}, {"err", &type_28}}};
-static const Type type_53 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_2}, {"err", &type_28}}};
-static const Type type_54 = {TUPLE, 16, 8, 3, 2, (const Part[]){{"id", &type_1}, {"keepMs", &type_6}}};
-static const Type type_55 = {ENUM, 1, 1, 1, 3, (const Part[]){{"unseen", NULL}, {"running", NULL}, {"done", NULL}}};
-static const Type type_56 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_55}, {"err", &type_28}}};
-static const Type type_57 = {TUPLE, 24, 8, 4, 3, (const Part[]){{"id", &type_1}, {"keepMs", &type_6}, {"isDone", &type_13}}};
-static const Type type_58 = {RECORD, 24, 8, 5, 3, (const Part[]){{"subject", &type_1}, {"claims", &type_1}, {"lifetimeMs", &type_6}}};
-static const Type type_59 = {TUPLE, 24, 8, 5, 1, (const Part[]){{"grant", &type_58}}};
-static const Type type_60 = {RECORD, 40, 8, 7, 3, (const Part[]){{"subject", &type_1}, {"session", &type_3}, {"lifetimeMs", &type_19}}};
-static const Type type_61 = {TUPLE, 40, 8, 7, 1, (const Part[]){{"revocation", &type_60}}};
-static const Type type_62 = {ENUM, 1, 1, 1, 10, (const Part[]){{"digest", NULL}, {"sign", NULL}, {"verify", NULL}, {"encrypt", NULL}, {"decrypt", NULL}, {"derive", NULL}, {"generate", NULL}, {"import-key", NULL}, {"export-raw", NULL}, {"export-jwk", NULL}}};
-static const Type type_63 = {ENUM, 1, 1, 1, 9, (const Part[]){{"hmac", NULL}, {"aes-gcm", NULL}, {"hkdf", NULL}, {"pbkdf2", NULL}, {"ecdsa", NULL}, {"ed25519", NULL}, {"rsassa-pkcs1-v1-5", NULL}, {"rsa-pss", NULL}, {"rsa-oaep", NULL}}};
-static const Type type_64 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_63}}};
-static const Type type_65 = {ENUM, 1, 1, 1, 4, (const Part[]){{"sha-1", NULL}, {"sha-256", NULL}, {"sha-384", NULL}, {"sha-512", NULL}}};
+static const Type type_41 = {RECORD, 16, 4, 4, 3, (const Part[]){{"count", &type_7}, {"more", &type_13}, {"missing", &type_37}}};
+static const Type type_42 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_41}, {"err", &type_28}}};
+static const Type type_43 = {TUPLE, 16, 4, 4, 2, (const Part[]){{"offer", &type_1}, {"state", &type_1}}};
+static const Type type_44 = {VARIANT, 12, 4, 3, 2, (const Part[]){{"text", &type_1}, {"binary", &type_16}}};
+static const Type type_45 = {OPTION, 12, 4, 3, 2, (const Part[]){{"none", NULL}, {"some", &type_2}}};
+static const Type type_46 = {RECORD, 32, 4, 8, 3, (const Part[]){{"payload", &type_44}, {"to", &type_45}, {"except", &type_2}}};
+static const Type type_47 = {TUPLE, 32, 4, 8, 1, (const Part[]){{"message", &type_46}}};
+static const Type type_48 = {UNSIGNED, 2, 2, 1, 0, NULL};
+static const Type type_49 = {TUPLE, 20, 4, 5, 3, (const Part[]){{"id", &type_1}, {"code", &type_48}, {"reason", &type_1}}};
+static const Type type_50 = {TUPLE, 16, 4, 4, 2, (const Part[]){{"id", &type_1}, {"state", &type_1}}};
+static const Type type_51 = {TUPLE, 8, 4, 2, 1, (const Part[]){{"id", &type_1}}};
+static const Type type_52 = {RECORD, 24, 4, 6, 3, (const Part[]){{"state", &type_1}, {"user", &type_3}, {"isOpen", &type_13}}};
+static const Type type_53 = {OPTION, 28, 4, 7, 2, (const Part[]){{"none", NULL}, {"some", &type_52}}};
+static const Type type_54 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_53}, {"err", &type_28}}};
+static const Type type_55 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_2}, {"err", &type_28}}};
+static const Type type_56 = {TUPLE, 16, 8, 3, 2, (const Part[]){{"id", &type_1}, {"keepMs", &type_6}}};
+static const Type type_57 = {ENUM, 1, 1, 1, 3, (const Part[]){{"unseen", NULL}, {"running", NULL}, {"done", NULL}}};
+static const Type type_58 = {VARIANT, 32, 4, 8, 2, (const Part[]){{"ok", &type_57}, {"err", &type_28}}};
+static const Type type_59 = {TUPLE, 24, 8, 4, 3, (const Part[]){{"id", &type_1}, {"keepMs", &type_6}, {"isDone", &type_13}}};
+static const Type type_60 = {RECORD, 24, 8, 5, 3, (const Part[]){{"subject", &type_1}, {"claims", &type_1}, {"lifetimeMs", &type_6}}};
+static const Type type_61 = {TUPLE, 24, 8, 5, 1, (const Part[]){{"grant", &type_60}}};
+static const Type type_62 = {RECORD, 40, 8, 7, 3, (const Part[]){{"subject", &type_1}, {"session", &type_3}, {"lifetimeMs", &type_19}}};
+static const Type type_63 = {TUPLE, 40, 8, 7, 1, (const Part[]){{"revocation", &type_62}}};
+static const Type type_64 = {ENUM, 1, 1, 1, 10, (const Part[]){{"digest", NULL}, {"sign", NULL}, {"verify", NULL}, {"encrypt", NULL}, {"decrypt", NULL}, {"derive", NULL}, {"generate", NULL}, {"import-key", NULL}, {"export-raw", NULL}, {"export-jwk", NULL}}};
+static const Type type_65 = {ENUM, 1, 1, 1, 9, (const Part[]){{"hmac", NULL}, {"aes-gcm", NULL}, {"hkdf", NULL}, {"pbkdf2", NULL}, {"ecdsa", NULL}, {"ed25519", NULL}, {"rsassa-pkcs1-v1-5", NULL}, {"rsa-pss", NULL}, {"rsa-oaep", NULL}}};
 static const Type type_66 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_65}}};
-static const Type type_67 = {ENUM, 1, 1, 1, 3, (const Part[]){{"p-256", NULL}, {"p-384", NULL}, {"p-521", NULL}}};
+static const Type type_67 = {ENUM, 1, 1, 1, 4, (const Part[]){{"sha-1", NULL}, {"sha-256", NULL}, {"sha-384", NULL}, {"sha-512", NULL}}};
 static const Type type_68 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_67}}};
-static const Type type_69 = {ENUM, 1, 1, 1, 4, (const Part[]){{"raw", NULL}, {"pkcs8", NULL}, {"spki", NULL}, {"jwk", NULL}}};
-static const Type type_70 = {ENUM, 1, 1, 1, 2, (const Part[]){{"aws4", NULL}, {"whsec", NULL}}};
-static const Type type_71 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_70}}};
-static const Type type_72 = {RECORD, 28, 4, 8, 4, (const Part[]){{"format", &type_69}, {"data", &type_16}, {"secret", &type_3}, {"scheme", &type_71}}};
-static const Type type_73 = {OPTION, 32, 4, 9, 2, (const Part[]){{"none", NULL}, {"some", &type_72}}};
-static const Type type_74 = {RECORD, 100, 4, 31, 14, (const Part[]){{"operation", &type_62}, {"algorithm", &type_64}, {"hash", &type_66}, {"curve", &type_68}, {"key", &type_73}, {"data", &type_16}, {"signature", &type_16}, {"iv", &type_16}, {"context", &type_16}, {"salt", &type_16}, {"saltLength", &type_46}, {"iterations", &type_7}, {"length", &type_7}, {"publicExponent", &type_16}}};
-static const Type type_75 = {TUPLE, 100, 4, 31, 1, (const Part[]){{"request", &type_74}}};
-static const Type type_76 = {RECORD, 52, 4, 13, 5, (const Part[]){{"pkcs8", &type_27}, {"spki", &type_27}, {"length", &type_8}, {"modulusLength", &type_8}, {"publicExponent", &type_27}}};
-static const Type type_77 = {VARIANT, 56, 4, 14, 4, (const Part[]){{"bytes", &type_16}, {"verdict", &type_13}, {"key", &type_76}, {"jwk", &type_1}}};
-static const Type type_78 = {VARIANT, 60, 4, 15, 2, (const Part[]){{"ok", &type_77}, {"err", &type_28}}};
+static const Type type_69 = {ENUM, 1, 1, 1, 3, (const Part[]){{"p-256", NULL}, {"p-384", NULL}, {"p-521", NULL}}};
+static const Type type_70 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_69}}};
+static const Type type_71 = {ENUM, 1, 1, 1, 4, (const Part[]){{"raw", NULL}, {"pkcs8", NULL}, {"spki", NULL}, {"jwk", NULL}}};
+static const Type type_72 = {ENUM, 1, 1, 1, 2, (const Part[]){{"aws4", NULL}, {"whsec", NULL}}};
+static const Type type_73 = {OPTION, 2, 1, 2, 2, (const Part[]){{"none", NULL}, {"some", &type_72}}};
+static const Type type_74 = {RECORD, 28, 4, 8, 4, (const Part[]){{"format", &type_71}, {"data", &type_16}, {"secret", &type_3}, {"scheme", &type_73}}};
+static const Type type_75 = {OPTION, 32, 4, 9, 2, (const Part[]){{"none", NULL}, {"some", &type_74}}};
+static const Type type_76 = {RECORD, 100, 4, 31, 14, (const Part[]){{"operation", &type_64}, {"algorithm", &type_66}, {"hash", &type_68}, {"curve", &type_70}, {"key", &type_75}, {"data", &type_16}, {"signature", &type_16}, {"iv", &type_16}, {"context", &type_16}, {"salt", &type_16}, {"saltLength", &type_48}, {"iterations", &type_7}, {"length", &type_7}, {"publicExponent", &type_16}}};
+static const Type type_77 = {TUPLE, 100, 4, 31, 1, (const Part[]){{"request", &type_76}}};
+static const Type type_78 = {RECORD, 52, 4, 13, 5, (const Part[]){{"pkcs8", &type_27}, {"spki", &type_27}, {"length", &type_8}, {"modulusLength", &type_8}, {"publicExponent", &type_27}}};
+static const Type type_79 = {VARIANT, 56, 4, 14, 4, (const Part[]){{"bytes", &type_16}, {"verdict", &type_13}, {"key", &type_78}, {"jwk", &type_1}}};
+static const Type type_80 = {VARIANT, 60, 4, 15, 2, (const Part[]){{"ok", &type_79}, {"err", &type_28}}};
 
 __attribute__((import_module("granary:grain/tasks@0.1.0"), import_name("take-step"))) void import_tasks_take_step(uint32_t);
 static void call_tasks_take_step(const uint64_t *flat) { import_tasks_take_step(flat[0]); }
@@ -92,6 +94,8 @@ __attribute__((import_module("granary:grain/rows@0.1.0"), import_name("find"))) 
 static void call_rows_find(const uint64_t *flat) { import_rows_find(flat[0], flat[1]); }
 __attribute__((import_module("granary:grain/rows@0.1.0"), import_name("claim"))) void import_rows_claim(uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t);
 static void call_rows_claim(const uint64_t *flat) { import_rows_claim(flat[0], flat[1], flat[2], flat[3], flat[4], flat[5], flat[6]); }
+__attribute__((import_module("granary:grain/rows@0.1.0"), import_name("count"))) void import_rows_count(uint32_t, uint32_t);
+static void call_rows_count(const uint64_t *flat) { import_rows_count(flat[0], flat[1]); }
 __attribute__((import_module("granary:grain/sockets@0.1.0"), import_name("accept"))) void import_sockets_accept(uint32_t, uint32_t, uint32_t, uint32_t, uint32_t);
 static void call_sockets_accept(const uint64_t *flat) { import_sockets_accept(flat[0], flat[1], flat[2], flat[3], flat[4]); }
 __attribute__((import_module("granary:grain/sockets@0.1.0"), import_name("send"))) void import_sockets_send(uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t);
@@ -122,15 +126,16 @@ static const Function functions[] = {
     {"urls.create", &type_0, &type_30, call_urls_create},
     {"rows.find", &type_33, &type_39, call_rows_find},
     {"rows.claim", &type_40, &type_29, call_rows_claim},
-    {"sockets.accept", &type_41, &type_30, call_sockets_accept},
-    {"sockets.send", &type_45, &type_29, call_sockets_send},
-    {"sockets.close", &type_47, &type_29, call_sockets_close},
-    {"sockets.set-state", &type_48, &type_29, call_sockets_set_state},
-    {"sockets.get", &type_49, &type_52, call_sockets_get},
-    {"sockets.list-open", &type_0, &type_53, call_sockets_list_open},
-    {"webhooks.begin", &type_54, &type_56, call_webhooks_begin},
-    {"webhooks.end", &type_57, &type_29, call_webhooks_end},
-    {"tokens.issue", &type_59, &type_30, call_tokens_issue},
-    {"tokens.revoke", &type_61, &type_29, call_tokens_revoke},
-    {"crypto.perform", &type_75, &type_78, call_crypto_perform},
+    {"rows.count", &type_33, &type_42, call_rows_count},
+    {"sockets.accept", &type_43, &type_30, call_sockets_accept},
+    {"sockets.send", &type_47, &type_29, call_sockets_send},
+    {"sockets.close", &type_49, &type_29, call_sockets_close},
+    {"sockets.set-state", &type_50, &type_29, call_sockets_set_state},
+    {"sockets.get", &type_51, &type_54, call_sockets_get},
+    {"sockets.list-open", &type_0, &type_55, call_sockets_list_open},
+    {"webhooks.begin", &type_56, &type_58, call_webhooks_begin},
+    {"webhooks.end", &type_59, &type_29, call_webhooks_end},
+    {"tokens.issue", &type_61, &type_30, call_tokens_issue},
+    {"tokens.revoke", &type_63, &type_29, call_tokens_revoke},
+    {"crypto.perform", &type_77, &type_80, call_crypto_perform},
 };

@@ -1,6 +1,6 @@
-//! Lookups, the state of indexes and the change feed. `docs/reference/rows.md` specifies them.
+//! Lookups, counts, the state of indexes and the change feed. `docs/reference/rows.md` specifies them.
 
-pub use granary_grain::rows::bodies::{KeyedRow, Lookup, Missing, Page};
+pub use granary_grain::rows::bodies::{Count, KeyedRow, Lookup, Missing, Page};
 use serde_json::value::RawValue;
 
 reports! {

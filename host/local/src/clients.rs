@@ -120,13 +120,18 @@ impl Local {
         }
     }
 
-    /// Answers a lookup in a type's indexes. Both are JSON. With a `user`, the index's rule applies.
+    /// Answers a lookup in a type's indexes with a page, or with a count if it has `count`. All are JSON.
+    /// With a `user`, the index's rule applies.
     pub fn find(&self, kind: &GrainType, lookup: &[u8], user: Option<&User>) -> Result<Vec<u8>, CallFailure> {
         let current = self.current(kind)?;
         let mut lookup = parse_lookup(lookup)?;
         let index = lookup.index.take().unwrap_or_default();
-        let page = self.shared.lock().tables.find(&current, &index, &lookup, user)?;
-        Ok(serde_json::to_vec(&page).expect("a page is made of texts and JSON"))
+        let tables = &mut self.shared.lock().tables;
+        let json = match lookup.count {
+            Some(true) => serde_json::to_vec(&tables.count(&current, &index, &lookup, user)?),
+            _ => serde_json::to_vec(&tables.find(&current, &index, &lookup, user)?),
+        };
+        Ok(json.expect("a result is made of texts, numbers and JSON"))
     }
 }
 

@@ -14,7 +14,7 @@ use granary_core::id::{GrainName, GrainType};
 use granary_core::identity::User;
 use granary_core::system::Row;
 use granary_grain::deployed::Deployed;
-use granary_grain::rows::bodies::{Lookup, Page};
+use granary_grain::rows::bodies::{Count, Lookup, Page};
 
 use self::table::Table;
 
@@ -47,6 +47,19 @@ impl Tables {
         let page = table.find(current, index, lookup, user);
         table.lacks_hosts = false;
         page
+    }
+
+    pub(crate) fn count(
+        &mut self,
+        current: &Deployed,
+        index: &str,
+        lookup: &Lookup,
+        user: Option<&User>,
+    ) -> Result<Count, CallFailure> {
+        let table = self.0.entry(current.kind.clone()).or_default();
+        let count = table.count(current, index, lookup, user);
+        table.lacks_hosts = false;
+        count
     }
 
     pub(crate) fn fail_next_lookup(&mut self, kind: &GrainType) {

@@ -1,4 +1,4 @@
-//! Coordinates rows across hosts: lookups, the search for a claim's rivals, and the checks of unique indexes.
+//! Coordinates rows across hosts: lookups, counts, the search for a claim's rivals, and the checks of unique indexes.
 //!
 //! A [`Coordinator`] asks the replicas (`replicas`) and merges their answers (`pages`). With a shared store it asks only that.
 //! It reaches time, other hosts and storage through a [`RowHost`], so a host and the simulator run the same code. The rules that
@@ -9,6 +9,7 @@
 mod attempts;
 mod checks;
 mod coordinator;
+mod count;
 mod doubts;
 mod duplicates;
 mod fences;

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::CallFailure;
+use granary_core::id::GrainType;
+use granary_core::time::Time;
 use granary_grain::deployed::Deployed;
 use granary_grain::rows::bodies::Page;
 use granary_grain::rows::filling::Filling;
@@ -33,25 +35,13 @@ impl Coordinator {
         timeout: Duration,
     ) -> Result<(Page, Option<Vec<u8>>), CallFailure> {
         let (kind, now) = (&current.kind, self.now());
-        let wait = if lookup.is_partial {
-            COMPLETION_WAIT / 10
-        } else {
-            COMPLETION_WAIT
-        };
-        let mut reading = Reading {
-            kind: kind.clone(),
-            index: lookup.index.clone(),
-            range: lookup.rest.clone(),
-            limit: lookup.limit,
-            wait_until: after(now, wait.min(timeout / 2)),
-            waits_for_grains: !lookup.is_partial,
-            deadline: after(now, timeout),
-        };
+        let mut reading = first_reading(kind, lookup, now, timeout);
         let (mut filling, mut gaps, mut checks) = (Filling::new(lookup.limit), Gaps::default(), Checks::default());
         let mut doubled = None;
         loop {
             let mut read = self.page(&reading).await?;
             doubled = doubled.or_else(|| first_doubled(&lookup.index, &read.page.rows));
+            lookup.skip_repeats(&mut filling, &mut read.page.rows);
             read.page.truncate(filling.room);
             lookup.fill(&mut filling, read.page.rows, read.page.bound);
             gaps.add(read.gaps);
@@ -79,5 +69,24 @@ impl Coordinator {
             missing.extend(doubt.map(|doubt| doubt.missing(kind, lookup.audience())));
         }
         Ok((lookup.page(&filling, &gaps, missing)?, filling.bound))
+    }
+}
+
+/// The first round of a lookup or a count that begins `now`.
+pub(crate) fn first_reading(kind: &GrainType, lookup: &Plan, now: Time, timeout: Duration) -> Reading {
+    let wait = if lookup.is_partial {
+        COMPLETION_WAIT / 10
+    } else {
+        COMPLETION_WAIT
+    };
+    Reading {
+        kind: kind.clone(),
+        index: lookup.index.clone(),
+        range: lookup.rest.clone(),
+        limit: lookup.limit,
+        with_rows: !lookup.is_count,
+        wait_until: after(now, wait.min(timeout / 2)),
+        waits_for_grains: !lookup.is_partial,
+        deadline: after(now, timeout),
     }
 }

@@ -33,6 +33,8 @@ pub struct Reading {
     pub index: Index,
     pub range: Range,
     pub limit: usize,
+    /// Otherwise only the entries are read, and their rows may be blank.
+    pub with_rows: bool,
     /// Until then, an index that is being built or lacks hosts is tried again.
     pub wait_until: Time,
     /// Whether that also holds while grains lack the index's fields.
@@ -86,7 +88,7 @@ impl Coordinator {
                         index: reading.index.id,
                         range: reading.range.clone(),
                         limit: share.min(reading.limit),
-                        with_rows: !it.has_same,
+                        with_rows: reading.with_rows && !it.has_same,
                     },
                 )
             };
@@ -98,6 +100,9 @@ impl Coordinator {
             let pause = backoff.advance();
             if is_done || self.later(pause) >= reading.wait_until.min(reading.deadline) {
                 let checks = Checks::of(round.answers.iter().map(|it| it.index.check));
+                if !reading.with_rows {
+                    round.answers.iter_mut().for_each(|it| it.page.blank_rows());
+                }
                 let pages = std::mem::take(&mut round.answers)
                     .into_iter()
                     .map(|it| it.page)
@@ -129,6 +134,7 @@ impl Coordinator {
             index: index.clone(),
             range: no_entries(),
             limit: 1,
+            with_rows: true,
             wait_until,
             waits_for_grains: true,
             deadline,

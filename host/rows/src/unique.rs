@@ -106,6 +106,7 @@ impl Coordinator {
             index: index.clone(),
             range: Range::prefix(prefix),
             limit: PAGE,
+            with_rows: true,
             wait_until: self.later(ROUND_TIMEOUT),
             waits_for_grains: true,
             deadline,

@@ -329,6 +329,11 @@ impl Contract {
         self.description.edition >= 2
     }
 
+    /// Whether a lookup in an index over a list returns a grain only at its first element, as from edition 3 on.
+    pub fn finds_grains_once(&self) -> bool {
+        self.description.edition >= 3
+    }
+
     /// Whether methods are all or nothing unless they are marked, as from edition 3 on.
     pub fn has_atomic_methods(&self) -> bool {
         self.description.edition >= 3

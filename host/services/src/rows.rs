@@ -23,7 +23,7 @@ use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, GrainType, ModuleHash, Revision};
 use granary_core::system::UniqueValue;
 use granary_core::time::Time;
-use granary_grain::rows::bodies::{Lookup, Page};
+use granary_grain::rows::bodies::{Count, Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
 pub(crate) use granary_grain::rows::gaps::Gaps;
 use granary_grain::rows::lookup::require_row;
@@ -174,6 +174,13 @@ impl RowFinder for RowService {
         Box::pin(async move {
             let prepare = self.prepare(&kind, &index, &lookup, None);
             self.prepare_and_look_up(prepare, timeout).await
+        })
+    }
+
+    fn count(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Count> {
+        Box::pin(async move {
+            let prepare = self.prepare(&kind, &index, &lookup, None);
+            self.prepare_and_count(prepare, timeout).await
         })
     }
 

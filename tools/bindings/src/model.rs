@@ -10,7 +10,13 @@ const OF_TURNS: [&str; 6] = ["cancellation", "urls", "rows", "sockets", "webhook
 /// The interfaces that are answered by whoever runs the instance.
 const OF_INSTANCES: [&str; 2] = ["tasks", "crypto"];
 /// The functions that wait for other hosts.
-const WAITING: [&str; 4] = ["cancellation.cancel", "rows.find", "rows.claim", "tokens.revoke"];
+const WAITING: [&str; 5] = [
+    "cancellation.cancel",
+    "rows.find",
+    "rows.claim",
+    "rows.count",
+    "tokens.revoke",
+];
 
 /// The first line of each generated file, after its comment marker.
 pub(crate) const NOTICE: &str = "`cargo run -p bindings` writes this file from `wit/`.";

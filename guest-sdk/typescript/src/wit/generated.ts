@@ -27,6 +27,7 @@ export type Scheme = 'aws4' | 'whsec';
 export type Socket = { state: string; user?: string | undefined; isOpen: boolean };
 export type Start = { method: string; args: string };
 export type Step = { live: readonly string[]; task?: string | undefined; start?: Start | undefined; results: readonly EndedWait[]; isCancelled: boolean; cancelsFirst: boolean; killed: readonly string[] };
+export type Tally = { count: number; more: boolean; missing: readonly Missing[] };
 export type TaskCall = { grainType: string; key: string; method: string; args: string };
 export type TaskError = { code: string; message: string; error?: string | undefined; status?: number | undefined };
 export type TaskRequest = { head: string; body: Uint8Array };
@@ -40,6 +41,7 @@ export interface Functions {
   'urls.create'(): { kind: 'ok'; value: string } | { kind: 'err'; value: CallError };
   'rows.find'(grainType: string, lookup: Lookup): { kind: 'ok'; value: Page } | { kind: 'err'; value: CallError };
   'rows.claim'(grainType: string, index: string, values: readonly string[]): { kind: 'ok'; value?: undefined } | { kind: 'err'; value: CallError };
+  'rows.count'(grainType: string, lookup: Lookup): { kind: 'ok'; value: Tally } | { kind: 'err'; value: CallError };
   'sockets.accept'(offer: string, state: string): { kind: 'ok'; value: string } | { kind: 'err'; value: CallError };
   'sockets.send'(message: Message): { kind: 'ok'; value?: undefined } | { kind: 'err'; value: CallError };
   'sockets.close'(id: string, code: number, reason: string): { kind: 'ok'; value?: undefined } | { kind: 'err'; value: CallError };
@@ -84,6 +86,7 @@ const LOOKUP: Layout = { kind: 'record', size: 112, align: 8, flat: 26, members:
 const FOUND: Layout = { kind: 'record', size: 16, align: 4, flat: 4, members: [['key', TEXT], ['row', TEXT]] };
 const MISSING: Layout = { kind: 'record', size: 24, align: 4, flat: 6, members: [['reason', TEXT], ['detail', TEXT], ['keys', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }]] };
 const PAGE: Layout = { kind: 'record', size: 28, align: 4, flat: 7, members: [['rows', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', FOUND]] }], ['cursor', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', TEXT]] }], ['missing', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', MISSING]] }]] };
+const TALLY: Layout = { kind: 'record', size: 16, align: 4, flat: 4, members: [['count', U32], ['more', BOOL], ['missing', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', MISSING]] }]] };
 const PAYLOAD: Layout = { kind: 'variant', size: 12, align: 4, flat: 3, members: [['text', TEXT], ['binary', BYTES]] };
 const MESSAGE: Layout = { kind: 'record', size: 32, align: 4, flat: 8, members: [['payload', PAYLOAD], ['to', { kind: 'option', size: 12, align: 4, flat: 3, members: [['none'], ['some', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }]] }], ['except', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }]] };
 const U16: Layout = { kind: 'unsigned', size: 2, align: 2, flat: 1, members: [] };
@@ -109,6 +112,7 @@ export const LAYOUTS: Record<keyof Functions, [params: Layout, result?: Layout]>
   'urls.create': [{ kind: 'tuple', size: 0, align: 1, flat: 0, members: [] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok', TEXT], ['err', CALL_ERROR]] }],
   'rows.find': [{ kind: 'tuple', size: 120, align: 8, flat: 28, members: [['grainType', TEXT], ['lookup', LOOKUP]] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok', PAGE], ['err', CALL_ERROR]] }],
   'rows.claim': [{ kind: 'tuple', size: 24, align: 4, flat: 6, members: [['grainType', TEXT], ['index', TEXT], ['values', { kind: 'list', size: 8, align: 4, flat: 2, members: [['element', TEXT]] }]] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok'], ['err', CALL_ERROR]] }],
+  'rows.count': [{ kind: 'tuple', size: 120, align: 8, flat: 28, members: [['grainType', TEXT], ['lookup', LOOKUP]] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok', TALLY], ['err', CALL_ERROR]] }],
   'sockets.accept': [{ kind: 'tuple', size: 16, align: 4, flat: 4, members: [['offer', TEXT], ['state', TEXT]] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok', TEXT], ['err', CALL_ERROR]] }],
   'sockets.send': [{ kind: 'tuple', size: 32, align: 4, flat: 8, members: [['message', MESSAGE]] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok'], ['err', CALL_ERROR]] }],
   'sockets.close': [{ kind: 'tuple', size: 20, align: 4, flat: 5, members: [['id', TEXT], ['code', U16], ['reason', TEXT]] }, { kind: 'result', size: 32, align: 4, flat: 8, members: [['ok'], ['err', CALL_ERROR]] }],

@@ -86,6 +86,10 @@ impl rows::Host for Echo {
         unreachable!("`#host` has no such function")
     }
 
+    fn count(&self, _: String, _: rows::Lookup) -> Answering<'_, rows::Tally> {
+        unreachable!("`#host` has no such function")
+    }
+
     fn claim(&self, _: String, _: String, _: Vec<String>) -> Answering<'_, ()> {
         unreachable!("`#host` has no such function")
     }

@@ -1,4 +1,4 @@
-//! A lookup and its page, with their JSON in the HTTP API and their records in `wit/rows.wit`.
+//! A lookup, its page and its count, with their JSON in the HTTP API and their records in `wit/rows.wit`.
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::wit::rows as wit;
@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 /// Bytes of a lookup. Its values cannot usefully be longer than an entry.
 const LOOKUP_BYTES: usize = 32 << 10;
 
-/// `POST /v1/find/{type}/{index}`. Values stay as text, so that numbers keep their digits.
+/// `POST /v1/find/{type}/{index}` and `/v1/count/{type}/{index}`. Values stay as text, so that numbers keep their digits.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lookup {
@@ -33,6 +33,9 @@ pub struct Lookup {
     pub cursor: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partial: Option<bool>,
+    /// Asks for the number of rows instead of a page. Clients give it only to a watch, and otherwise choose the path.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub count: Option<bool>,
     /// Only guests name the index here.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub index: Option<String>,
@@ -43,6 +46,16 @@ pub struct Lookup {
 pub struct Page {
     pub rows: Vec<KeyedRow>,
     pub cursor: Option<String>,
+    pub complete: bool,
+    pub missing: Vec<Missing>,
+}
+
+/// The result of a count.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Count {
+    pub count: u32,
+    /// Whether the range has more grains than the limit.
+    pub more: bool,
     pub complete: bool,
     pub missing: Vec<Missing>,
 }
@@ -61,6 +74,25 @@ pub struct Missing {
     pub reason: String,
     pub detail: String,
     pub keys: Vec<String>,
+}
+
+impl Lookup {
+    /// The same lookup as a count.
+    pub fn for_count(self) -> Lookup {
+        Lookup {
+            count: Some(true),
+            ..self
+        }
+    }
+
+    /// The lookup of a caller who expects a page.
+    pub fn for_page(self) -> Result<Lookup, CallFailure> {
+        let detail = "this lookup returns rows, and takes no `count`: use `/v1/count/{type}/{index}`";
+        match self.count {
+            Some(true) => Err(CallFailure::before(Code::BadArguments, detail)),
+            _ => Ok(self),
+        }
+    }
 }
 
 pub(super) fn check_size(bytes: usize) -> Result<(), CallFailure> {
@@ -99,6 +131,7 @@ impl TryFrom<wit::Lookup> for Lookup {
             limit: lookup.limit.map(|rows| rows.try_into().unwrap_or(usize::MAX)),
             cursor: lookup.cursor,
             partial: Some(lookup.partial),
+            count: None,
             index: Some(lookup.index),
         })
     }
@@ -110,11 +143,26 @@ impl From<Page> for wit::Page {
             key,
             row: row.map_or_else(|| "null".to_owned(), |row| Box::<str>::from(row).into()),
         };
-        let missing = |Missing { reason, detail, keys }| wit::Missing { reason, detail, keys };
         wit::Page {
             rows: page.rows.into_iter().map(found).collect(),
             cursor: page.cursor,
-            missing: page.missing.into_iter().map(missing).collect(),
+            missing: page.missing.into_iter().map(Into::into).collect(),
         }
+    }
+}
+
+impl From<Count> for wit::Tally {
+    fn from(count: Count) -> wit::Tally {
+        wit::Tally {
+            count: count.count,
+            more: count.more,
+            missing: count.missing.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl From<Missing> for wit::Missing {
+    fn from(Missing { reason, detail, keys }: Missing) -> wit::Missing {
+        wit::Missing { reason, detail, keys }
     }
 }

@@ -15,7 +15,7 @@ pub(super) const MAX_ROWS: usize = 1000;
 const EMPTY_ROUNDS: usize = 4;
 /// Rounds after which any page ends.
 const ROUNDS: usize = 128;
-/// How many more entries are read after a round without a row.
+/// How many more entries are read after a round without a row, or with repeats.
 const GROWTH: usize = 8;
 
 /// A page while its rows are read.
@@ -26,6 +26,9 @@ pub struct Filling {
     pub bound: Option<Vec<u8>>,
     /// The rows that the page still has room for.
     pub room: usize,
+    /// The last entry that was skipped because its grain has an earlier one, and whether it is of the current round.
+    last_repeat: Option<Vec<u8>>,
+    has_repeats: bool,
     entries: usize,
     rounds: usize,
     empty_rounds: usize,
@@ -37,18 +40,26 @@ impl Filling {
             rows: Vec::new(),
             bound: None,
             room: limit,
+            last_repeat: None,
+            has_repeats: false,
             entries: limit,
             rounds: 0,
             empty_rounds: 0,
         }
     }
 
+    /// Notes an entry of the current round that is skipped because its grain has an earlier one.
+    pub(super) fn skip_repeat(&mut self, entry: &[u8]) {
+        (self.last_repeat, self.has_repeats) = (Some(entry.to_vec()), true);
+    }
+
     /// Adds a round's rows, for which there must be room. They are as the caller sees them, so that hidden fields do not
     /// shorten a page.
     pub(super) fn add(&mut self, mut rows: Vec<PageRow>, bound: Option<Vec<u8>>) {
         self.room -= rows.len();
-        self.empty_rounds += usize::from(rows.is_empty());
-        self.entries = match rows.is_empty() {
+        let has_repeats = std::mem::take(&mut self.has_repeats);
+        self.empty_rounds += usize::from(rows.is_empty() && !has_repeats);
+        self.entries = match rows.is_empty() || has_repeats {
             true => (self.entries * GROWTH).min(MAX_ROWS),
             false => self.room,
         };
@@ -71,6 +82,8 @@ impl Filling {
             (None, _) => Ok(None),
             (_, Some(last)) => Ok(Some(&last.entry.bytes)),
             (bound, None) if audience != Audience::User => Ok(bound),
+            // Unlike the entries of replaced rows, repeats do not go away, so a retry would end at the same place.
+            _ if self.last_repeat.is_some() => Ok(self.last_repeat.as_deref()),
             _ if has_gaps => Ok(None),
             _ => Err(CallFailure::before(
                 Code::Overloaded,
@@ -116,6 +129,14 @@ mod tests {
                 assert_eq!(filling.cursor(audience, false), Ok(Some(&entry(with_row)[..])));
             }
         }
+    }
+
+    #[test]
+    fn a_user_gets_past_more_repeats_than_one_page_reads() {
+        let mut filling = Filling::new(1);
+        filling.skip_repeat(&entry(7));
+        filling.add(Vec::new(), Some(entry(9)));
+        assert_eq!(filling.cursor(Audience::User, false), Ok(Some(&entry(7)[..])));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::rows::layout::Index;
 use granary_core::system::UniqueValue;
 
-use super::bodies::{Lookup, Page};
+use super::bodies::{Count, Lookup, Page};
 
 /// The result of a lookup.
 pub type Finding<T> = Pin<Box<dyn Future<Output = Result<T, CallFailure>> + Send>>;
@@ -29,6 +29,9 @@ pub enum Rival {
 pub trait RowFinder: Send + Sync {
     /// Answers a guest's lookup.
     fn find(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Page>;
+
+    /// Answers a guest's count, whose lookup has `count` set.
+    fn count(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Count>;
 
     /// Checks once whether another grain has or wants a value that `claimant` has announced.
     fn rival(self: Arc<Self>, claimant: GrainName, value: UniqueValue, timeout: Duration) -> Finding<Option<Rival>>;

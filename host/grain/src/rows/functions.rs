@@ -1,17 +1,39 @@
 //! The host functions of `wit/rows.wit`.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, Lsn};
 use granary_core::rows::layout::{Members, Values};
 use granary_core::system::Row;
 use serde_json::value::RawValue;
 
-use super::bodies::{Lookup, Page};
+use super::bodies::{Count, Lookup, Page};
 use super::claimer::Claimer;
+use super::finder::{Finding, RowFinder};
 use crate::turn::scope::Scope;
 
 /// Answers the lookup of a turn that has seen the log up to `seen`.
-pub(crate) async fn find(scope: &Scope, kind: &str, mut lookup: Lookup, seen: Lsn) -> Result<Page, CallFailure> {
+pub(crate) async fn find(scope: &Scope, kind: &str, lookup: Lookup, seen: Lsn) -> Result<Page, CallFailure> {
+    read_index(scope, kind, lookup.for_page()?, seen, RowFinder::find).await
+}
+
+/// Likewise for a count.
+pub(crate) async fn count(scope: &Scope, kind: &str, lookup: Lookup, seen: Lsn) -> Result<Count, CallFailure> {
+    read_index(scope, kind, lookup.for_count(), seen, RowFinder::count).await
+}
+
+/// The method of a [`RowFinder`] that answers a lookup.
+type Reader<T> = fn(Arc<dyn RowFinder>, GrainType, String, Lookup, Duration) -> Finding<T>;
+
+async fn read_index<T>(
+    scope: &Scope,
+    kind: &str,
+    mut lookup: Lookup,
+    seen: Lsn,
+    read: Reader<T>,
+) -> Result<T, CallFailure> {
     let (env, claimer) = (&*scope.env, Claimer::of(scope));
     let kind = GrainType::new(kind).map_err(|error| CallFailure::before(Code::UnknownType, error.to_string()))?;
     if env.chosen().is_none() {
@@ -21,7 +43,7 @@ pub(crate) async fn find(scope: &Scope, kind: &str, mut lookup: Lookup, seen: Ls
     }
     env.find(&scope.running, &kind).await?;
     let index = lookup.index.take().unwrap_or_default();
-    env.finder()?.find(kind, index, lookup, claimer.time_left()).await
+    read(env.finder()?, kind, index, lookup, claimer.time_left()).await
 }
 
 pub(crate) fn invalid_claim(why: impl ToString) -> CallFailure {

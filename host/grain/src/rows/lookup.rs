@@ -2,10 +2,12 @@
 //!
 //! **Not here:** reading an index, which is the driver's job.
 
+use std::collections::BTreeMap;
+
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
 use granary_core::identity::User;
-use granary_core::rows::entries::{PageRow, Range};
+use granary_core::rows::entries::{Entry, PageRow, Range};
 use granary_core::rows::layout::{Index, Members};
 use serde_json::value::RawValue;
 
@@ -17,6 +19,8 @@ use super::ranges::range;
 use crate::deployed::Deployed;
 
 const DEFAULT_ROWS: usize = 100;
+/// The highest limit of a count, which bounds its time and the keys that a watch keeps.
+const MAX_COUNT: usize = 10_000;
 
 /// A lookup that its caller may make.
 #[derive(Clone, Debug)]
@@ -26,8 +30,13 @@ pub struct Plan {
     pub range: Range,
     /// The part after the cursor.
     pub rest: Range,
+    /// The most rows on a page, or the most grains that are counted.
     pub limit: usize,
+    /// Whether it asks for a count instead of a page.
+    pub is_count: bool,
     pub is_partial: bool,
+    /// Whether a grain may have several entries in the range, of which pages show only the first.
+    pub skips_repeats: bool,
     /// For an end user, the properties that it sees.
     pub visible: Option<Vec<String>>,
 }
@@ -80,16 +89,15 @@ impl Plan {
             let detail = format!("`{kind}` has no index `{name:.128}`; its indexes: {}", names.join(", "));
             return Err(CallFailure::before(Code::UnknownIndex, detail));
         };
-        let (index, limit) = (index.clone(), lookup.limit.unwrap_or(DEFAULT_ROWS));
+        let (index, limit) = (index.clone(), limit(lookup)?);
         if lookup.index.is_some() {
             return Err(bad("the path names the index: leave `index` out".to_owned()));
         }
-        if !(1..=MAX_ROWS).contains(&limit) {
-            return Err(bad(format!(
-                "`limit` must be from 1 to {MAX_ROWS}; follow the cursor for more rows"
-            )));
-        }
-        let range = range(&index, &equals, lookup).map_err(|why| bad(format!("index `{name}`: {why}")))?;
+        let mut range = range(&index, &equals, lookup).map_err(|why| bad(format!("index `{name}`: {why}")))?;
+        let is_count = lookup.count == Some(true);
+        // The order does not change a count, so both orders can share one watch.
+        range.is_descending &= !is_count;
+        let has_open_list = index.fields.iter().skip(equals.len()).any(|field| field.is_list);
         let rest = lookup
             .cursor
             .as_ref()
@@ -97,6 +105,8 @@ impl Plan {
         Ok(Plan {
             rest: rest.transpose()?.unwrap_or_else(|| range.clone()),
             is_partial: lookup.partial == Some(true),
+            skips_repeats: has_open_list && deployed.contract.finds_grains_once(),
+            is_count,
             index,
             range,
             limit,
@@ -107,6 +117,23 @@ impl Plan {
     /// Who reads the page.
     pub fn audience(&self) -> Audience {
         self.visible.as_ref().map_or(Audience::Service, |_| Audience::User)
+    }
+
+    /// Drops each of a round's rows whose grain has an earlier entry in the whole range, also before the cursor.
+    pub fn skip_repeats(&self, filling: &mut Filling, rows: &mut Vec<PageRow>) {
+        if !self.skips_repeats {
+            return;
+        }
+        // A row may have 256 entries, and finding its first means encoding all of them.
+        let mut firsts = BTreeMap::new();
+        rows.retain(|row| {
+            let first = firsts.entry(row.entry.key()).or_insert_with(|| self.first_entry(row));
+            let is_repeat = first.as_ref().is_some_and(|first| *first != row.entry.bytes);
+            if is_repeat {
+                filling.skip_repeat(&row.entry.bytes);
+            }
+            !is_repeat
+        });
     }
 
     /// Adds a round's rows, for which the page must have room. `bound` is the round's last entry if the range has more.
@@ -134,6 +161,14 @@ impl Plan {
         })
     }
 
+    /// The first of a row's entries in the whole range.
+    fn first_entry(&self, row: &PageRow) -> Option<Vec<u8>> {
+        let (key, all) = (row.entry.key()?, self.index.values(&Members::of(&row.json)?).ok()?);
+        let entries = all.iter().map(|values| Entry::new(&values.bytes, &key).bytes);
+        let within = entries.filter(|entry| self.range.contains(entry));
+        within.min_by(|a, b| self.range.order(a, b))
+    }
+
     /// A row without the properties that the caller may not see.
     fn shown(&self, row: PageRow) -> Option<PageRow> {
         let Some(visible) = &self.visible else { return Some(row) };
@@ -148,6 +183,16 @@ impl Plan {
         let json = format!("{{{}}}", Vec::from_iter(visible.iter().filter_map(member)).join(",")).into();
         Some(PageRow { json, ..row })
     }
+}
+
+fn limit(lookup: &Lookup) -> Result<usize, CallFailure> {
+    let (default, most, advice) = match lookup.count {
+        Some(true) if lookup.cursor.is_some() => return Err(bad("a count takes no `cursor`".to_owned())),
+        Some(true) => (MAX_COUNT, MAX_COUNT, " for a count"),
+        _ => (DEFAULT_ROWS, MAX_ROWS, "; follow the cursor for more rows"),
+    };
+    let limit = Some(lookup.limit.unwrap_or(default)).filter(|limit| (1..=most).contains(limit));
+    limit.ok_or_else(|| bad(format!("`limit` must be from 1 to {most}{advice}")))
 }
 
 fn keyed(row: &PageRow) -> Option<KeyedRow> {

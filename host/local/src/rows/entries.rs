@@ -7,7 +7,8 @@ use granary_core::id::{GrainKey, GrainType};
 use granary_core::rows::entries::{Content, Entry, PageRow, Range};
 use granary_core::rows::layout::{Index, Members};
 use granary_core::system::UniqueValue;
-use granary_grain::rows::bodies::Page;
+use granary_grain::rows::bodies::{Count, Page};
+use granary_grain::rows::counting::Counting;
 use granary_grain::rows::filling::{Filling, PAGE_BYTES};
 use granary_grain::rows::gaps::{Gaps, MISSING_KEYS};
 use granary_grain::rows::lookup::Plan;
@@ -61,10 +62,7 @@ impl Entries {
     }
 
     pub(super) fn page(&self, kind: &GrainType, plan: &Plan, lacks_hosts: bool) -> Result<Page, CallFailure> {
-        let gaps = Gaps {
-            lacks_hosts,
-            ..self.gaps()
-        };
+        let gaps = self.gaps_of_lookup(lacks_hosts);
         let mut missing = plan.missing(kind, &gaps)?;
         if missing.is_empty() && self.duplicates > 0 {
             missing.push(plan.audience().duplicates(kind));
@@ -72,18 +70,44 @@ impl Entries {
         let mut filling = Filling::new(plan.limit);
         let mut round = (!lacks_hosts).then(|| (plan.rest.clone(), plan.limit));
         while let Some((range, limit)) = round {
-            let (rows, bound) = self.scan(&range, limit.min(filling.room));
+            let (mut rows, mut bound) = self.scan(&range, limit);
+            plan.skip_repeats(&mut filling, &mut rows);
+            if rows.len() > filling.room {
+                rows.truncate(filling.room);
+                bound = rows.last().map(|row| row.entry.bytes.clone());
+            }
             plan.fill(&mut filling, rows, bound);
             round = (filling.next_round(true)).map(|(bound, limit)| (range.after(bound), limit));
         }
         plan.page(&filling, &gaps, missing)
     }
 
-    /// The first rows of a range, and the entry of the last one if there are more.
-    fn scan(&self, range: &Range, limit: usize) -> (Vec<PageRow>, Option<Vec<u8>>) {
+    pub(super) fn count(&self, kind: &GrainType, plan: &Plan, lacks_hosts: bool) -> Result<Count, CallFailure> {
+        let missing = plan.missing(kind, &self.gaps_of_lookup(lacks_hosts))?;
+        let mut counting = Counting::new(plan.limit);
+        if !lacks_hosts {
+            counting.add(self.within(&plan.range));
+        }
+        Ok(counting.finish(missing).0)
+    }
+
+    fn gaps_of_lookup(&self, lacks_hosts: bool) -> Gaps {
+        Gaps {
+            lacks_hosts,
+            ..self.gaps()
+        }
+    }
+
+    /// The rows of a range, in ascending order.
+    fn within(&self, range: &Range) -> impl DoubleEndedIterator<Item = &PageRow> {
         // A lookup's lower bound may be above its upper one, on which the map would panic.
         let end = (&range.end).max(&range.start);
-        let mut within = self.sorted.range::<Vec<u8>, _>(&range.start..end).map(|(_, row)| row);
+        self.sorted.range::<Vec<u8>, _>(&range.start..end).map(|(_, row)| row)
+    }
+
+    /// The first rows of a range, and the entry of the last one if there are more.
+    fn scan(&self, range: &Range, limit: usize) -> (Vec<PageRow>, Option<Vec<u8>>) {
+        let mut within = self.within(range);
         let mut next = || match range.is_descending {
             true => within.next_back(),
             false => within.next(),

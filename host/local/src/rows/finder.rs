@@ -8,7 +8,7 @@ use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, GrainType};
 use granary_core::rows::layout::Index;
 use granary_core::system::{RowReply, SystemWork, UniqueValue};
-use granary_grain::rows::bodies::{Lookup, Page};
+use granary_grain::rows::bodies::{Count, Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
 use granary_grain::rows::rivals::{contest, rival};
 
@@ -22,6 +22,13 @@ impl RowFinder for Finder {
         Box::pin(async move {
             let current = self.0.lock().current(&kind)?;
             self.0.lock().tables.find(&current, &index, &lookup, None)
+        })
+    }
+
+    fn count(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, _: Duration) -> Finding<Count> {
+        Box::pin(async move {
+            let current = self.0.lock().current(&kind)?;
+            self.0.lock().tables.count(&current, &index, &lookup, None)
         })
     }
 

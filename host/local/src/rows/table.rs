@@ -9,7 +9,7 @@ use granary_core::rows::entries::Content;
 use granary_core::rows::layout::{Index, IndexId};
 use granary_core::system::{Row, UniqueValue};
 use granary_grain::deployed::Deployed;
-use granary_grain::rows::bodies::{Lookup, Page};
+use granary_grain::rows::bodies::{Count, Lookup, Page};
 use granary_grain::rows::lookup::Plan;
 use granary_grain::rows::rivals::require_coverage;
 use granary_schema::description::Contract;
@@ -72,8 +72,19 @@ impl Table {
         user: Option<&User>,
     ) -> Result<Page, CallFailure> {
         let plan = Plan::new(current, name, lookup, user)?;
-        let entries = self.indexes.get(&plan.index.id);
-        (entries.expect("every deploy defines its indexes")).page(&current.kind, &plan, self.lacks_hosts)
+        self.entries(&plan).page(&current.kind, &plan, self.lacks_hosts)
+    }
+
+    /// Likewise for a count.
+    pub(super) fn count(
+        &self,
+        current: &Deployed,
+        name: &str,
+        lookup: &Lookup,
+        user: Option<&User>,
+    ) -> Result<Count, CallFailure> {
+        let plan = Plan::new(current, name, lookup, user)?;
+        self.entries(&plan).count(&current.kind, &plan, self.lacks_hosts)
     }
 
     /// Looks for the other grains that have or want a value.
@@ -92,6 +103,10 @@ impl Table {
 
     pub(super) fn has_check_begun(&self, index: IndexId) -> bool {
         self.indexes.get(&index).is_some_and(|entries| entries.has_check_begun)
+    }
+
+    fn entries(&self, plan: &Plan) -> &Entries {
+        (self.indexes.get(&plan.index.id)).expect("every deploy defines its indexes")
     }
 
     fn announce(&mut self, key: &GrainKey, values: &[UniqueValue]) {

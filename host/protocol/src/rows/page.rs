@@ -42,6 +42,18 @@ pub struct HostPage {
     pub has_more: bool,
 }
 
+impl HostPage {
+    /// Gives every row's entry a blank row. For a count, which asks for no rows and must not have them read from elsewhere.
+    pub fn blank_rows(&mut self) {
+        let blank: Arc<str> = "{}".into();
+        for found in &mut self.found {
+            if let Reason::Row(row) = &mut found.reason {
+                *row = Some((blank.clone(), 0));
+            }
+        }
+    }
+}
+
 /// A part of a range, as far as every host has listed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {

@@ -44,6 +44,7 @@ impl RowScan {
             index: Index::PRIMARY,
             range: Range::prefix(order.prefix.as_bytes()),
             limit: PAGE,
+            with_rows: true,
             wait_until: rows.later(order.timeout / 5),
             waits_for_grains: true,
             deadline: rows.later(order.timeout),

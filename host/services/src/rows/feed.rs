@@ -122,6 +122,7 @@ impl RowService {
             index: Index::PRIMARY,
             range: Range::prefix(&[]).after(after),
             limit,
+            with_rows: true,
             wait_until: self.later(WAIT_SLICE),
             waits_for_grains: false,
             deadline: self.later(TIMEOUT),

@@ -1,19 +1,20 @@
-//! Live lists: repeats a lookup when a row in its range has changed, once for all clients that would get the same page.
+//! Live lists and counts: repeats a lookup when a row in its range has changed, once for all clients that would get the same result.
 //!
-//! One task per type follows the change feed, so a list costs nothing while its rows stay as they are.
+//! One task per type follows the change feed, so a list costs nothing while its rows stay as they are. A count is a list too.
+//!
+//! **Not here:** which changes concern a list ([`granary_grain::rows::footprint`]).
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainType, RequestId};
+use granary_core::id::{GrainType, RequestId};
 use granary_grain::json;
+use granary_grain::rows::footprint::{Changed, Footprint};
 use granary_protocol::rows::feed::Cursor;
-use granary_protocol::rows::page::Entry;
-use granary_protocol::rows::record::Content;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -31,7 +32,7 @@ const CHANGES: usize = 1000;
 /// Lookups at a time for the lists of one type.
 const LOOKUPS: usize = 8;
 
-/// Equal for lookups that have the same pages.
+/// Equal for lookups that have the same results.
 type ListKey = Arc<[u8]>;
 
 /// The live lists of this host's clients.
@@ -57,9 +58,8 @@ struct List {
     /// Those that have come since the last evaluation began. They wait for the next.
     joining: Subscribers,
     last: Option<Arc<Shared>>,
-    /// The grains on the last page, and the entry at which it ends.
-    keys: Vec<String>,
-    bound: Option<Vec<u8>>,
+    /// What the last result depends on.
+    footprint: Footprint,
     due: Option<Instant>,
 }
 
@@ -82,7 +82,7 @@ impl Lists {
         })
     }
 
-    /// Sends a lookup's page to `inbox` now, and whenever it changes.
+    /// Sends a lookup's page or count to `inbox` now, and whenever it changes.
     pub fn watch(self: &Arc<Self>, lookup: Prepared, inbox: &Arc<Inbox>) -> ListStream {
         let (kind, key): (_, ListKey) = (lookup.deployment.kind.clone(), lookup.identity().into());
         let (id, mut types) = (self.last_id.fetch_sub(1, Ordering::Relaxed), self.lock());
@@ -98,8 +98,7 @@ impl Lists {
             subscribers: Subscribers::new(),
             joining: Subscribers::new(),
             last: None,
-            keys: Vec::new(),
-            bound: None,
+            footprint: Footprint::default(),
             due: None,
         });
         list.joining.insert(id, Subscriber::new(inbox));
@@ -165,9 +164,7 @@ impl Lists {
             return None;
         }
         let current = self.streams.modules.current(kind).map(|it| it.revision);
-        let contents = tail.map_or(&[][..], |tail| &tail.contents);
-        let changed = BTreeSet::from_iter(contents.iter().map(|(key, _)| key.as_str()));
-        let (mut entries, mut due) = (HashMap::new(), Vec::new());
+        let (mut changed, mut due) = (tail.map(|tail| Changed::new(&tail.contents)), Vec::new());
         for (key, list) in &mut types.get_mut(kind)?.lists {
             if Some(list.lookup.deployment.revision) != current {
                 // The index or its rule may have changed, so its clients open the list again.
@@ -176,10 +173,8 @@ impl Lists {
                 list.due = Some(now);
                 continue;
             }
-            let entries = entries
-                .entry(list.lookup.index.id)
-                .or_insert_with(|| entries_of(&list.lookup, contents));
-            if tail.is_none() || list.due.is_some_and(|due| due <= now) || list.is_touched(&changed, entries) {
+            let is_touched = |changed: &mut Changed<'_>| list.footprint.is_touched(&list.lookup, changed);
+            if list.due.is_some_and(|due| due <= now) || changed.as_mut().is_none_or(is_touched) {
                 list.subscribers.append(&mut list.joining);
                 list.due = None;
                 due.push((key.clone(), list.lookup.clone()));
@@ -190,14 +185,10 @@ impl Lists {
 
     async fn evaluate(&self, kind: &GrainType, key: ListKey, lookup: Arc<Prepared>) {
         self.streams.host.metrics.watch_evaluations.inc();
-        let found = self.rows.look_up(&lookup, TIMEOUT).await;
+        let found = self.rows.evaluate(&lookup, TIMEOUT).await;
         let invalid = |error: serde_json::Error| CallFailure::before(Code::Internal, error.to_string());
-        let line = |page| {
-            json::one_line(granary_api::encode(page).as_bytes())
-                .map(Arc::<str>::from)
-                .map_err(invalid)
-        };
-        let mut update = match found.as_ref().map_err(Clone::clone).and_then(|(page, _)| line(page)) {
+        let line = |json: &str| json::one_line(json.as_bytes()).map(Arc::<str>::from).map_err(invalid);
+        let mut update = match found.as_ref().map_err(Clone::clone).and_then(|(json, ..)| line(json)) {
             Ok(json) => Update::Value(json),
             Err(failure) => Update::Failed(failure, RequestId([0; 16])),
         };
@@ -211,11 +202,11 @@ impl Lists {
         let Some(list) = types.get_mut(kind).and_then(|it| it.lists.get_mut(&key)) else {
             return;
         };
-        if !found.as_ref().is_ok_and(|(page, _)| page.complete) {
+        let (_, is_complete, footprint) = found.unwrap_or_default();
+        if !is_complete {
             list.due.get_or_insert(Instant::now() + RETRY);
         }
-        let (page, bound) = found.unwrap_or_default();
-        (list.keys, list.bound) = (page.rows.into_iter().map(|row| row.key).collect(), bound);
+        list.footprint = footprint;
         let same = list.last.take().filter(|last| last.update == update);
         let is_new = same.is_none();
         let last = [same.unwrap_or_else(|| self.streams.share(update))];
@@ -225,29 +216,6 @@ impl Lists {
             .values_mut()
             .for_each(|subscriber| subscriber.has_begun = true);
         list.last = last.into_iter().next();
-    }
-}
-
-fn entries_of(lookup: &Prepared, contents: &[(GrainKey, Content)]) -> BTreeSet<Vec<u8>> {
-    let of_grain = |(key, content): &(GrainKey, Content)| {
-        let all = content.values(&lookup.index).unwrap_or_default();
-        Vec::from_iter(all.iter().map(|values| Entry::new(values, key).bytes))
-    };
-    contents.iter().flat_map(of_grain).collect()
-}
-
-impl List {
-    /// Whether one of the changed grains was on the page, or belongs there now.
-    fn is_touched(&self, changed: &BTreeSet<&str>, entries: &BTreeSet<Vec<u8>>) -> bool {
-        let range = &self.lookup.rest;
-        let mut within = entries
-            .range(range.start.clone()..)
-            .take_while(|entry| range.contains(entry));
-        within.any(|entry| {
-            self.bound
-                .as_ref()
-                .is_none_or(|bound| range.order(entry, bound).is_le())
-        }) || !changed.is_empty() && self.keys.iter().any(|key| changed.contains(key.as_str()))
     }
 }
 

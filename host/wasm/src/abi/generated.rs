@@ -26,6 +26,7 @@ pub(crate) const IMPORTS: &[(&str, &str, &str)] = &[
     ("granary:grain/urls@0.1.0", "create", "i"),
     ("granary:grain/rows@0.1.0", "find", "ii"),
     ("granary:grain/rows@0.1.0", "claim", "iiiiiii"),
+    ("granary:grain/rows@0.1.0", "count", "ii"),
     ("granary:grain/sockets@0.1.0", "accept", "iiiii"),
     ("granary:grain/sockets@0.1.0", "send", "iiiiiiiii"),
     ("granary:grain/sockets@0.1.0", "close", "iiiiii"),
@@ -379,6 +380,26 @@ impl Value for wit::rows::Page {
     fn lower(self, writer: &mut Writer) {
         writer.write(self.rows);
         writer.write(self.cursor);
+        writer.write(self.missing);
+    }
+}
+
+impl Value for wit::rows::Tally {
+    const SIZE: usize = 16;
+    const ALIGN: usize = 4;
+    const FLAT: usize = 4;
+
+    fn lift(reader: &mut Reader<'_>) -> Lifted<Self> {
+        Ok(Self {
+            count: reader.read()?,
+            more: reader.read()?,
+            missing: reader.read()?,
+        })
+    }
+
+    fn lower(self, writer: &mut Writer) {
+        writer.write(self.count);
+        writer.write(self.more);
         writer.write(self.missing);
     }
 }

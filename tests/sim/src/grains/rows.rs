@@ -11,7 +11,7 @@ use granary_core::message::Work;
 use granary_core::system::{Contest, RowReply, SystemWork, UniqueValue};
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::Pending;
-use granary_grain::rows::bodies::{Lookup, Page};
+use granary_grain::rows::bodies::{Count, Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
 use granary_grain::rows::lookup::Plan;
 use granary_protocol::cluster::Input;
@@ -323,6 +323,14 @@ impl RowFinder for LiveHost {
                 self.sim.with(|world| world.called_complete(self.at, current.revision));
             }
             Ok(page)
+        })
+    }
+
+    fn count(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Count> {
+        Box::pin(async move {
+            let (_, current) = RowHost::current(&*self, &kind)?;
+            let plan = Plan::new(&current, &index, &lookup, None)?;
+            Ok(self.coordinator().count(&kind, &plan, timeout).await?.0)
         })
     }
 

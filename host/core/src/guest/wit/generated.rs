@@ -199,7 +199,7 @@ pub mod urls {
     };
 }
 
-/// Lookups in indexes, and claims of unique values. Both wait for other hosts and fail like calls. See
+/// Lookups and counts in indexes, and claims of unique values. All wait for other hosts and fail like calls. See
 /// docs/reference/rows.md.
 pub mod rows {
     /// The order of a page's rows.
@@ -279,6 +279,19 @@ pub mod rows {
         pub missing: Vec<Missing>,
     }
 
+    /// The result of a count.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    pub struct Tally {
+        /// The number of grains with a row in the range, up to the limit.
+        pub count: u32,
+        /// Whether there are more than that.
+        pub more: bool,
+        /// Empty if the count is complete.
+        pub missing: Vec<Missing>,
+    }
+
     /// The host's side of this interface.
     pub trait Host {
         /// Looks rows of any type up. The page has the committed row of the calling grain, not the one that its turn will
@@ -289,6 +302,10 @@ pub mod rows {
         /// `grain-type` must be its own, and `values` has JSON for each field of the unique `index`. It needs a turn that
         /// commits. Without it, the host claims new values after the method has returned.
         fn claim(&self, grain_type: String, index: String, values: Vec<String>) -> crate::guest::Answering<'_, ()>;
+
+        /// Counts the grains that a lookup finds, up to its `limit`, which may be 10,000 and is that by default. It takes no
+        /// cursor.
+        fn count(&self, grain_type: String, lookup: Lookup) -> crate::guest::Answering<'_, Tally>;
     }
 
     /// [`Host::find`].
@@ -301,6 +318,12 @@ pub mod rows {
     pub const CLAIM: crate::guest::Function<dyn super::Functions, (String, String, Vec<String>), ()> = crate::guest::Function {
         name: crate::guest::FunctionName { interface: "rows", function: "claim", waits: true },
         run: |host, (grain_type, index, values)| Host::claim(host, grain_type, index, values),
+    };
+
+    /// [`Host::count`].
+    pub const COUNT: crate::guest::Function<dyn super::Functions, (String, Lookup), Tally> = crate::guest::Function {
+        name: crate::guest::FunctionName { interface: "rows", function: "count", waits: true },
+        run: |host, (grain_type, lookup)| Host::count(host, grain_type, lookup),
     };
 }
 
@@ -665,6 +688,7 @@ macro_rules! for_each_function {
         { let $function = $crate::guest::wit::urls::CREATE; $body; }
         { let $function = $crate::guest::wit::rows::FIND; $body; }
         { let $function = $crate::guest::wit::rows::CLAIM; $body; }
+        { let $function = $crate::guest::wit::rows::COUNT; $body; }
         { let $function = $crate::guest::wit::sockets::ACCEPT; $body; }
         { let $function = $crate::guest::wit::sockets::SEND; $body; }
         { let $function = $crate::guest::wit::sockets::CLOSE; $body; }

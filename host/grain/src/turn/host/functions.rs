@@ -58,6 +58,11 @@ impl Imports {
         let result = result.inspect_err(|failure| self.note_in_transaction(failure));
         self.for_guest(vec![(result, false)]).remove(0)
     }
+
+    /// Runs a lookup or a count. It changes nothing, so its success does not hide the failure of an earlier call.
+    async fn look_up<T>(&self, work: impl Future<Output = Result<T, CallFailure>>) -> Answered<T> {
+        self.wait(work).await.or_else(|failure| self.called(Err(failure)))
+    }
 }
 
 impl sockets::Host for Imports {
@@ -146,9 +151,15 @@ impl rows::Host for Imports {
         Box::pin(async move {
             let seen = self.calls().seen;
             let find = async { indexes::find(&self.scope, &grain_type, lookup.try_into()?, seen).await };
-            // A lookup changes nothing, so its success does not hide the failure of an earlier call.
-            let page = self.wait(find).await.or_else(|failure| self.called(Err(failure)))?;
-            Ok(page.into())
+            Ok(self.look_up(find).await?.into())
+        })
+    }
+
+    fn count(&self, grain_type: String, lookup: rows::Lookup) -> Answering<'_, rows::Tally> {
+        Box::pin(async move {
+            let seen = self.calls().seen;
+            let count = async { indexes::count(&self.scope, &grain_type, lookup.try_into()?, seen).await };
+            Ok(self.look_up(count).await?.into())
         })
     }
 
