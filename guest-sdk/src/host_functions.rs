@@ -36,6 +36,8 @@ macro_rules! functions {
 functions! {
     #[cfg(target_arch = "wasm32")]
     find = rows::{find, FIND}(grain_type: &str, lookup: &wit::rows::Lookup) -> wit::rows::Page;
+    #[cfg(target_arch = "wasm32")]
+    count = rows::{count, COUNT}(grain_type: &str, lookup: &wit::rows::Lookup) -> wit::rows::Tally;
     claim = rows::{claim, CLAIM}(grain_type: &str, index: &str, values: &[String]) -> ();
     issue_token = tokens::{issue, ISSUE}(grant: &wit::tokens::Grant) -> String;
     revoke_tokens = tokens::{revoke, REVOKE}(revocation: &wit::tokens::Revocation) -> ();
@@ -76,6 +78,11 @@ pub(crate) fn cancel_task(ctx: &Context, grain_type: &str, key: &str, task: Opti
 #[cfg(not(target_arch = "wasm32"))]
 pub(crate) fn find(ctx: &Context, grain_type: &str, lookup: &wit::rows::Lookup) -> Result<wit::rows::Page, Failure> {
     ctx.link.find(grain_type, lookup.clone())
+}
+
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) fn count(ctx: &Context, grain_type: &str, lookup: &wit::rows::Lookup) -> Result<wit::rows::Tally, Failure> {
+    ctx.link.count(grain_type, lookup.clone())
 }
 
 #[cfg(all(feature = "http", not(target_arch = "wasm32")))]

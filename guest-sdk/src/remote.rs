@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::call::CallTo;
-use crate::rows::Page;
+use crate::rows::{Count, Page};
 use crate::{Call, CalleeError, Grain, RawCall, finite};
 
 /// The kind of a `#[read]` method.
@@ -88,4 +88,12 @@ pub fn guest_error<E: CalleeError>(json: &[u8], message: &str) -> serde_json::Re
 /// A message that names the row that is not an `R`.
 pub fn page<R: DeserializeOwned>(json: &[u8]) -> Result<Page<R>, String> {
     Page::decode(crate::testing::read_page(json)?, "client")
+}
+
+/// Decodes the response to a count.
+///
+/// # Errors
+/// A message that says what is wrong with it.
+pub fn count(json: &[u8]) -> Result<Count, String> {
+    crate::testing::read_count(json).map(Count::decode)
 }

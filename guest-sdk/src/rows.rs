@@ -67,7 +67,7 @@ use serde_json::value::RawValue;
 use crate::call::Failure;
 use crate::{CallError, Context, Grain, finite, host_functions};
 pub use lookup::{Lookup, Rows};
-pub use page::{Found, Missing, Page};
+pub use page::{Count, Found, Missing, Page};
 
 /// A grain type with a [`#[row]`](macro@crate::row) method, which implements this trait. Use it as a bound:
 ///

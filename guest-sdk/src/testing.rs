@@ -83,6 +83,6 @@ pub use revision::{load, save, upgrade};
 pub use seeds::{seeds, simulate};
 pub use tasks::{TaskHandle, Waiting};
 
-pub(crate) use functions::read_page;
+pub(crate) use functions::{read_count, read_page};
 pub(crate) use link::Link;
 pub(crate) use records::write_log;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [message_waits_for_a_name],
+    on_hosts: [message_waits_for_a_name, stored_refusal_leaves_no_row],
     virtual_only: [],
 }
 
@@ -37,4 +37,20 @@ pub(crate) fn message_waits_for_a_name(world: &mut dyn World) {
     world.retry_all("member/second");
     world.until_equal(vec![json!("second")], || holders(world, "ann"));
     assert_eq!(holders(world, "bob"), [""; 0]);
+}
+
+/// The error is committed under its key. That commit must neither have a row, nor count as a grain that lacks one.
+fn stored_refusal_leaves_no_row(world: &mut dyn World) {
+    world.deploy("teller");
+    let refuse = |world: &dyn World| {
+        let reply = world.invoke("teller/a/run", json!([[{"name": "ann"}, "fail"]]), Some("once"));
+        assert_eq!(reply.unwrap_err().code, "guest_error");
+        let page = world.until("the index is complete", || {
+            Some(world.find("teller", "by_name", json!({}))).filter(|page| page["complete"] == true)
+        });
+        assert_eq!(page["rows"], json!([]));
+    };
+    refuse(world);
+    world.crash();
+    refuse(world);
 }

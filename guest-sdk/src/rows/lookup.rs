@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Found, Page, unwritable};
+use super::{Count, Found, Page, unwritable};
 use crate::call::Failure;
 use crate::host_functions::wit::rows::{Lookup as Request, Order};
 use crate::{CallError, Context, finite, host_functions};
@@ -20,7 +20,7 @@ const MAX_PAGE_ROWS: usize = 1000;
 /// | The first fields | [`equals`](Self::equals), once for each |
 /// | The next field | [`prefix`](Self::prefix), or [`gt`](Self::gt), [`gte`](Self::gte), [`lt`](Self::lt), [`lte`](Self::lte) |
 /// | Options | [`descending`](Self::descending), [`limit`](Self::limit), [`cursor`](Self::cursor), [`partial`](Self::partial) |
-/// | Running it | [`first`](Self::first), [`all`](Self::all), [`rows`](Self::rows), [`page`](Self::page) |
+/// | Running it | [`first`](Self::first), [`all`](Self::all), [`rows`](Self::rows), [`page`](Self::page), [`count`](Self::count) |
 ///
 /// ```
 #[doc = include_str!("example.txt")]
@@ -29,13 +29,13 @@ const MAX_PAGE_ROWS: usize = 1000;
 /// # Ok::<(), CallError>(())
 /// ```
 ///
-/// Rows are in the order of the index's fields, and then of their grains' keys. In an index over a list, a row appears
-/// once for each element that matches.
+/// Rows are in the order of the index's fields, and then of their grains' keys. In an index over a list, a grain of
+/// edition 3 appears once, at its first element that matches. One of edition 2 appears for each of them.
 ///
 /// During an upgrade, some rows were written by the earlier revision. Make a new field an `Option` or give it a
 /// `#[serde(default)]`, or those rows fail the lookup with `bad_reply`.
 #[derive(Debug)]
-#[must_use = "a lookup does nothing until you call `first`, `all`, `rows` or `page`"]
+#[must_use = "a lookup does nothing until you call `first`, `all`, `rows`, `page` or `count`"]
 pub struct Lookup<'c, R> {
     ctx: &'c Context,
     grain_type: String,
@@ -181,6 +181,7 @@ impl<'c, R> Lookup<'c, R> {
     }
 
     /// Returns at most this many rows. For a [`page`](Self::page), the limit is from 1 to 1,000, and 100 by default.
+    /// For a [`count`](Self::count), it is at most 10,000, which is also the default.
     ///
     /// ```
     #[doc = include_str!("example.txt")]
@@ -199,8 +200,8 @@ impl<'c, R> Lookup<'c, R> {
         self
     }
 
-    /// Returns the rows that are available instead of failing with `incomplete`. Only a [`page`](Self::page) tells
-    /// whether any may be missing.
+    /// Returns the rows that are available instead of failing with `incomplete`. Only a [`page`](Self::page) or a
+    /// [`count`](Self::count) tells whether any may be missing.
     ///
     /// ```
     #[doc = include_str!("example.txt")]
@@ -233,6 +234,38 @@ impl<'c, R> Lookup<'c, R> {
             mistake: self.mistake,
             row: PhantomData,
         }
+    }
+
+    /// Counts the grains that match, up to the [`limit`](Self::limit), without reading their rows.
+    ///
+    /// ```
+    #[doc = include_str!("example.txt")]
+    /// let red = ctx.find::<Player>().by_team().equals("red");
+    /// assert_eq!(red.count()?.count, 2);
+    /// let capped = red.limit(1).count()?;
+    /// assert_eq!((capped.count, capped.more), (1, true));
+    /// # Ok::<(), CallError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`page`](Self::page). A count takes no cursor.
+    pub fn count(&self) -> Result<Count, CallError> {
+        self.run(|| {
+            let tally = host_functions::count(self.ctx, &self.grain_type, &self.request);
+            tally.map(Count::decode).map_err(Failure::read)
+        })
+    }
+
+    fn run<T>(&self, ask: impl FnOnce() -> Result<T, CallError>) -> Result<T, CallError> {
+        let result = match &self.mistake {
+            Some(mistake) => Err(CallError::bad_arguments(mistake.clone())),
+            None => {
+                self.ctx.begin_call();
+                ask()
+            }
+        };
+        // A lookup changes nothing, so its success must not make an earlier failure look handled.
+        result.or_else(|error| self.ctx.causes.call(Err(error)))
     }
 
     /// Refuses NaN in every edition, because it would become `null` and so lift a bound.
@@ -337,16 +370,11 @@ impl<'c, R: DeserializeOwned> Lookup<'c, R> {
     /// `incomplete` if rows may be missing, which is worth a retry. `bad_arguments` if a value does not fit its field,
     /// `bad_cursor`, `unknown_index`, `bad_reply` if a row is no `R`, or any other failure of a call.
     pub fn page(&self) -> Result<Page<R>, CallError> {
-        let reply = match &self.mistake {
-            Some(mistake) => Err(CallError::bad_arguments(mistake.clone())),
-            None => {
-                self.ctx.begin_call();
-                host_functions::find(self.ctx, &self.grain_type, &self.request).map_err(Failure::read)
-            }
-        };
-        // A lookup changes nothing, so its success must not make an earlier failure look handled.
-        let page = reply.and_then(|page| Page::decode(page, "grain").map_err(CallError::bad_reply));
-        page.or_else(|error| self.ctx.causes.call(Err(error)))
+        self.run(|| {
+            let page = host_functions::find(self.ctx, &self.grain_type, &self.request);
+            page.map_err(Failure::read)
+                .and_then(|page| Page::decode(page, "grain").map_err(CallError::bad_reply))
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a lookup returns, and how its rows are decoded.
+//! What a lookup or a count returns, and how its rows are decoded.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,21 @@ pub struct Page<R> {
     /// Whether nothing is missing.
     pub complete: bool,
     /// Why the page is not complete.
+    pub missing: Vec<Missing>,
+}
+
+/// How many grains a lookup finds. [`Lookup::count`](super::Lookup::count) has an example.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(description = "How many grains a lookup finds.")]
+#[non_exhaustive]
+pub struct Count {
+    /// The number of grains, up to the limit.
+    pub count: u32,
+    /// Whether there are more than that.
+    pub more: bool,
+    /// Whether nothing is missing.
+    pub complete: bool,
+    /// Why the count is not complete.
     pub missing: Vec<Missing>,
 }
 
@@ -48,10 +63,26 @@ pub struct Missing {
     pub keys: Vec<String>,
 }
 
+impl Count {
+    pub(crate) fn decode(tally: wit::Tally) -> Self {
+        Self {
+            count: tally.count,
+            more: tally.more,
+            complete: tally.missing.is_empty(),
+            missing: tally.missing.into_iter().map(Missing::decode).collect(),
+        }
+    }
+}
+
+impl Missing {
+    fn decode(wit::Missing { reason, detail, keys }: wit::Missing) -> Self {
+        Self { reason, detail, keys }
+    }
+}
+
 impl<R: DeserializeOwned> Page<R> {
     /// `reader` is what the error calls the code that expects an `R`.
     pub(crate) fn decode(page: wit::Page, reader: &str) -> Result<Self, String> {
-        let missing = |wit::Missing { reason, detail, keys }| Missing { reason, detail, keys };
         let rows = page
             .rows
             .into_iter()
@@ -65,7 +96,7 @@ impl<R: DeserializeOwned> Page<R> {
             rows: rows.collect::<Result<_, String>>()?,
             cursor: page.cursor,
             complete: page.missing.is_empty(),
-            missing: page.missing.into_iter().map(missing).collect(),
+            missing: page.missing.into_iter().map(Missing::decode).collect(),
         })
     }
 }

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, Waker};
 
 use granary_core::guest::Function;
 use granary_core::guest::wit::{self, Functions};
-use granary_grain::rows::bodies::{Lookup, Page};
+use granary_grain::rows::bodies::{Count, Lookup, Page};
 
 use crate::RawCall;
 use crate::call::Failure;
@@ -38,13 +38,26 @@ impl Link {
         if self.imports().is_ok() {
             return self.function(wit::rows::FIND, (grain_type.to_owned(), lookup));
         }
+        let page = self.look_up_as_client(grain_type, &Lookup::try_from(lookup).map_err(failure)?)?;
+        read_page(&page).map_err(|why| reworded("bad_reply", why, None))
+    }
+
+    pub(crate) fn count(&self, grain_type: &str, lookup: wit::rows::Lookup) -> Result<wit::rows::Tally, Failure> {
+        if self.imports().is_ok() {
+            return self.function(wit::rows::COUNT, (grain_type.to_owned(), lookup));
+        }
+        let count = self.look_up_as_client(grain_type, &Lookup::try_from(lookup).map_err(failure)?.for_count())?;
+        read_count(&count).map_err(|why| reworded("bad_reply", why, None))
+    }
+
+    fn look_up_as_client(&self, grain_type: &str, lookup: &Lookup) -> Result<Vec<u8>, Failure> {
         let call = RawCall {
             grain_type: LOOKUP.0.to_owned(),
             key: grain_type.to_owned(),
             method: LOOKUP.1.to_owned(),
-            args: serde_json::to_vec(&Lookup::try_from(lookup).map_err(failure)?).expect("a lookup is JSON"),
+            args: serde_json::to_vec(lookup).expect("a lookup is JSON"),
         };
-        read_page(&self.invoke("", call)?).map_err(|why| reworded("bad_reply", why, None))
+        self.invoke("", call)
     }
 
     #[cfg(feature = "http")]
@@ -69,4 +82,10 @@ impl Link {
 pub(crate) fn read_page(json: &[u8]) -> Result<wit::rows::Page, String> {
     let page = serde_json::from_slice::<Page>(json).map(Into::into);
     page.map_err(|error| format!("the host's result of `find` is invalid: {error}"))
+}
+
+/// Likewise for a count.
+pub(crate) fn read_count(json: &[u8]) -> Result<wit::rows::Tally, String> {
+    let count = serde_json::from_slice::<Count>(json).map(Into::into);
+    count.map_err(|error| format!("the host's result of `count` is invalid: {error}"))
 }

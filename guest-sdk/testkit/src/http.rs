@@ -121,14 +121,16 @@ impl Transport for Http {
     }
 }
 
-/// The path and body for a lookup. Only guests can call the reserved type, so a client uses the route.
+/// The path and body for a lookup or a count. Only guests can call the reserved type, so a client uses the route.
 fn lookup_request(call: &RawCall) -> Option<(String, Vec<u8>)> {
     if call.grain_type != "#rows" || call.method != "find" {
         return None;
     }
     let mut lookup: BTreeMap<String, &RawValue> = serde_json::from_slice(&call.args).ok()?;
     let index: String = serde_json::from_str(lookup.remove("index")?.get()).ok()?;
-    let path = format!("find/{}/{}", segment(&call.key), segment(&index));
+    let is_count = lookup.remove("count").is_some_and(|count| count.get() == "true");
+    let route = if is_count { "count" } else { "find" };
+    let path = format!("{route}/{}/{}", segment(&call.key), segment(&index));
     Some((path, serde_json::to_vec(&lookup).ok()?))
 }
 
@@ -198,6 +200,12 @@ mod tests {
         assert_eq!(path, "find/ticket/by_price");
         assert_eq!(body, br#"{"gt":0.10000000000000000001}"#);
         assert_eq!(lookup_request(&call("rows")), None);
+        let count = RawCall {
+            args: br#"{"index":"by_price","count":true}"#.to_vec(),
+            ..call("#rows")
+        };
+        let request = ("count/ticket/by_price".to_owned(), b"{}".to_vec());
+        assert_eq!(lookup_request(&count), Some(request));
     }
 
     #[test]

@@ -48,7 +48,7 @@ export function flawOfRowMethod(origins: Origins, method: TsSymbol, members: rea
 export function checkLookups(origins: Origins, files: SourceFile[], grains: Map<GrainClass, Signatures>): void {
   for (const call of files.flatMap((file) => descendants(file)).filter(isCallExpression)) {
     const used = addressingFunction(origins.checker, call);
-    const [target] = used && [...LOOKUPS, 'claim'].includes(used) ? call.arguments : [];
+    const [target] = used && [...LOOKUPS, 'count', 'claim'].includes(used) ? call.arguments : [];
     const symbol = target && origins.resolve(target);
     const [, signatures] = [...grains].find(([grain]) => grain.symbol === symbol) ?? [];
     const flaw = used && symbol && signatures && flawOfCall(origins, call, used, symbol, signatures);
@@ -83,7 +83,7 @@ function flawOfCall(
   });
   // The fields are computed, or have a mistake that gets its own message.
   if (fields.length === 0 || fields.length < names.length) return undefined;
-  if (used === 'find' || used === 'findAll') return flawOfLookup(origins, fields, rest[0]);
+  if (['find', 'findAll', 'count'].includes(used)) return flawOfLookup(origins, fields, rest[0]);
   if ((declared?.get('unique')?.kind ?? SyntaxKind.FalseKeyword) === SyntaxKind.FalseKeyword) {
     return `the index \`${name.text}\` is not unique`;
   }

@@ -21,7 +21,7 @@ import { declarationOf } from './schemas.ts';
 const NEED_A_METHOD = ['grain', 'send', 'schedule', 'fetch', 'forward'];
 /** The functions of `ctx` that return rows. */
 export const LOOKUPS = ['find', 'findOne', 'findAll'];
-const TAKE_A_CLASS = [...NEED_A_METHOD, ...LOOKUPS, 'claim'];
+const TAKE_A_CLASS = [...NEED_A_METHOD, ...LOOKUPS, 'count', 'claim'];
 /** Operators whose result is the same for every promise. The compiler lets a promise pass them. */
 const TESTS = [
   SyntaxKind.EqualsEqualsToken,

@@ -8,6 +8,8 @@ import { accepted, CancelledError } from './errors.ts';
 import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
 import { forwardingResponse } from './forward.ts';
 import {
+  type Count,
+  type Counting,
   type Found,
   type IndexValue,
   type Lookup,
@@ -23,7 +25,7 @@ import { call, parameterNames } from './runtime/calls.ts';
 import { decodeArguments } from './runtime/description.ts';
 import { host } from './runtime/host.ts';
 import { callHost } from './runtime/host-functions.ts';
-import { claimValues, findPage } from './runtime/rows.ts';
+import { claimValues, countRows, findPage } from './runtime/rows.ts';
 import { currentTask, isInRow, isLeftoverCode, requireTask, runAs, step } from './runtime/tasks.ts';
 import { isRunningForOther } from './runtime/waiters.ts';
 import { awaitCall, awaitCondition, awaitPost, awaitResponse, awaitSignal, awaitTime } from './runtime/waits.ts';
@@ -301,6 +303,11 @@ export const ctx = {
   /** Like `find`, but for `for await`, which gets the rows of all pages. A row that changes meanwhile may be missed or repeated. */
   findAll<T, Row = RowOf<T>>(type: Class<T> | string, index: string, options: Scan = {}): AsyncGenerator<Found<Row>> {
     return scan((lookup) => findPage<Row>(typeName(type as Class), index, lookup), options);
+  },
+
+  /** The number of grains that `find` would return on all its pages, up to `limit`, which is 10,000 by default and at most. */
+  count<T>(type: Class<T> | string, index: string, lookup: Counting = {}): Promise<Count> {
+    return countRows(typeName(type as Class), index, lookup);
   },
 
   /**

@@ -41,7 +41,7 @@ export {
 export type { Duration } from './durations.ts';
 export { CallError, CancelledError, EffectError, GrainError, TimeoutError } from './errors.ts';
 export { type FetchOptions, FetchResult } from './fetch.ts';
-export type { Found, IndexValue, Lookup, Missing, Page, RowOf, Scan } from './lookups.ts';
+export type { Count, Counting, Found, IndexValue, Lookup, Missing, Page, RowOf, Scan } from './lookups.ts';
 export { secret } from './secret.ts';
 export { type AcceptOptions, type BroadcastOptions, Socket, type SocketData } from './sockets.ts';
 export { type RevokeOptions, signInCookie, signOutCookie, type TokenOptions } from './tokens.ts';

@@ -36,6 +36,22 @@ export interface Scan extends Omit<Lookup, 'limit' | 'partial'> {
   pageSize?: number | undefined;
 }
 
+/** Selects the grains to count. */
+export interface Counting extends Omit<Lookup, 'limit' | 'cursor'> {
+  /** Stops counting here. By default and at most 10,000. */
+  limit?: number | undefined;
+}
+
+export interface Count {
+  /** The number of grains, up to the limit. */
+  count: number;
+  /** Whether there are more than that. */
+  more: boolean;
+  complete: boolean;
+  /** Why `complete` is false. */
+  missing: Missing[];
+}
+
 /** A grain's key and its row. */
 export interface Found<Row> {
   key: string;
@@ -43,7 +59,7 @@ export interface Found<Row> {
 }
 
 export interface Page<Row> {
-  /** A row appears once for each element of a list that matches. */
+  /** In an index over a list, a grain appears at its first element that matches; in edition 2, at each of them. */
   rows: Found<Row>[];
   /** `null` after the last page. A page may be short, or empty, and still have a cursor. */
   cursor: string | null;

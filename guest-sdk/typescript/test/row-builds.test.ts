@@ -110,6 +110,7 @@ test('a lookup that cannot fit its index fails the build', () => {
     ["find(A, 'byKind', { equals: ['c'] })", /`kind` is "a" or "b", and never "c"/],
     ["findAll(A, 'byKind', { equals: ['a'], lt: Date.now() })", /the value for `at` must be a `Date`, not a number/],
     ["find(A, 'byName', { equals: [''], prefix: '' })", /leaves no field for `prefix`/],
+    ["count(A, 'byKind', { equals: ['c'] })", /in `ctx.count`, `kind` is "a" or "b", and never "c"/],
     ["findOne(A, 'byKind', 'a')", /is not unique/],
     ["claim(A, 'byName')", /a value for each of its fields: name/],
   ] as const) {

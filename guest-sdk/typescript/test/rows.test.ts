@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Lookup, User } from '../src/index.ts';
+import type { Count, Lookup, User } from '../src/index.ts';
 import { TestHost } from '../src/testing/host.ts';
 import type { Desk, Fields, Ticket } from './guests/tickets.ts';
 import { build, source } from './project.ts';
@@ -58,6 +58,26 @@ test('a row has an entry for each distinct element of a list', async () => {
   assert.equal(await keys('byTag', { prefix: 'r' }), 'aba');
   const repeated = await start({ a: { aliases: ['x', 'x'] }, b: {}, c: { aliases: [] } });
   assert.equal(await repeated.keys('byAlias'), 'ba');
+});
+
+test('a count has each grain once, stops at its limit, and follows the rule for users', async () => {
+  const { host, desk } = await start({ ...BY_TIME, f: { owner: 'cy', tags: new Set(['red', 'rose']) } });
+  const counted = (count: number, more = false) => ({ count, more, complete: true, missing: [] });
+  const inGrain = (args: string) => desk.evaluate(`return await ctx.count('ticket', ${args})`);
+  assert.deepEqual(await host.count('ticket', 'byOwner'), counted(6));
+  assert.deepEqual(await host.count('ticket', 'byTag', { prefix: 'r' }), counted(1));
+  assert.deepEqual(await host.count('ticket', 'mine', { equals: ['ann'] }, { user: 'ann' }), counted(4));
+  await assert.rejects(host.count('ticket', 'mine', { equals: ['ann'] }, { user: 'bob' }), { code: 'forbidden' });
+  assert.deepEqual(await inGrain("'byOwner', { equals: ['ann'], gt: new Date(10) }"), counted(3));
+  assert.deepEqual(await inGrain("'byOwner', { equals: ['ann'], limit: 3 }"), counted(3, true));
+  for (const misfit of ['{ limit: 10_001 }', "{ cursor: 'x' }", "{ equal: ['ann'] }"]) {
+    assert.deepEqual(await inGrain(`'byOwner', ${misfit}`), ['bad_arguments', 'no']);
+  }
+  host.failNextLookup('ticket');
+  await assert.rejects(host.count('ticket', 'byOwner'), { code: 'incomplete' });
+  host.failNextLookup('ticket');
+  const partial = (await inGrain("'byOwner', { partial: true }")) as Count;
+  assert.deepEqual([partial.complete, partial.missing[0]?.reason], [false, 'hosts']);
 });
 
 test('a cursor continues its own lookup, also after its row has gone', async () => {

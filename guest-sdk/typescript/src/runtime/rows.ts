@@ -1,7 +1,15 @@
 // Runs the row method, and calls the functions of `wit/rows.wit`.
 
 import { stringify } from '../json.ts';
-import { checkLookup, type Lookup, type Page, requireValues } from '../lookups.ts';
+import {
+  type Count,
+  type Counting,
+  checkLookup,
+  type Lookup,
+  type Missing,
+  type Page,
+  requireValues,
+} from '../lookups.ts';
 import { writeOutput } from '../output.ts';
 import { rowDecoder } from '../row-schema.ts';
 import type { Decoder, Schema } from '../schema.ts';
@@ -38,8 +46,23 @@ export function evaluateRow(grain: Grain, { name, hasPlainResult }: Method): str
 }
 
 export function findPage<Row>(type: string, index: string, lookup: Lookup): Promise<Page<Row>> {
-  const find = prepareLookup(type, index, lookup) as () => Page<Row>;
-  if (!currentTask()) return callLater(find) as Promise<Page<Row>>;
+  return lookUp(index, lookup, (request) => {
+    const { rows, cursor = null, missing } = callImport('rows.find', [type, request], callErrorOf);
+    const found = rows.map(({ key, row }) => ({ key, row: decodeRow(type, row) as Row }));
+    return { rows: found, cursor, complete: missing.length === 0, missing: missing as Missing[] };
+  });
+}
+
+export function countRows(type: string, index: string, lookup: Counting): Promise<Count> {
+  return lookUp(index, lookup, (request) => {
+    const { count, more, missing } = callImport('rows.count', [type, request], callErrorOf);
+    return { count, more, complete: missing.length === 0, missing: missing as Missing[] };
+  });
+}
+
+function lookUp<Result>(index: string, lookup: Lookup, ask: (request: wit.Lookup) => Result): Promise<Result> {
+  const find = prepareLookup(index, lookup, ask);
+  if (!currentTask()) return callLater(find) as Promise<Result>;
   // The host answers within the step, so this is no wait: nothing is left for a race, a cancellation or a handover.
   requireTask('a lookup');
   return new Promise((resolve) => resolve(find()));
@@ -54,7 +77,7 @@ export function claimValues(type: string, index: string, values: unknown[]): voi
 }
 
 /** Reads the lookup now, because its caller may change it before it is made. */
-function prepareLookup(type: string, index: string, lookup: Lookup): () => Page<unknown> {
+function prepareLookup<Result>(index: string, lookup: Lookup, ask: (request: wit.Lookup) => Result): () => Result {
   checkLookup(lookup);
   const { equals = [], prefix, gt, gte, lt, lte, order, limit, cursor, partial, ...others } = lookup;
   const json = (value: unknown) => (value === undefined ? undefined : stringify(value));
@@ -75,9 +98,7 @@ function prepareLookup(type: string, index: string, lookup: Lookup): () => Page<
   const [unknown] = Object.entries(others).find(([name, value]) => name !== 'index' && value !== undefined) ?? [];
   return () => {
     if (unknown !== undefined) throw errorOf(['bad_arguments', `invalid lookup: unknown field \`${unknown}\``]);
-    const { rows, cursor = null, missing } = callImport('rows.find', [type, request], callErrorOf);
-    const found = rows.map(({ key, row }) => ({ key, row: decodeRow(type, row) }));
-    return { rows: found, cursor, complete: missing.length === 0, missing: missing as Page<unknown>['missing'] };
+    return ask(request);
   };
 }
 

@@ -8,7 +8,17 @@ import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
 import type { WireRequest } from '../handler-protocol.ts';
 import { stringify } from '../json.ts';
-import { checkLookup, type Found, type IndexValue, type Lookup, onlyRow, type Page, type RowOf } from '../lookups.ts';
+import {
+  type Count,
+  type Counting,
+  checkLookup,
+  type Found,
+  type IndexValue,
+  type Lookup,
+  onlyRow,
+  type Page,
+  type RowOf,
+} from '../lookups.ts';
 import { writeArguments } from '../output.ts';
 import { rowDecoder } from '../row-schema.ts';
 import { decoder, type Schema } from '../schema.ts';
@@ -165,10 +175,7 @@ export class TestHost {
     options: Omit<ClientOptions, 'idempotencyKey'> = {},
   ): Promise<Page<Row>> {
     const name = typeName(type as GrainType);
-    const user = this.#world.access.callerOf({}, this.#userOf(options, undefined));
-    checkLookup(lookup);
-    const { value, failure } = this.#world.attempt({ find: [name, stringify({ ...lookup, index }), user] });
-    const page = decodeReply(undefined, failure ?? (value as string)) as Page<Row>;
+    const page = this.#lookUp(name, lookup, { index, count: false }, options) as Page<Row>;
     const { methods, rowMethod } = this.#world.current(name).signatures;
     const decodeRow = rowDecoder(methods.find((method) => method.name === rowMethod)?.result ?? {});
     return { ...page, rows: page.rows.map(({ key, row }) => ({ key, row: decodeRow(row) as Row })) };
@@ -183,7 +190,17 @@ export class TestHost {
     return onlyRow((lookup) => this.find<T, Row>(type, index, lookup), index, values);
   }
 
-  /** Makes the next lookup of a type's rows `incomplete`, as if too few replicas had responded. With `partial` it has no rows. */
+  /** Like `ctx.count`, for the same callers as `find`. */
+  async count<T>(
+    type: GrainType<T>,
+    index: string,
+    lookup: Counting = {},
+    options: Omit<ClientOptions, 'idempotencyKey'> = {},
+  ): Promise<Count> {
+    return this.#lookUp(typeName(type as GrainType), lookup, { index, count: true }, options) as Count;
+  }
+
+  /** Makes the next lookup or count of a type's rows `incomplete`, as if too few replicas had responded. With `partial` it has no rows. */
   failNextLookup(type: GrainType): void {
     this.#world.command({ failNextLookup: typeName(type) });
   }
@@ -344,6 +361,13 @@ export class TestHost {
     const types = files.map((file) => this.#world.deploy(path.resolve(modules, file), signaturesOf));
     for (const type of types) this.#world.upgrade(type);
     if (this.#world.tasks.hasUnstarted()) this.advance(0);
+  }
+
+  #lookUp(type: string, lookup: Lookup, what: { index: string; count: boolean }, options: ClientOptions): unknown {
+    const user = this.#world.access.callerOf({}, this.#userOf(options, undefined));
+    checkLookup(lookup);
+    const { value, failure } = this.#world.attempt({ find: [type, stringify({ ...lookup, ...what }), user] });
+    return decodeReply(undefined, failure ?? (value as string));
   }
 
   #find(type: GrainType<unknown>, key: string): GrainName {

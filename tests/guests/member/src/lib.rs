@@ -154,6 +154,12 @@ impl Member {
         members.map(|found| Ok(found?.key)).collect()
     }
 
+    /// The number of a team's members.
+    #[read]
+    pub fn team_size(&self, ctx: &Context, team: String) -> Result<u32, CallError> {
+        Ok(ctx.find::<Self>().by_team().equals(team).count()?.count)
+    }
+
     /// Adds to the score of `other`, and then returns the scores of a team, in the order of `by_team`.
     pub fn add_then_find(&mut self, ctx: &Context, other: String, n: i64, team: String) -> Result<Vec<i64>, CallError> {
         ctx.grain::<Self>(other).add(n)?;
