@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use granary_tests::indexes::model::Model;
 use granary_tests::indexes::users::{self, Access};
-use granary_tests::indexes::{EVICTING, Members, deploys, feed, lists, lookups, unique};
+use granary_tests::indexes::{EVICTING, Members, counts, deploys, feed, lists, lookups, unique};
 use granary_tests::{Cluster, Host, Request, built, releases, wait};
 use serde_json::{Value, json};
 
@@ -56,8 +56,10 @@ fn every_host_finds_watches_and_guards_the_same_rows() {
     lookups::cursors_name_only_returned_rows(hosts);
     feed::scans_and_then_follows(hosts);
     users::see_only_what_the_rule_names(hosts, &access);
+    counts::have_each_grain_once(hosts, &access);
     let members = Members::deployed(hosts, "member");
     lookups::work_from_grains(&members);
+    counts::work_from_grains(&members);
     unique::one_rival_wins(&members);
     unique::values_are_freed(&members);
     unique::early_claims_last_for_their_turn(&members);

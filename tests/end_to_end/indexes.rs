@@ -5,7 +5,7 @@ mod embedded;
 use granary_tests::Host;
 use granary_tests::indexes::model::Model;
 use granary_tests::indexes::users::{self, Access};
-use granary_tests::indexes::{EVICTING, Members, deploys, feed, lists, lookups, unique};
+use granary_tests::indexes::{EVICTING, Members, counts, deploys, feed, lists, lookups, unique};
 
 #[test]
 fn lookups_select_order_and_page_rows_and_refuse_what_does_not_fit() {
@@ -20,6 +20,14 @@ fn lookups_and_queries_of_the_row_method_run_no_guest_code() {
 #[test]
 fn a_grain_finds_what_its_own_calls_have_written() {
     lookups::work_from_grains(&Members::deployed(&[Host::start()], "member"));
+}
+
+#[test]
+fn counts_have_each_grain_once_and_can_be_watched() {
+    let access = Access::generate();
+    let hosts = [Host::start_with(&access.flags())];
+    counts::have_each_grain_once(&hosts, &access);
+    counts::work_from_grains(&Members::deployed(&hosts, "member"));
 }
 
 #[test]

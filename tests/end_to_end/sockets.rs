@@ -208,7 +208,10 @@ fn a_call_does_not_overtake_the_refused_one_that_it_names() {
     host.deploy("courier");
     let mut socket = Socket::open(&host);
     socket.send(&json!({"op": "auth", "id": 0, "token": keys.token(json!({"sub": "ann"}))}));
-    assert_eq!(socket.expect("ok")["features"], json!(["after", "async", "find"]));
+    assert_eq!(
+        socket.expect("ok")["features"],
+        json!(["after", "async", "find", "count"])
+    );
     // Bursts until the rate limit refuses a call. From then on all are refused, although the limit recovers.
     let mut outcomes = BTreeMap::<u64, Value>::new();
     while !outcomes.values().any(|code| code == "quota") {

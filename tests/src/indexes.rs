@@ -2,6 +2,7 @@
 //!
 //! **Not here:** starting, stopping and damaging hosts, which the tests do themselves.
 
+pub mod counts;
 pub mod deploys;
 pub mod feed;
 pub mod lists;

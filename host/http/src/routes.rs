@@ -143,6 +143,7 @@ fn of_reads() -> Router<Arc<Api>> {
     Router::new()
         .route("/v1/query/{type}/{method}", post(queries::ask))
         .route("/v1/find/{type}/{index}", get(rows::find).post(rows::find))
+        .route("/v1/count/{type}/{index}", get(rows::count).post(rows::count))
         .route("/v1/indexes/{type}", get(rows::status))
         .route("/v1/changes/{type}", get(rows::changes))
         .route("/v1/watch/{type}/{index}", get(sse::get))

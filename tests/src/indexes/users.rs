@@ -37,7 +37,7 @@ impl Access {
         [&users[..], &["--token-file", &self.tokens]].concat()
     }
 
-    fn bearer(&self, claims: Value) -> String {
+    pub(super) fn bearer(&self, claims: Value) -> String {
         format!("Bearer {}", self.keys.token(claims))
     }
 }

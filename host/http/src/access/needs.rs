@@ -19,6 +19,7 @@ const FOR_USERS: &[&str] = &[
     "/v1/events/",
     "/v1/socket",
     "/v1/find/",
+    "/v1/count/",
 ];
 
 /// The right that a request needs.

@@ -1,4 +1,4 @@
-//! The paths of a type with a row: a lookup for each index, the state of the indexes, and the change feed.
+//! The paths of a type with a row: a lookup and a count for each index, the state of the indexes, and the change feed.
 
 use granary_schema::description::{Contract, IndexSpec};
 use serde_json::{Map, Value, json};
@@ -25,6 +25,10 @@ pub(super) fn paths(kind: &str, contract: &Contract, schemas: &mut Schemas) -> V
         paths.push((
             format!("/v1/find/{kind}/{}", index.name),
             find(kind, index, &properties),
+        ));
+        paths.push((
+            format!("/v1/count/{kind}/{}", index.name),
+            count(kind, index, &properties),
         ));
     }
     paths.push((format!("/v1/indexes/{kind}"), indexes(kind)));
@@ -66,6 +70,33 @@ fn find(kind: &str, index: &IndexSpec, properties: &Map<String, Value>) -> Value
     if let Some(rule) = &index.users {
         operation["x-granary-users"] = json!(rule);
         operation["description"] = format!("Open to end users, who see only {}.", rule.fields.join(", ")).into();
+    }
+    json!({ "post": operation })
+}
+
+fn count(kind: &str, index: &IndexSpec, properties: &Map<String, Value>) -> Value {
+    let count = object(json!({
+        "count": { "type": "integer", "description": "The number of grains in the range, up to `limit`" },
+        "more": { "type": "boolean", "description": "Whether there are more than `limit`" },
+        "complete": { "type": "boolean" },
+        "missing": missing(),
+    }));
+    let mut body = lookup(index, properties);
+    if let Some(fields) = body["properties"].as_object_mut() {
+        fields.retain(|name, _| name != "cursor");
+        fields["limit"]["maximum"] = 10_000.into();
+        fields["partial"]["description"] = "Return an incomplete count instead of the error `incomplete`".into();
+    }
+    let mut operation = json!({
+        "operationId": format!("count_{kind}_{}", index.name),
+        "tags": [kind],
+        "summary": format!("Count grains by {}", index.fields.join(", ")),
+        "requestBody": { "required": true, "content": { "application/json": { "schema": body } } },
+        "responses": { "200": answer("The number of grains", &count), "default": components::problem(None) },
+    });
+    if let Some(rule) = &index.users {
+        operation["x-granary-users"] = json!(rule);
+        operation["description"] = "Open to end users.".into();
     }
     json!({ "post": operation })
 }

@@ -1,8 +1,10 @@
-//! Lookups, the state of indexes and the change feed. `docs/reference/rows.md` is the specification.
+//! Lookups, counts, the state of indexes and the change feed. `docs/reference/rows.md` is the specification.
 
 use std::time::{Duration, Instant};
 
+use axum::body::Body;
 use axum::extract::{Extension, Path, RawQuery, Request, State};
+use axum::http::request::Parts;
 use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
 use granary_api::rows::Lookup;
@@ -35,21 +37,40 @@ pub(crate) async fn find(
     let (parts, mut body) = request.into_parts();
     let result = async {
         let (kind, timeout) = (grain_type(&kind)?, headers::timeout(&parts.headers, &api.config)?);
-        let lookup = match (&parts.method, parts.uri.query().unwrap_or_default()) {
-            (&Method::POST, "") => {
-                parse_lookup(&body::read(&mut body, api.body_limits(), &api.body_memory).await?.bytes)?
-            }
-            (&Method::POST, _) => {
-                return Err(bad("a POST takes the lookup in its body, and no query string").into());
-            }
-            (_, given) => lookup_in_query(given)?,
-        };
+        let lookup = read_lookup(&api, &parts, &mut body).await?.for_page()?;
         let _place = api.place()?;
         let prepare = prepare(&api, &caller, (&kind, &index), &lookup);
         api.services.rows.prepare_and_look_up(prepare, timeout).await
     };
     let result = result.await;
     respond(&api, &caller, &api.finish(result, &parts.headers, body).await?).await
+}
+
+/// `GET` and `POST /v1/count/{type}/{index}`.
+pub(crate) async fn count(
+    State(api): Shared,
+    Extension(caller): Extension<Caller>,
+    Path((kind, index)): Path<(String, String)>,
+    request: Request,
+) -> Result<Response, HttpError> {
+    let (parts, mut body) = request.into_parts();
+    let result = async {
+        let (kind, timeout) = (grain_type(&kind)?, headers::timeout(&parts.headers, &api.config)?);
+        let lookup = read_lookup(&api, &parts, &mut body).await?.for_count();
+        let _place = api.place()?;
+        let prepare = prepare(&api, &caller, (&kind, &index), &lookup);
+        api.services.rows.prepare_and_count(prepare, timeout).await
+    };
+    let result = result.await;
+    respond(&api, &caller, &api.finish(result, &parts.headers, body).await?).await
+}
+
+async fn read_lookup(api: &Api, parts: &Parts, body: &mut Body) -> Result<Lookup, HttpError> {
+    Ok(match (&parts.method, parts.uri.query().unwrap_or_default()) {
+        (&Method::POST, "") => parse_lookup(&body::read(body, api.body_limits(), &api.body_memory).await?.bytes)?,
+        (&Method::POST, _) => return Err(bad("a POST takes the lookup in its body, and no query string").into()),
+        (_, given) => lookup_in_query(given)?,
+    })
 }
 
 /// Authorizes a lookup.
@@ -97,8 +118,9 @@ pub(crate) fn lookup_in_query(given: &str) -> Result<Lookup, CallFailure> {
             "cursor" => lookup.cursor = Some(value.into_owned()),
             "limit" => lookup.limit = Some(value.parse().map_err(|_| wrong("a positive integer"))?),
             "partial" => lookup.partial = Some(value.parse().map_err(|_| wrong("true or false"))?),
+            "count" => lookup.count = Some(value.parse().map_err(|_| wrong("true or false"))?),
             _ => {
-                let taken = "A lookup takes `equals`, `prefix`, `gt`, `gte`, `lt`, `lte`, `order`, `limit`, `cursor` and `partial`";
+                let taken = "A lookup takes `equals`, `prefix`, `gt`, `gte`, `lt`, `lte`, `order`, `limit`, `cursor` and `partial`, and a watch also `count`";
                 return Err(query::unknown(&name, taken));
             }
         }

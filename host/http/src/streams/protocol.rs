@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 const ID_LIMIT: u64 = (1 << 53) - 1;
 
 /// The field of `ok` that lists the additions to the protocol. A host that lacks one refuses its fields.
-pub(super) const FEATURES: &str = r#""features":["after","async","find"]"#;
+pub(super) const FEATURES: &str = r#""features":["after","async","find","count"]"#;
 
 /// What a client asks for.
 #[derive(Debug)]

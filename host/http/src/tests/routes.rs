@@ -41,6 +41,8 @@ const ROWS: &[(&str, &str)] = &[
     ("POST /v1/query/counter/get", READ),
     ("GET /v1/find/counter/byValue", READ),
     ("POST /v1/find/counter/byValue", READ),
+    ("GET /v1/count/counter/byValue", READ),
+    ("POST /v1/count/counter/byValue", READ),
     ("GET /v1/watch/counter/byValue", READ),
     ("GET /v1/indexes/counter", READ),
     ("GET /v1/changes/counter", READ),
