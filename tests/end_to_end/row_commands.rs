@@ -152,6 +152,40 @@ fn find_looks_up_values_prefixes_and_ranges() {
 }
 
 #[test]
+fn count_prints_a_number_and_marks_one_that_has_reached_its_limit() {
+    let host = host_with_members();
+    let count = |words: &str| {
+        let words = Vec::from_iter(["count", "member"].into_iter().chain(words.split(' ')));
+        granary(&host, &words)
+    };
+    for (words, expected) in [
+        ("by_team red", "3\n"),
+        ("by_team red --gt -5 --limit 2", "2\n"),
+        ("by_team red --limit 2", "2+\n"),
+        ("by_name null --watch --count 1", "1\n"),
+        (
+            "by_team green --json",
+            "{\"count\":0,\"more\":false,\"complete\":true,\"missing\":[]}\n",
+        ),
+    ] {
+        assert_eq!(count(words).expect(0).stdout, expected, "{words}");
+    }
+    assert!(
+        count("by_team --limit 10001")
+            .expect(1)
+            .stderr
+            .contains("from 1 to 10000")
+    );
+
+    let words = "count member by_team red --watch --count 2 --json";
+    let mut watch = Running::start(&host.url(), &Vec::from_iter(words.split(' ')));
+    assert!(watch.until_line("more").contains(r#""count":3"#));
+    host.client().call("member/a/leave", "[]").expect(200);
+    assert!(watch.until_line("more").contains(r#""count":2"#));
+    assert_eq!(watch.exit_code(), Some(0));
+}
+
+#[test]
 fn a_deploy_points_to_incomplete_indexes_and_waiting_ends_at_duplicates() {
     let host = host_with_members();
     let described = granary(&host, &["describe", "member"]);

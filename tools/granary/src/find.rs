@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use granary_api::problem::Problem;
-use granary_api::rows::{KeyedRow, Lookup, Missing, Page};
-use serde::Deserialize;
-use serde_json::value::{RawValue, to_raw_value};
+use granary_api::rows::{KeyedRow, Lookup, Page};
+use serde_json::value::RawValue;
 use ureq::http::Method;
 
-use crate::address::segment;
-use crate::client::{Answer, Client, parse};
+use crate::client::{Client, parse};
 use crate::output::{Format, note, out};
-use crate::{Failure, Target, escape, indexes, streams};
+use crate::selection::{Selection, warn};
+use crate::{Failure, Target, escape, streams};
 
 /// The most rows that a host returns at once.
 const PAGE_LIMIT: u64 = 1000;
@@ -22,29 +20,8 @@ const WIDTH_LIMIT: usize = 40;
 /// Look up rows in an index
 #[derive(Args, Debug)]
 pub(crate) struct Find {
-    /// Grain type
-    #[arg(value_name = "TYPE")]
-    kind: String,
-    /// Index to search
-    index: String,
-    /// Values for the first fields of the index. `null` is no value, and a JSON string such as `"null"` is its text
-    #[arg(value_name = "VALUE", allow_negative_numbers = true)]
-    values: Vec<String>,
-    /// The next field starts with this text
-    #[arg(long, value_name = "TEXT", conflicts_with_all = ["gt", "gte", "lt", "lte"], allow_negative_numbers = true)]
-    prefix: Option<String>,
-    /// The next field is greater than this
-    #[arg(long, value_name = "VALUE", conflicts_with = "gte", allow_negative_numbers = true)]
-    gt: Option<String>,
-    /// The next field is at least this
-    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
-    gte: Option<String>,
-    /// The next field is less than this
-    #[arg(long, value_name = "VALUE", conflicts_with = "lte", allow_negative_numbers = true)]
-    lt: Option<String>,
-    /// The next field is at most this
-    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
-    lte: Option<String>,
+    #[command(flatten)]
+    selection: Selection,
     /// List in descending order
     #[arg(long)]
     desc: bool,
@@ -75,10 +52,13 @@ pub(crate) struct Find {
 impl Find {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.target);
-        let index = format!("{}/{}", segment(&self.kind), segment(&self.index));
+        let watched = Lookup {
+            limit: Some(self.limit as usize),
+            ..self.lookup()
+        };
         match self.watch {
-            true => self.follow(&client, &format!("/v1/watch/{index}?{}", self.query()?)),
-            false => self.list(&client, &format!("/v1/find/{index}")),
+            true => self.follow(&client, &self.selection.watch_path(&watched)?),
+            false => self.list(&client, &self.selection.path("find")),
         }
     }
 
@@ -90,7 +70,7 @@ impl Find {
             lookup.limit = Some(left.min(PAGE_LIMIT) as usize);
             let answer = client.answer(Method::POST, path, granary_api::encode(&lookup).into_bytes())?;
             if !answer.status.is_success() {
-                return Err(self.refusal(&answer));
+                return Err(self.selection.refusal(&answer));
             }
             let page: Page = answer.read()?;
             let lines = match self.format.is_json() {
@@ -112,7 +92,7 @@ impl Find {
             }
         }
         if !self.format.is_json() && table.columns.is_empty() {
-            let has_names = self.values.iter().any(|value| value.contains('='));
+            let has_names = self.selection.values.iter().any(|value| value.contains('='));
             let hint = if has_names {
                 "; values are given in the order of the index's fields, without names"
             } else {
@@ -136,62 +116,12 @@ impl Find {
     }
 
     fn lookup(&self) -> Lookup {
-        // A bound cannot be null: the host would ignore it.
-        let bound = |word: &Option<String>| word.as_deref().map(text);
-        let value = |word: &String| match word.as_str() {
-            "null" => RawValue::NULL.to_owned(),
-            word => text(word),
-        };
         Lookup {
-            equals: Some(self.values.iter().map(value).collect()),
-            prefix: bound(&self.prefix),
-            gt: bound(&self.gt),
-            gte: bound(&self.gte),
-            lt: bound(&self.lt),
-            lte: bound(&self.lte),
             order: self.desc.then(|| "desc".to_owned()),
             cursor: self.cursor.clone(),
             partial: self.partial.then_some(true),
-            ..Lookup::default()
+            ..self.selection.lookup()
         }
-    }
-
-    /// The lookup as query parameters, which are all text except for `equals.json`.
-    fn query(&self) -> Result<String, Failure> {
-        let lookup = self.lookup();
-        let bounds = [
-            ("prefix", lookup.prefix),
-            ("gt", lookup.gt),
-            ("gte", lookup.gte),
-            ("lt", lookup.lt),
-            ("lte", lookup.lte),
-        ];
-        let order = if self.desc { "desc" } else { "asc" };
-        let mut query = format!("order={order}&limit={}&partial={}", self.limit, self.partial);
-        query += &format!("&equals.json={}", segment(&granary_api::encode(&lookup.equals)));
-        for (name, value) in bounds {
-            let Some(value) = value else { continue };
-            let text: String = serde_json::from_str(value.get())
-                .map_err(|_| Failure::Usage(format!("--watch cannot look for {value}")))?;
-            query += &format!("&{name}={}", segment(&text));
-        }
-        Ok(query)
-    }
-
-    fn refusal(&self, answer: &Answer) -> Failure {
-        #[derive(Deserialize)]
-        struct Incomplete {
-            missing: Vec<Missing>,
-        }
-        let problem = answer.read::<Problem<'_>>().ok().filter(|it| it.code == "incomplete");
-        let Some(incomplete) = problem.and_then(|it| parse::<Incomplete>(it.error?.get()).ok()) else {
-            return answer.refusal();
-        };
-        Failure::NotNow(format!(
-            "rows may be missing (incomplete):\n  {}\nRun `granary indexes {} --wait`, or pass --partial for the other rows",
-            Vec::from_iter(incomplete.missing.iter().map(indexes::reason)).join("\n  "),
-            self.kind
-        ))
     }
 }
 
@@ -199,27 +129,6 @@ impl Find {
 pub(crate) fn json_line(row: &KeyedRow) -> String {
     // JSON has line breaks only between tokens.
     granary_api::encode(row).replace(['\n', '\r'], " ")
-}
-
-/// A word as a JSON string, unless it is one. The host converts strings for numeric and boolean fields.
-fn text(word: &str) -> Box<RawValue> {
-    match serde_json::from_str::<Box<RawValue>>(word) {
-        Ok(json) if word.starts_with('"') => json,
-        _ => to_raw_value(word).expect("a text has a JSON form"),
-    }
-}
-
-/// Reports each reason once, however many pages have it.
-fn warn(missing: &[Missing], warned: &mut Vec<String>) {
-    for missing in missing {
-        if !warned.contains(&missing.reason) {
-            note!(
-                "granary: warning: the index is incomplete: {}",
-                indexes::reason(missing)
-            );
-            warned.push(missing.reason.clone());
-        }
-    }
 }
 
 /// Formats page after page, because all rows may not fit in memory. The header is repeated when a page adds a column.

@@ -32,7 +32,7 @@ pub(crate) const GROUPS: [Group; 7] = [
     Group {
         job: "Use grains",
         common: &["call", "send", "watch", "find"],
-        others: &["subscribe", "query", "changes", "sync", "bench"],
+        others: &["count", "subscribe", "query", "changes", "sync", "bench"],
     },
     Group {
         job: "See what happens",

@@ -22,6 +22,7 @@ mod client;
 mod command_reference;
 mod completions;
 mod config;
+mod count;
 mod crate_types;
 mod dead_letters;
 mod deliveries;
@@ -80,6 +81,7 @@ mod row_schema;
 mod row_upgrades;
 mod script;
 mod secret;
+mod selection;
 mod send;
 #[allow(clippy::print_stdout, reason = "a host says once that it is ready")]
 mod serving;
@@ -179,6 +181,8 @@ enum Verb {
     Query(query::Query),
     /// Look up rows in an index
     Find(Box<find::Find>),
+    /// Count the grains in a range of an index
+    Count(Box<count::Count>),
     /// Show whether a type's indexes are complete, and what they lack
     Indexes(indexes::Indexes),
     /// Print the rows of a type that have changed, as JSON lines with cursors
@@ -387,6 +391,7 @@ fn main() -> ExitCode {
         Verb::Bench(bench) => bench.run(),
         Verb::Query(query) => query.run(),
         Verb::Find(find) => find.run(),
+        Verb::Count(count) => count.run(),
         Verb::Indexes(indexes) => indexes.run(),
         Verb::Changes(changes) => changes.run(),
         Verb::Sync(sync) => sync.run(),
@@ -465,6 +470,7 @@ mod tests {
             "granary bench counter/a add n=1 --connections 8 --seconds 2 --keys 100 --json",
             "granary query player summary n=1 --reduce top(5) --path /score --where /level>2 --deadline 2s --json",
             "granary find ticket byOwner ann -5 --gte -1.5 --lt 9 --desc --limit 5 --cursor -a --partial --json",
+            "granary count ticket byOwner ann --gte -1 --limit 99 --partial --watch --count 1 --json",
             "granary find ticket byTag --prefix a --watch --count 1",
             "granary indexes ticket --wait --json",
             "granary changes ticket --cursor -a --follow",

@@ -17,6 +17,7 @@ const EXAMPLES: &[&str] = &[
     "config set shop currency EUR",
     "config show shop currency",
     "config rm shop currency",
+    "count ticket byOwner ann",
     "dead-letters ls order",
     "dead-letters retry order --all",
     "dead-letters drop order/17 3",
