@@ -88,6 +88,12 @@ export class Live<Value> {
     }
   }
 
+  /** Opens the stream again, because its source now asks for something else. The value stays until the next one arrives. */
+  reopen(): void {
+    if (this.#stream) this.#open(undefined);
+    this.#publish();
+  }
+
   #open(from: Value | undefined): void {
     const onError = (error: GranaryError): void => {
       this.#error = error;

@@ -1,11 +1,11 @@
-// The typed handle of one index. Lookups go over HTTP, and watched ones over the socket.
+// The typed handle of one index. Lookups and counts go over HTTP, and watched ones over the socket.
 
 import { encode } from './calls.js';
 import type { Connection } from './connection.js';
 import { GranaryError } from './error.js';
 import { DEFAULT_TIMEOUT_MS, type HttpRequest, send } from './http.js';
 import { INTERNALS } from './internals.js';
-import type { AnyIndex, IndexType, KeyedRow, Page, Paging } from './rows.js';
+import type { AnyIndex, Count, Counting, IndexType, KeyedRow, Page, Paging } from './rows.js';
 import { type Stream, Watch, type WatchHandlers } from './streams.js';
 
 export interface FindOptions {
@@ -18,6 +18,42 @@ export interface FindOptions {
 }
 
 export type Lookup<I extends IndexType = AnyIndex> = I['filter'] & Paging;
+
+export type CountLookup<I extends IndexType = AnyIndex> = I['filter'] & Counting;
+
+/** A live list. It is always one page, so it has no gaps or repeats. */
+export interface ListStream extends Stream {
+  /**
+   * Raises the limit by `rows`, up to 1,000; by default by the lookup's own limit. The next page has the new limit.
+   * Returns `false` if the limit stays the same, or the stream has ended.
+   */
+  loadMore(rows?: number): boolean;
+}
+
+const DEFAULT_ROWS = 100;
+const MAX_ROWS = 1000;
+
+/** The limit of a live list, which "load more" raises. */
+export class ListLimit {
+  rows: number;
+  readonly #step: number;
+
+  constructor({ limit }: Paging) {
+    this.rows = this.#step = limit ?? DEFAULT_ROWS;
+  }
+
+  get canRise(): boolean {
+    return this.rows < MAX_ROWS;
+  }
+
+  /** Returns whether it has risen. */
+  raise(rows = this.#step): boolean {
+    if (!Number.isInteger(rows) || rows < 0) throw invalid('`loadMore` takes a number of rows, or no argument');
+    if (!this.canRise || rows === 0) return false;
+    this.rows = Math.min(this.rows + rows, MAX_ROWS);
+    return true;
+  }
+}
 
 /** The lookup may be left out, unless a user's rule requires `equals`. */
 type FindParameters<L> =
@@ -73,10 +109,35 @@ export class Index<I extends IndexType = AnyIndex> {
     return found;
   }
 
+  /** Counts the grains that match, up to `limit`. Rejects with a `GranaryError`. */
+  async count(...[lookup, options]: FindParameters<CountLookup<I>>): Promise<Count> {
+    return (await this.#post('count', plain(lookup), options)) as Count;
+  }
+
   /** Watches the first page of a lookup. */
-  watch(lookup: Lookup<I>, handlers: WatchHandlers<Page<I['row']>>): Stream {
-    const request = encode({ op: 'watch', type: this.#type, index: this.#name, args: plain(lookup) });
-    return new Watch(this.#connection, request, handlers, 'find');
+  watch(lookup: Lookup<I>, handlers: WatchHandlers<Page<I['row']>>): ListStream {
+    const fields = plain(lookup);
+    const limit = new ListLimit(fields);
+    let watch = this.#watch(fields, handlers, 'find');
+    return {
+      close: () => watch.close(),
+      loadMore: (rows) => {
+        if (watch.hasEnded || !limit.raise(rows)) return false;
+        watch.close();
+        watch = this.#watch({ ...fields, limit: limit.rows }, handlers, 'find');
+        return true;
+      },
+    };
+  }
+
+  /** Watches a count. */
+  watchCount(lookup: CountLookup<I>, handlers: WatchHandlers<Count>): Stream {
+    return this.#watch({ ...plain(lookup), count: true }, handlers, 'count');
+  }
+
+  #watch<Value>(args: object, handlers: WatchHandlers<Value>, feature: string): Watch<Value> {
+    const request = encode({ op: 'watch', type: this.#type, index: this.#name, args });
+    return new Watch(this.#connection, request, handlers, feature);
   }
 
   async *#rows(lookup: Paging, options: FindOptions | undefined): AsyncGenerator<KeyedRow<I['row']>, void> {
@@ -92,18 +153,22 @@ export class Index<I extends IndexType = AnyIndex> {
     } while (typeof cursor === 'string');
   }
 
-  async #page(lookup: Paging, options: FindOptions = {}): Promise<Page<I['row']>> {
+  async #page(lookup: Paging, options: FindOptions | undefined): Promise<Page<I['row']>> {
+    return (await this.#post('find', lookup, options)) as Page<I['row']>;
+  }
+
+  async #post(route: 'find' | 'count', lookup: Paging, options: FindOptions = {}): Promise<unknown> {
     const { timeoutMs = DEFAULT_TIMEOUT_MS, signal, retry } = options;
     const request: HttpRequest = {
       method: 'POST',
-      path: `/v1/find/${[this.#type, this.#name].map(encodeURIComponent).join('/')}`,
+      path: `/v1/${route}/${[this.#type, this.#name].map(encodeURIComponent).join('/')}`,
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify(lookup),
       subject: `the lookup in ${this.#type}/${this.#name}`,
     };
     const outcome = await send(this.#connection, request, { timeoutMs, signal, retry });
     if ('problem' in outcome) throw new GranaryError(outcome.problem);
-    return outcome.value as Page<I['row']>;
+    return outcome.value;
   }
 }
 

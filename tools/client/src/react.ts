@@ -1,5 +1,5 @@
 'use client';
-// `granary-client/react`: hooks for live reads, lists, topics and tasks.
+// `granary-client/react`: hooks for live reads, lists, counts, topics and tasks.
 //
 // Handles and arguments are compared by what they name, so a component can create them while it renders.
 // A hook whose handle is `undefined` requests nothing, since a component cannot call it conditionally.
@@ -9,13 +9,21 @@ import { useEffect, useLayoutEffect, useMemo, useRef, useState, useSyncExternalS
 import { Call, type CallOptions } from './calls.js';
 import type { Client } from './client.js';
 import type { Status } from './connection.js';
-import { GranaryError } from './error.js';
+import { GranaryError, type Missing } from './error.js';
 import type { Grain, GrainType, Methods, Part, Reads, Snapshots, Topics } from './grain.js';
 import { INTERNALS } from './internals.js';
 import { Live, type Snapshot, type Source } from './live.js';
-import { type Index, type Lookup, plain } from './lookups.js';
+import { type CountLookup, type Index, ListLimit, type Lookup, plain } from './lookups.js';
 import type { Caller, IndexType, KeyedRow, Page } from './rows.js';
-import { type AnyGrain, followSource, idleSource, listSource, readSource } from './sources.js';
+import {
+  type AnyGrain,
+  countSource,
+  followSource,
+  idleSource,
+  type Listed,
+  listSource,
+  readSource,
+} from './sources.js';
 import type { SubscribeHandlers } from './streams.js';
 import type { Task } from './tasks.js';
 import { after, forbiddenBackoffMs, type Timer } from './timers.js';
@@ -46,6 +54,15 @@ export interface LiveList<Row> extends Omit<Snapshot<unknown>, 'value'> {
   readonly rows: KeyedRow<Row>[] | undefined;
   /** That page, with its `cursor`, and with `missing` for a `partial` lookup. */
   readonly page: Page<Row> | undefined;
+  /** Whether the lookup may have more rows, and `loadMore` would request them now. */
+  readonly canLoadMore: boolean;
+  /** Whether `loadMore` has been called, and its rows have not arrived. */
+  readonly isLoadingMore: boolean;
+  /**
+   * Raises the limit by `rows`, up to 1,000; by default by the lookup's own limit. It does nothing unless `canLoadMore`,
+   * so a scroll handler may call it repeatedly. Another lookup starts from its own limit again.
+   */
+  loadMore(rows?: number): void;
   /**
    * Runs an action, such as a call to any grain, and shows `optimistic` until a page has its commit. The list takes no
    * other changes while an action runs, so start a task in it rather than awaiting one.
@@ -54,6 +71,17 @@ export interface LiveList<Row> extends Omit<Snapshot<unknown>, 'value'> {
     action: () => Promise<Result>,
     optimistic: (rows: KeyedRow<Row>[]) => KeyedRow<Row>[],
   ): Promise<Result>;
+}
+
+export interface LiveCount {
+  /** The number of grains, up to the lookup's limit. `undefined` until it has arrived. */
+  readonly count: number | undefined;
+  /** Whether there are more than that. */
+  readonly more: boolean;
+  /** Why the count of a `partial` lookup may be too low. */
+  readonly missing: Missing[] | undefined;
+  /** Why the count has failed or is forbidden, or its stream has ended. The next count clears it. */
+  readonly error: GranaryError | undefined;
 }
 
 export type TaskState<Result> =
@@ -101,13 +129,12 @@ export function useList<I extends IndexType>(
   index: Index<I> | undefined,
   ...[lookup]: Optional<Lookup<I>>
 ): LiveList<I['row']> {
-  const { connection, name } = index?.[INTERNALS] ?? {};
-  const stable = useStable(index as unknown as Index | undefined, connection, name);
-  const { json, invalid } = serialize(() => stable && plain(lookup));
+  const { stable, name, json, invalid } = useLookup(index, lookup);
+  const limit = useKept(() => new ListLimit(JSON.parse(json ?? '{}')), [stable, json, invalid]);
   const live = useSource(
     `useList of ${name}`,
-    () => (stable && json ? listSource(stable, JSON.parse(json)) : idleSource<never>(invalid)),
-    [stable, json, invalid],
+    () => (stable && json ? listSource(stable, JSON.parse(json), limit) : idleSource<never>(invalid)),
+    [limit],
   );
   const { value, error, isPending } = useSnapshot(live);
   const mutate = useMemo<LiveList<Record<string, unknown>>['mutate']>(
@@ -116,11 +143,37 @@ export function useList<I extends IndexType>(
         action.isOver = true;
       });
       const action = { result, isOver: false };
-      return live.update(action, (page) => ({ ...page, rows: optimistic(page.rows) }));
+      return live.update(action, ({ page, limit }) => ({ page: { ...page, rows: optimistic(page.rows) }, limit }));
     },
     [live],
   );
-  return { rows: value?.rows, page: value, error, isPending, mutate } as LiveList<I['row']>;
+  const loadMore = useMemo(
+    () => (rows?: number) => {
+      if (canGrow(live.snapshot.value, limit) && limit.raise(rows)) live.reopen();
+    },
+    [live, limit],
+  );
+  const more = {
+    canLoadMore: canGrow(value, limit),
+    isLoadingMore: value !== undefined && value.limit < limit.rows && !error,
+    loadMore,
+  };
+  return { rows: value?.page.rows, page: value?.page, error, isPending, mutate, ...more } as LiveList<I['row']>;
+}
+
+/** The number of grains that a lookup finds, now and after each change. */
+export function useCount<I extends IndexType>(
+  index: Index<I> | undefined,
+  ...[lookup]: Optional<CountLookup<I>>
+): LiveCount {
+  const { stable, name, json, invalid } = useLookup(index, lookup);
+  const live = useSource(
+    `useCount of ${name}`,
+    () => (stable && json ? countSource(stable, JSON.parse(json)) : idleSource<never>(invalid)),
+    [stable, json, invalid],
+  );
+  const { value, error } = useSnapshot(live);
+  return { count: value?.count, more: value?.more ?? false, missing: value?.missing, error };
 }
 
 /** Runs `onEvent` for each event while the component is mounted. `error` is why the subscription is forbidden or has ended. */
@@ -237,6 +290,16 @@ function useLiveRead(grain: AnyGrain | undefined, live: Live<unknown>): unknown 
 function useSnapshot<Value>(live: Live<Value>): Snapshot<Value> {
   const read = () => live.snapshot;
   return useSyncExternalStore(live.subscribe, read, read);
+}
+
+function useLookup<I extends IndexType>(index: Index<I> | undefined, lookup: object | undefined) {
+  const { connection, name } = index?.[INTERNALS] ?? {};
+  const stable = useStable(index as unknown as Index | undefined, connection, name);
+  return { stable, name, ...serialize(() => stable && plain(lookup)) };
+}
+
+function canGrow(listed: Listed | undefined, limit: ListLimit): boolean {
+  return listed?.limit === limit.rows && listed.page.cursor !== null && limit.canRise;
 }
 
 function useStableGrain<T extends GrainType>(grain: Grain<T> | undefined): AnyGrain | undefined {

@@ -19,6 +19,22 @@ export interface Page<Row> {
   missing: Missing[];
 }
 
+export interface Count {
+  /** The number of grains, up to the limit. */
+  count: number;
+  /** Whether there are more than that. */
+  more: boolean;
+  complete: boolean;
+  missing: Missing[];
+}
+
+export interface Counting {
+  /** Stops counting here. By default and at most 10,000. */
+  limit?: number;
+  /** Accepts a count that may lack grains, instead of retrying and then failing with `incomplete`. */
+  partial?: boolean;
+}
+
 export interface Paging {
   order?: 'asc' | 'desc';
   /** Rows per page, from 1 to 1,000. By default 100. */

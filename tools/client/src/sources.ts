@@ -1,12 +1,12 @@
-// Where a `Live` value comes from: a read method, a state with its topic, or a lookup.
+// Where a `Live` value comes from: a read method, a state with its topic, a lookup or a count.
 
 import { Call } from './calls.js';
 import { GranaryError } from './error.js';
 import type { AnyGrains, Grain } from './grain.js';
 import { INTERNALS } from './internals.js';
 import type { Source } from './live.js';
-import type { Index, Lookup } from './lookups.js';
-import type { Page } from './rows.js';
+import type { CountLookup, Index, ListLimit, Lookup } from './lookups.js';
+import type { Count, Page } from './rows.js';
 import type { Stream } from './streams.js';
 
 export type AnyGrain = Grain<AnyGrains[string]>;
@@ -97,10 +97,26 @@ export function followSource(
   };
 }
 
-export function listSource(index: Index, lookup: Lookup): Source<Page<Record<string, unknown>>> {
+/** A page, and the limit with which it was requested. */
+export interface Listed {
+  page: Page<Record<string, unknown>>;
+  limit: number;
+}
+
+export function listSource(index: Index, lookup: Lookup, listLimit: ListLimit): Source<Listed> {
   return {
     isOrdered: false,
-    open: (handlers) => index.watch(lookup, handlers),
-    read: async () => ({ value: await index.find(lookup), wasRepeated: false }),
+    open({ onValue, ...handlers }) {
+      const limit = listLimit.rows;
+      return index.watch({ ...lookup, limit }, { ...handlers, onValue: (page) => onValue({ page, limit }) });
+    },
+    async read() {
+      const limit = listLimit.rows;
+      return { value: { page: await index.find({ ...lookup, limit }), limit }, wasRepeated: false };
+    },
   };
+}
+
+export function countSource(index: Index, lookup: CountLookup): Source<Count> {
+  return { isOrdered: false, open: (handlers) => index.watchCount(lookup, handlers) };
 }

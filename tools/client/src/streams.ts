@@ -61,6 +61,10 @@ abstract class Reopening implements Operation, Stream {
     this.#handlers = handlers;
   }
 
+  get hasEnded(): boolean {
+    return this.#closed;
+  }
+
   protected abstract request(): string;
   protected abstract deliver(message: Message): void;
 

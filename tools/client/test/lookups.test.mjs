@@ -111,6 +111,16 @@ test('a watched list continues on the next host, and ends on one without the fea
   assert.ok(error.message.includes(`${hosts[2].url} lacks the feature \`find\``), error.message);
 });
 
+test('a closed list loads no more, and a count cannot be watched on a host without the feature', async (context) => {
+  const { index } = connect(context, await mockHost(context, []));
+  const list = index.watch({}, { onValue() {} });
+  assert.throws(() => list.loadMore({ type: 'click' }), { code: 'bad_arguments' });
+  list.close();
+  assert.equal(list.loadMore(), false);
+  const error = await new Promise((onError) => index.watchCount({}, { onValue() {}, onError }));
+  assert.match(error.message, /lacks the feature `count`/);
+});
+
 test('the feed resumes behind its last batch on any host, and waits only once it is current', async (context) => {
   const first = await mockHost(context, [batch('1', ['a']), INCOMPLETE]);
   const second = await mockHost(context, [batch('2+', ['b'], { current: true })]);

@@ -131,6 +131,12 @@ row.owner;
 user.index('ticket', 'byOwner').find();
 // @ts-expect-error the rule requires the owner
 user.index('ticket', 'byOwner').find({ prefix: 'a' });
+const total: number = (await user.index('ticket', 'byOwner').count({ equals: ['ann'], limit: 99 })).count;
+byOwner.watch({ equals: ['ann'] }, { onValue() {} }).loadMore(total);
+// @ts-expect-error a user's count needs the rule's fields too
+user.index('ticket', 'byOwner').count();
+// @ts-expect-error a count has no cursor
+byOwner.watchCount({ cursor: 'c' }, { onValue() {} });
 // @ts-expect-error the index has no rule
 user.index('ticket', 'byEmail');
 // @ts-expect-error the feed is for services

@@ -8,7 +8,7 @@ import { Activity, act, createElement, StrictMode, useEffect, useState } from 'r
 import { createRoot } from 'react-dom/client';
 
 import { Client } from '../dist/index.js';
-import { useFollow, useList, useLive, useTask, useTopic } from '../dist/react.js';
+import { useCount, useFollow, useList, useLive, useTask, useTopic } from '../dist/react.js';
 
 // All that React needs of a page whose components render nothing.
 const document = { addEventListener() {} };
@@ -72,7 +72,7 @@ beforeEach(async () => {
   root = createRoot({ nodeType: 1, tagName: 'DIV', ownerDocument: document, addEventListener() {} });
   await tick();
   socket.dispatchEvent(new Event('open'));
-  await reply('ok', { features: ['find'] });
+  await reply('ok', { features: ['find', 'count'] });
 });
 
 afterEach(async () => {
@@ -175,6 +175,60 @@ test('hooks request nothing until they have a handle', async () => {
     socket.requests.map(({ op, cursor }) => cursor ?? op),
     ['watch', 'watch', 'a', 'call'],
   );
+});
+
+test('useList loads more once per page, keeps its rows meanwhile, and starts over for another lookup', async () => {
+  const hook = await mount((owner) => useList(client.index('ticket', 'byOwner'), { equals: [owner], limit: 2 }), 'ann');
+  const page = (keys, cursor) => reply('value', { value: { rows: [...keys].map((key) => ({ key })), cursor } });
+  const loadMore = (rows) => act(async () => hook.result.loadMore(rows));
+  const state = () => {
+    const { rows, canLoadMore, isLoadingMore } = hook.result;
+    const limits = socket.requests.map(({ args }) => args.limit);
+    return [limits, rows?.map(({ key }) => key).join(''), canLoadMore, isLoadingMore];
+  };
+  await loadMore();
+  assert.deepEqual(state(), [[2], undefined, false, false]);
+  await page('ab', 'c');
+  assert.deepEqual(state(), [[2], 'ab', true, false]);
+  await loadMore();
+  await loadMore();
+  assert.deepEqual(state(), [[4], 'ab', false, true]);
+  await page('abc', null);
+  await loadMore();
+  assert.deepEqual(state(), [[4], 'abc', false, false]);
+  await page('abcd', 'e');
+  await loadMore(5000);
+  await page('abcde', 'f');
+  assert.deepEqual(state(), [[1000], 'abcde', false, false]);
+  await hook.render('bob');
+  assert.deepEqual(state(), [[2], undefined, false, false]);
+});
+
+test('useList reads the raised limit behind an optimistic update', async (context) => {
+  const index = client.index('ticket', 'byOwner');
+  const rows = (count) => Array.from({ length: count }, (_, key) => ({ key }));
+  context.mock.method(index, 'find', async ({ limit }) => ({ rows: rows(limit), cursor: 'c' }));
+  const hook = await mount(() => useList(index, { limit: 2 }));
+  await reply('value', { value: { rows: rows(2), cursor: 'c' } });
+  let finish;
+  const action = new Promise((resolve) => {
+    finish = resolve;
+  });
+  const dropFirst = (shown) => shown.slice(1);
+  await act(async () => void hook.result.mutate(() => action, dropFirst));
+  await act(async () => hook.result.loadMore());
+  assert.deepEqual([hook.result.rows.length, hook.result.isLoadingMore], [1, true]);
+  await act(async () => finish());
+  assert.deepEqual([hook.result.rows.length, hook.result.isLoadingMore, socket.requests[0].args.limit], [4, false, 4]);
+});
+
+test('useCount follows a count, and has none for another lookup until that arrives', async () => {
+  const hook = await mount((owner) => useCount(client.index('ticket', 'byOwner'), { equals: [owner] }), 'ann');
+  assert.deepEqual(socket.requests[0].args, { equals: ['ann'], count: true });
+  await reply('value', { value: { count: 99, more: true, complete: true, missing: [] } });
+  assert.deepEqual(hook.result, { count: 99, more: true, missing: [], error: undefined });
+  await hook.render('bob');
+  assert.deepEqual([hook.result.count, hook.result.more, socket.requests.length], [undefined, false, 1]);
 });
 
 test("arguments that cannot be sent are a hook's error, and do not unmount the page", async () => {
