@@ -314,6 +314,42 @@ fn lookups_page_find_one_and_stay_live() {
 }
 
 #[test]
+fn counts_stay_live_and_lists_load_more() {
+    let host = host_with(&[]);
+    for mut client in connect(&[host.url()]) {
+        let owner = client.name.to_string();
+        let open = |number: i64| {
+            let key = format!("{owner}-{number}");
+            host.served(&format!("wallet/{key}/open"), &json!([owner, key]).to_string());
+        };
+        let keys = |count: i64| Value::from_iter((1..=count).map(|number| format!("{owner}-{number}")));
+        let counted = |count, more| json!({"count": count, "more": more, "complete": true, "missing": []});
+        let lookup = |op, limit: u32| {
+            let lookup = json!({"equals": [owner], "limit": limit});
+            json!({"op": op, "index": "by_owner", "lookup": lookup, "stream": op})
+        };
+        (1..=3).for_each(open);
+        assert_eq!(client.ok(&lookup("count", 10_000)), counted(3, false));
+        assert_eq!(client.ok(&lookup("count", 2)), counted(2, true));
+        client.fails(&lookup("count", 10_001), "bad_arguments", "no");
+        client.ok(&lookup("watch_count", 10));
+        assert_eq!(client.next("watch_count"), counted(3, false));
+
+        client.ok(&lookup("watch_list", 1));
+        assert_eq!(client.next("watch_list"), keys(1));
+        let load_more = |rows: u32| json!({"op": "load_more", "stream": "watch_list", "rows": rows});
+        assert_eq!(client.ok(&load_more(1)), true);
+        assert_eq!(client.next("watch_list"), keys(2));
+        assert_eq!(client.ok(&load_more(5000)), true);
+        assert_eq!(client.next("watch_list"), keys(3));
+        assert_eq!(client.ok(&load_more(1)), false);
+        open(4);
+        assert_eq!(client.next("watch_list"), keys(4));
+        assert_eq!(client.next("watch_count"), counted(4, false));
+    }
+}
+
+#[test]
 fn streams_report_failures_and_gaps_and_then_continue() {
     let host = host_with(&[]);
     for mut client in connect(&[host.url()]) {

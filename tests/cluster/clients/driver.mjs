@@ -24,7 +24,7 @@ function open(name, begin) {
       reject(error);
       push({ error });
     };
-    begin((value) => push({ value }), {
+    stream.handle = begin((value) => push({ value }), {
       onReady: () => resolve(),
       onError,
       onFailed: (error) => push({ error }),
@@ -67,11 +67,14 @@ function run({ op, key, method, args, id, lookup, stream, ...operation }) {
       for await (const row of index.all(lookup)) rows.push(row);
       return keys(rows);
     },
+    count: () => index.count(lookup),
+    load_more: () => streams.get(stream).handle.loadMore(operation.rows),
     one: () => index.one(operation.values),
     next: () => next(streams.get(stream)),
     watch: () => open(stream, (onValue, handlers) => grain.watch(method, args, { ...handlers, onValue })),
     watch_list: () =>
       open(stream, (push, handlers) => index.watch(lookup, { ...handlers, onValue: ({ rows }) => push(keys(rows)) })),
+    watch_count: () => open(stream, (onValue, handlers) => index.watchCount(lookup, { ...handlers, onValue })),
     subscribe: () =>
       open(stream, (push, handlers) => {
         const onEvent = (data, cursor) => push({ data, cursor });

@@ -7,7 +7,7 @@ import ssl
 import sys
 from dataclasses import asdict
 
-from granary_client import AsyncClient, Client, Event, GranaryError, Page
+from granary_client import AsyncClient, Client, Count, Event, GranaryError, Page
 
 IS_ASYNC = sys.argv[1] == "async"
 streams = {}
@@ -64,16 +64,22 @@ async def run(client, operation):
             return {"keys": keys(page.rows), "cursor": page.cursor}
         case "all":
             return keys([found async for found in index.all(**lookup)] if IS_ASYNC else index.all(**lookup))
+        case "count":
+            return asdict(await done(index.count(**lookup)))
+        case "load_more":
+            return await done(streams[operation["stream"]].load_more(operation["rows"]))
         case "one":
             found = await done(index.one(*operation["values"]))
             return found and asdict(found)
         case "next":
             item = await done((anext if IS_ASYNC else next)(streams[operation["stream"]]))
-            return asdict(item) if isinstance(item, Event) else keys(item.rows) if isinstance(item, Page) else item
+            return asdict(item) if isinstance(item, Count | Event) else keys(item.rows) if isinstance(item, Page) else item
         case "watch":
             opened = client.watch(*call)
         case "watch_list":
             opened = index.watch(**lookup)
+        case "watch_count":
+            opened = index.watch_count(**lookup)
         case "subscribe":
             opened = client.subscribe("wallet", operation["key"], operation["topic"], cursor=operation.get("cursor"))
     streams[operation["stream"]] = await done(opened)

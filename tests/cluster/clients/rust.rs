@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use granary_client::{AnyError, Client, Error, Event, Found, Lookup, Page, Request, Stream, Task, kind};
+use granary_client::{AnyError, Client, Count, Error, Event, Found, LiveList, Lookup, Request, Stream, Task, kind};
 use serde_json::{Value, from_value, json};
 
 enum Open {
     Values(Stream<Value, AnyError>),
     Events(Stream<Event<Value>>),
-    Pages(Stream<Page<Value>>),
+    Pages(LiveList<Value>),
+    Counts(Stream<Count>),
 }
 
 pub(super) fn start() -> (Sender<Value>, Receiver<Value>) {
@@ -86,6 +87,13 @@ async fn run(client: &Client, streams: &mut HashMap<String, Open>, operation: &V
             return Ok(json!({"keys": keys(page.rows), "cursor": page.cursor}));
         }
         "all" => return lookup(client, operation).all().await.map(keys),
+        "count" => return Ok(json!(lookup(client, operation).count().await?)),
+        "load_more" => {
+            let Some(Open::Pages(list)) = streams.get_mut(text("stream")) else {
+                panic!("only a list can load more");
+            };
+            return Ok(list.load_more(operation["rows"].as_u64().unwrap() as usize).into());
+        }
         "one" => {
             let lookup = client.find_in::<Value>("wallet", text("index"));
             return Ok(json!(lookup.equals(&operation["values"][0]).one().await?));
@@ -94,6 +102,7 @@ async fn run(client: &Client, streams: &mut HashMap<String, Open>, operation: &V
             return Ok(match streams.get_mut(text("stream")).unwrap() {
                 Open::Values(values) => values.next().await.unwrap()?,
                 Open::Pages(pages) => keys(pages.next().await.unwrap()?.rows),
+                Open::Counts(counts) => json!(counts.next().await.unwrap()?),
                 Open::Events(events) => {
                     let Event { data, cursor, .. } = events.next().await.unwrap()?;
                     json!({"data": data, "cursor": cursor})
@@ -101,7 +110,8 @@ async fn run(client: &Client, streams: &mut HashMap<String, Open>, operation: &V
             });
         }
         "watch" => Open::Values(request(client, operation).watch().await?),
-        "watch_list" => Open::Pages(lookup(client, operation).watch().await?),
+        "watch_list" => Open::Pages(lookup(client, operation).watch_list().await?),
+        "watch_count" => Open::Counts(lookup(client, operation).watch_count().await?),
         "subscribe" => {
             let subscription = client.subscribe("wallet", text("key"), text("topic"));
             Open::Events(match operation["cursor"].as_str() {

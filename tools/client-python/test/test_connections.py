@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import json
 import os
 import threading
 import time
@@ -47,6 +48,9 @@ class Handler(BaseHTTPRequestHandler):
                 for _ in range(HUNG * 100):
                     self.wfile.write(b"x")
                     time.sleep(0.01)
+            if method.startswith("list?"):
+                page = {"rows": [], "cursor": method, "complete": True, "missing": []}
+                self.wfile.write(f"{EVENTS}data: {json.dumps(page)}\n\n".encode())
             if method == "stream":
                 self.wfile.write((EVENTS if "silent" in self.path else f"{EVENTS}data: {port}\n\n").encode())
             self.rfile.read()
@@ -124,6 +128,29 @@ class Connections(unittest.TestCase):
             self.client.close()
             errors = [wait.exception(HUNG) for wait in waits]
         self.assertEqual([(error.code, error.committed) for error in errors], [("closed", "no"), ("closed", "unknown")])
+
+    def test_loading_more_wakes_the_thread_that_waits_for_a_page(self):
+        pages = self.client.index("a", "list").watch(limit=2)
+        self.assertEqual(next(pages).cursor, "list?limit=2")
+        with ThreadPoolExecutor() as pool, self.assertNoLogs("granary_client", "INFO"):
+            waiting = pool.submit(next, pages)
+            self.assertRaises(TimeoutError, waiting.result, 0.01)
+            self.assertTrue(pages.load_more())
+            self.assertEqual(waiting.result(HUNG).cursor, "list?limit=4")
+        pages.close()
+        self.assertFalse(pages.load_more())
+
+    def test_loading_more_wakes_the_task_that_waits_for_a_page(self):
+        async def use():
+            async with AsyncClient(self.url) as client, client.index("a", "list").watch(limit=2) as pages:
+                await anext(pages)
+                with self.assertRaises(TimeoutError):
+                    await asyncio.wait_for(anext(pages), 0.01)
+                self.assertTrue(await pages.load_more(3))
+                self.assertEqual((await asyncio.wait_for(anext(pages), HUNG)).cursor, "list?limit=5")
+
+        with self.assertNoLogs("granary_client", "INFO"):
+            asyncio.run(use())
 
     def test_a_caller_that_keeps_giving_up_on_a_silent_stream_gets_the_next_host(self):
         async def watch():

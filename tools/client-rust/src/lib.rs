@@ -36,7 +36,7 @@
 //! | Send a message | [`Request::send`] |
 //! | Start a task, and await it later | [`Request::start`], [`Task`] |
 //! | Follow a read or a topic | [`Request::watch`], [`Client::subscribe`] |
-//! | Search an index | [`Client::find`], [`Lookup`] |
+//! | Search an index, or count in it | [`Client::find`], [`Lookup`] |
 //! | Reach a type that has no Rust crate | [`Client::call`], [`Client::find_in`] |
 //!
 //! # Retries
@@ -59,6 +59,7 @@ mod client;
 mod error;
 mod exchange;
 mod failover;
+mod live_list;
 mod lookup;
 mod request;
 mod stream;
@@ -68,11 +69,12 @@ mod tests;
 mod token;
 mod transport;
 
-pub use granary_sdk::rows::{Found, Missing, Page};
+pub use granary_sdk::rows::{Count, Found, Missing, Page};
 pub use granary_sdk::{AnyError, Committed};
 
 pub use self::client::{Builder, Client, Grain, Target};
 pub use self::error::{Error, Untyped};
+pub use self::live_list::LiveList;
 pub use self::lookup::Lookup;
 pub use self::request::Request;
 pub use self::stream::{Event, Stream, Subscription};

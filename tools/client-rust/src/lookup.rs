@@ -1,4 +1,4 @@
-//! Builds a lookup in an index, and runs it for one page, for all, or as a live list.
+//! Builds a lookup in an index, and runs it for one page, for all, for a count, or live.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -13,9 +13,10 @@ use serde_json::value::RawValue;
 
 use crate::error::Problem;
 use crate::exchange::Exchange;
-use crate::{Client, Error, Found, Page, Stream};
+use crate::{Client, Count, Error, Found, Page, Stream};
 
-const MAX_PAGE_ROWS: usize = 1000;
+pub(crate) const MAX_PAGE_ROWS: usize = 1000;
+const DEFAULT_PAGE_ROWS: usize = 100;
 
 /// A lookup whose rows are `R`. It has the same conditions as [a grain's](granary_sdk::rows::Lookup).
 ///
@@ -34,7 +35,7 @@ const MAX_PAGE_ROWS: usize = 1000;
 ///
 /// A page sees every durable write that was acknowledged before it began. `incomplete` is retried until the timeout.
 #[derive(Debug)]
-#[must_use = "a lookup does nothing until you call `first`, `one`, `all`, `rows`, `page` or `watch`"]
+#[must_use = "a lookup does nothing until you call `first`, `one`, `all`, `rows`, `page`, `count` or `watch`"]
 pub struct Lookup<R> {
     query: Query,
     row: PhantomData<fn() -> R>,
@@ -124,6 +125,7 @@ impl<R> Lookup<R> {
     }
 
     /// Limits the rows of [`all`](Self::all) and [`rows`](Self::rows), or sets the size of a page, from 1 to 1,000.
+    /// A [`count`](Self::count) stops there, by default and at most at 10,000.
     pub fn limit(mut self, rows: usize) -> Self {
         self.query.limit = Some(rows);
         self
@@ -135,7 +137,7 @@ impl<R> Lookup<R> {
         self
     }
 
-    /// Makes [`page`](Self::page) and [`watch`](Self::watch) accept a page that may lack rows, and says so.
+    /// Accepts a [`page`](Self::page) or a [`count`](Self::count) that may lack rows, and says so. Watches do too.
     pub fn partial(self) -> Self {
         self.with("partial", true)
     }
@@ -149,6 +151,34 @@ impl<R> Lookup<R> {
     /// Decodes the rows as another type. An end user's rows have only the fields that the index's rule names.
     pub fn decode<T>(self) -> Lookup<T> {
         Lookup::of(self.query)
+    }
+
+    /// Counts the grains that match, up to the [`limit`](Self::limit).
+    ///
+    /// # Errors
+    /// As [`page`](Self::page). A count takes no cursor.
+    pub async fn count(&self) -> Result<Count, Error> {
+        let reply = async { self.query.request("count")?.run(&self.query.client).await };
+        let count = reply
+            .await
+            .and_then(|reply| remote::count(&reply.body).map_err(Problem::bad_reply));
+        count.map_err(Problem::untyped)
+    }
+
+    /// Watches the [`count`](Self::count): the stream yields it now, and again whenever it changes.
+    ///
+    /// # Errors
+    /// As [`count`](Self::count).
+    pub async fn watch_count(&self) -> Result<Stream<Count>, Error> {
+        let exchange = self.clone().with("count", true).query.watch();
+        let decode = |json: &str| remote::count(json.as_bytes()).map_err(Problem::bad_reply);
+        let opened = async { crate::stream::watch(&self.query.client, exchange?, decode, Problem::untyped).await };
+        opened.await.map_err(Problem::untyped)
+    }
+
+    /// The limit of a page.
+    pub(crate) fn page_rows(&self) -> usize {
+        self.query.limit.unwrap_or(DEFAULT_PAGE_ROWS)
     }
 
     fn with(mut self, name: &'static str, value: impl Serialize) -> Self {
@@ -167,7 +197,7 @@ impl<R: DeserializeOwned + Send + 'static> Lookup<R> {
     /// # Errors
     /// `unknown_index`, `bad_arguments`, `bad_cursor`, `incomplete`, or any failure of a request.
     pub async fn page(&self) -> Result<Page<R>, Error> {
-        let reply = async { self.query.request()?.run(&self.query.client).await };
+        let reply = async { self.query.request("find")?.run(&self.query.client).await };
         let page = reply
             .await
             .and_then(|reply| remote::page(&reply.body).map_err(Problem::bad_reply));
@@ -229,16 +259,26 @@ impl<R: DeserializeOwned + Send + 'static> Lookup<R> {
         Ok(only)
     }
 
-    /// Watches the first page: the stream yields it now, and again whenever it changes.
+    /// Watches the first page: the stream yields it now, and again whenever it changes. For a list that can grow, use
+    /// [`watch_list`](Self::watch_list).
     ///
     /// # Errors
     /// As [`page`](Self::page).
     pub async fn watch(&self) -> Result<Stream<Page<R>>, Error> {
         let exchange = self.query.watch().map_err(Problem::untyped)?;
-        let decode = |json: &str| remote::page(json.as_bytes()).map_err(Problem::bad_reply);
-        let opened = crate::stream::watch(&self.query.client, exchange, decode, Problem::untyped);
+        let opened = crate::stream::watch(&self.query.client, exchange, decode_page, Problem::untyped);
         opened.await.map_err(Problem::untyped)
     }
+
+    /// Continues an open [`watch`](Self::watch) of the same lookup with another limit.
+    pub(crate) fn watch_again(&self) -> Stream<Page<R>> {
+        let exchange = self.query.watch().expect("the lookup has been sent before");
+        crate::stream::watch_again(&self.query.client, exchange, decode_page)
+    }
+}
+
+fn decode_page<R: DeserializeOwned>(json: &str) -> Result<Page<R>, Problem> {
+    remote::page(json.as_bytes()).map_err(Problem::bad_reply)
 }
 
 impl<R> Clone for Lookup<R> {
@@ -272,11 +312,11 @@ impl Query {
         fields
     }
 
-    fn request(&self) -> Result<Exchange, Problem> {
+    fn request(&self, route: &str) -> Result<Exchange, Problem> {
         Ok(Exchange {
             headers: vec![("content-type", "application/json")],
             body: raw(&self.all_fields()).get().to_owned().into(),
-            ..self.exchange(Method::POST, "find")?
+            ..self.exchange(Method::POST, route)?
         })
     }
 

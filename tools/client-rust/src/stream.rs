@@ -120,9 +120,25 @@ pub(crate) async fn watch<T: 'static, E: 'static>(
     decode: fn(&str) -> Result<T, Problem>,
     error: fn(Problem) -> Error<E>,
 ) -> Result<Stream<T, E>, Problem> {
-    let messages = Feed::new(client, exchange, None).open().await?;
+    Ok(values(Feed::new(client, exchange, None).open().await?, decode, error))
+}
+
+/// The stream that takes the place of an open one. Like that after a disconnection, it connects for as long as it is polled.
+pub(crate) fn watch_again<T: 'static>(
+    client: &Client,
+    exchange: Exchange,
+    decode: fn(&str) -> Result<T, Problem>,
+) -> Stream<T> {
+    values(Feed::new(client, exchange, None).messages(), decode, Problem::untyped)
+}
+
+fn values<T: 'static, E: 'static>(
+    messages: BoxStream<'static, Message>,
+    decode: fn(&str) -> Result<T, Problem>,
+    error: fn(Problem) -> Error<E>,
+) -> Stream<T, E> {
     let value = move |message: Message| message.into_data().and_then(|(json, _)| decode(&json)).map_err(error);
-    Ok(Stream(Box::pin(messages.map(value))))
+    Stream(Box::pin(messages.map(value)))
 }
 
 enum Message {
@@ -179,13 +195,17 @@ impl Feed {
             Message::Ended(problem) => return Err(problem.committed(Committed::No)),
             first => first,
         };
-        let rest = stream::unfold(Some(self), |feed| async {
+        Ok(Box::pin(stream::iter([first]).chain(self.messages())))
+    }
+
+    fn messages(self) -> BoxStream<'static, Message> {
+        let messages = stream::unfold(Some(self), |feed| async {
             let mut feed = feed?;
             let message = feed.next(None).await;
             let goes_on = !matches!(message, Message::Ended(_));
             Some((message, goes_on.then_some(feed)))
         });
-        Ok(Box::pin(stream::iter([first]).chain(rest.fuse())))
+        Box::pin(messages.fuse())
     }
 
     async fn next(&mut self, deadline: Option<Instant>) -> Message {

@@ -4,24 +4,27 @@
 the deployed grain types, which work with both.
 """
 
-from ._async import AsyncClient, AsyncIndex, AsyncStream, AsyncTask
+from ._async import AsyncClient, AsyncIndex, AsyncListStream, AsyncStream, AsyncTask
 from ._errors import Committed, GapError, GranaryError, GuestError
-from ._sync import Client, Index, Stream, Task
-from ._values import Event, Found, Lookup, Missing, Options, Page, TaskStatus, Wait
+from ._sync import Client, Index, ListStream, Stream, Task
+from ._values import Count, Event, Found, Lookup, Missing, Options, Page, TaskStatus, Wait
 
 __all__ = [
     "AsyncClient",
     "AsyncIndex",
+    "AsyncListStream",
     "AsyncStream",
     "AsyncTask",
     "Client",
     "Committed",
+    "Count",
     "Event",
     "Found",
     "GapError",
     "GranaryError",
     "GuestError",
     "Index",
+    "ListStream",
     "Lookup",
     "Missing",
     "Options",

@@ -11,9 +11,9 @@ from typing import Any, Generic, Self, TypeVar, Unpack
 from ._calls import Arguments, Call, TaskState
 from ._exchange import Close, Exchange, GetToken, Hosts, Receive, Send, Sleep, Step, Steps
 from ._feed import Feed
-from ._lookups import IndexName, Pages, to_page
+from ._lookups import IndexName, ListFeed, Pages
 from ._pool import AsyncPool, Network
-from ._values import Event, Found, Lookup, Options, Page, TaskStatus
+from ._values import Count, Event, Found, Lookup, Options, Page, TaskStatus
 
 T = TypeVar("T")
 
@@ -178,6 +178,21 @@ class AsyncStream(Generic[T]):
         await self.aclose()
 
 
+class AsyncListStream(AsyncStream[Page[T]]):
+    """Like `ListStream`."""
+
+    def __init__(self, client: AsyncClient, feed: ListFeed) -> None:
+        super().__init__(client, feed)
+        self._list = feed
+
+    async def load_more(self, rows: int | None = None) -> bool:
+        """Raises the limit by `rows`, up to 1,000; by default by the lookup's own limit. Another task may call it.
+
+        Returns False if the limit stays the same, or the stream has ended.
+        """
+        return await self._client._run(self._list.load_more(rows))
+
+
 class AsyncTask(Generic[T]):
     """A task, which runs whether or not anybody waits for it."""
 
@@ -220,6 +235,14 @@ class AsyncIndex(Generic[T]):
         """Returns the grain that has these values of a unique index. Raises `duplicate` if several do."""
         return await self._client._run(self._name.one(self._client._hosts, values))
 
-    def watch(self, **lookup: Unpack[Lookup]) -> AsyncStream[Page[T]]:
+    async def count(self, **lookup: Unpack[Lookup]) -> Count:
+        """Counts the grains that match, up to `limit`."""
+        return await self._client._run(self._name.count(self._client._hosts, lookup))
+
+    def watch(self, **lookup: Unpack[Lookup]) -> AsyncListStream[T]:
         """Yields the first page now, and again whenever it changes."""
-        return AsyncStream(self._client, Feed(self._name.watch(lookup), lambda page, _: to_page(page)))
+        return AsyncListStream(self._client, ListFeed(self._name, lookup))
+
+    def watch_count(self, **lookup: Unpack[Lookup]) -> AsyncStream[Count]:
+        """Yields the count now, and again whenever it changes."""
+        return AsyncStream(self._client, self._name.watch_count(lookup))

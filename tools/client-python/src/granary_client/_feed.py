@@ -31,6 +31,7 @@ class Feed(Generic[T]):
         self.has_ended = False
         self._exchange = replace(exchange, is_stream=True, retry=True, headers={"accept": "text/event-stream"})
         self._convert, self._cursor = convert, cursor
+        self._requested = self._exchange
         self._response: httpx.Response | None = None
         self._first: ServerSentEvent | None = None
         self._host, self._opened, self._failures = 0, 0.0, 0
@@ -60,6 +61,12 @@ class Feed(Generic[T]):
                 raise gap
         return None
 
+    def change(self, name: str, value: str) -> Steps[None]:
+        """Continues with another value of a query parameter, on a new connection. Another thread may be waiting in `next`."""
+        query = [pair for pair in self._exchange.query if pair[0] != name]
+        self._exchange, self._first = replace(self._exchange, query=[*query, (name, value)]), None
+        yield from self.disconnect()
+
     def disconnect(self) -> Steps[None]:
         response, self._response = self._response, None
         if response is not None:
@@ -86,6 +93,10 @@ class Feed(Generic[T]):
                     self._response = None
                     hosts.record_cancellation(self._host, self._opened, self._exchange.host_timeout(hosts) + GRACE)
                 raise
+            if self._requested is not self._exchange:
+                # `change` has outdated this connection, so its end is no failure of the host.
+                yield from self.disconnect()
+                continue
             if isinstance(outcome, ServerSentEvent):
                 hosts.record_response(self._host)
                 return outcome
@@ -106,7 +117,8 @@ class Feed(Generic[T]):
 
     def _connect(self, hosts: Hosts, deadline: float) -> Steps[httpx.Response]:
         cursor = [] if self._cursor is None else [("cursor", self._cursor)]
-        exchange = replace(self._exchange, query=self._exchange.query + cursor, timeout=deadline - time.monotonic())
+        self._requested = self._exchange
+        exchange = replace(self._requested, query=self._requested.query + cursor, timeout=deadline - time.monotonic())
         exchange.is_abandoned = lambda: self.has_ended
         response = yield from exchange.run(hosts)
         # The headers had the attempt's timeout. httpx reads this again when it begins with the body.

@@ -1,4 +1,4 @@
-"""Lookups in an index, as steps."""
+"""Lookups and counts in an index, as steps."""
 
 import json
 import math
@@ -7,8 +7,10 @@ from typing import Any
 
 from ._errors import GranaryError, bad_arguments
 from ._exchange import Exchange, Hosts, Steps, from_json, to_json
-from ._values import Found, Lookup, Page
+from ._feed import Feed
+from ._values import Count, Found, Lookup, Page
 
+DEFAULT_PAGE_ROWS = 100
 MAX_PAGE_ROWS = 1000
 
 
@@ -17,16 +19,31 @@ def to_page(page: Any) -> Page[Any]:
     return Page(rows, page["cursor"], page["complete"], page["missing"])
 
 
+def to_count(count: Any) -> Count:
+    return Count(count["count"], count["more"], count["complete"], count["missing"])
+
+
 @dataclass
 class IndexName:
     grain_type: str
     name: str
 
     def page(self, hosts: Hosts, lookup: Lookup) -> Steps[Page[Any]]:
-        exchange = Exchange("POST", ["find", self.grain_type, self.name], timeout=lookup.get("timeout"))
+        return to_page((yield from self._post(hosts, "find", lookup)))
+
+    def count(self, hosts: Hosts, lookup: Lookup) -> Steps[Count]:
+        return to_count((yield from self._post(hosts, "count", lookup)))
+
+    def watch_count(self, lookup: Lookup) -> Feed[Count]:
+        exchange = self.watch(lookup)
+        exchange.query.append(("count", "true"))
+        return Feed(exchange, lambda count, _: to_count(count))
+
+    def _post(self, hosts: Hosts, route: str, lookup: Lookup) -> Steps[Any]:
+        exchange = Exchange("POST", [route, self.grain_type, self.name], timeout=lookup.get("timeout"))
         exchange.headers["content-type"] = "application/json"
         exchange.body = to_json(_fields(lookup))
-        return to_page(from_json((yield from exchange.run(hosts)).content))
+        return from_json((yield from exchange.run(hosts)).content)
 
     def one(self, hosts: Hosts, values: tuple[Any, ...]) -> Steps[Found[Any] | None]:
         # Either would return any grain, since None is exempt from uniqueness.
@@ -47,6 +64,24 @@ class IndexName:
         for name, value in json.loads(to_json(_fields(lookup))).items():
             exchange.query.append(("equals.json" if name == "equals" else name, value if isinstance(value, str) else to_json(value)))
         return exchange
+
+
+class ListFeed(Feed[Page[Any]]):
+    """A watched lookup whose limit can be raised."""
+
+    def __init__(self, index: IndexName, lookup: Lookup) -> None:
+        super().__init__(index.watch(lookup), lambda page, _: to_page(page))
+        self._step = self._limit = lookup.get("limit") or DEFAULT_PAGE_ROWS
+
+    def load_more(self, rows: int | None) -> Steps[bool]:
+        if rows is not None and (not isinstance(rows, int) or rows < 0):
+            raise bad_arguments("`load_more` takes a number of rows, or no argument")
+        limit = min(self._limit + (self._step if rows is None else rows), MAX_PAGE_ROWS)
+        if limit <= self._limit or self.has_ended:
+            return False
+        self._limit = limit
+        yield from self.change("limit", str(limit))
+        return True
 
 
 class Pages:

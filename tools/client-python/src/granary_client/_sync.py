@@ -10,9 +10,9 @@ from typing import Any, Generic, Self, TypeVar, Unpack
 from ._calls import Arguments, Call, TaskState
 from ._exchange import Close, Exchange, GetToken, Hosts, Receive, Send, Sleep, Step, Steps
 from ._feed import Feed
-from ._lookups import IndexName, Pages, to_page
+from ._lookups import IndexName, ListFeed, Pages
 from ._pool import Network, Pool
-from ._values import Event, Found, Lookup, Options, Page, TaskStatus
+from ._values import Count, Event, Found, Lookup, Options, Page, TaskStatus
 
 T = TypeVar("T")
 
@@ -163,6 +163,21 @@ class Stream(Generic[T]):
         self.close()
 
 
+class ListStream(Stream[Page[T]]):
+    """A live list. It is always one page, so it has no gaps or repeats."""
+
+    def __init__(self, client: Client, feed: ListFeed) -> None:
+        super().__init__(client, feed)
+        self._list = feed
+
+    def load_more(self, rows: int | None = None) -> bool:
+        """Raises the limit by `rows`, up to 1,000; by default by the lookup's own limit. Another thread may call it.
+
+        Returns False if the limit stays the same, or the stream has ended.
+        """
+        return self._client._run(self._list.load_more(rows))
+
+
 class Task(Generic[T]):
     """A task, which runs whether or not anybody waits for it."""
 
@@ -204,6 +219,16 @@ class Index(Generic[T]):
         """Returns the grain that has these values of a unique index. Raises `duplicate` if several do."""
         return self._client._run(self._name.one(self._client._hosts, values))
 
-    def watch(self, **lookup: Unpack[Lookup]) -> Stream[Page[T]]:
+    def count(self, **lookup: Unpack[Lookup]) -> Count:
+        """Counts the grains that match, up to `limit`."""
+        return self._client._run(self._name.count(self._client._hosts, lookup))
+
+    def watch(self, **lookup: Unpack[Lookup]) -> ListStream[T]:
         """Yields the first page now, and again whenever it changes."""
-        return self._client._open(Feed(self._name.watch(lookup), lambda page, _: to_page(page)))
+        feed = ListFeed(self._name, lookup)
+        self._client._run(feed.open(self._client._hosts))
+        return ListStream(self._client, feed)
+
+    def watch_count(self, **lookup: Unpack[Lookup]) -> Stream[Count]:
+        """Yields the count now, and again whenever it changes."""
+        return self._client._open(self._name.watch_count(lookup))

@@ -36,11 +36,11 @@ class Lookup(TypedDict, total=False):
     lte: Any
     order: Literal["asc", "desc"]
     limit: int | None
-    """The size of a page, from 1 to 1,000, or the most rows that `all` yields."""
+    """The size of a page, from 1 to 1,000, or the most rows that `all` yields. A count stops there, by default and at most at 10,000."""
     cursor: str | None
     """Continues after the page that has returned it."""
     partial: bool
-    """Accepts a page that may lack rows, instead of retrying and then failing with `incomplete`."""
+    """Accepts a page or a count that may lack rows, instead of retrying and then failing with `incomplete`."""
     timeout: float
     """The seconds for all attempts at one page together."""
 
@@ -67,6 +67,16 @@ class Page(Generic[T]):
 
     rows: list[Found[T]]
     cursor: str | None
+    complete: bool
+    missing: list[Missing]
+
+
+@dataclass(frozen=True)
+class Count:
+    """How many grains a lookup finds, up to its limit. `more` says whether there are more than that."""
+
+    count: int
+    more: bool
     complete: bool
     missing: list[Missing]
 
