@@ -52,6 +52,8 @@ pub struct Envelope {
     pub max_age: Duration,
     /// The type's grains have no state: the call runs on the host where it begins.
     pub stateless: bool,
+    /// Set for the evaluation of a live read and the reads below it. Their replies also list what they have read.
+    pub is_live: bool,
     /// What made the call, if the request is traced.
     pub span: Option<SpanId>,
 }
@@ -110,6 +112,7 @@ impl Envelope {
             record: self.record,
             rerun: None,
             branch: self.branch,
+            is_live: self.is_live,
             arrived_ms: 0,
             next_run: None,
             span: self.span,
@@ -143,6 +146,8 @@ pub struct Request {
     pub rerun: Option<Arc<Rerun>>,
     /// See [`Envelope::branch`].
     pub branch: Option<Arc<Branch>>,
+    /// See [`Envelope::is_live`].
+    pub is_live: bool,
     /// When it entered the mailbox, in Unix milliseconds. The activation sets this.
     pub arrived_ms: u64,
     /// Set if the transaction that this request begins has been aborted.

@@ -21,6 +21,7 @@ pub mod events;
 mod fixtures;
 pub mod json;
 mod ledger;
+pub mod live;
 pub mod messages;
 pub mod released;
 pub mod report;

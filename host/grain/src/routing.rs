@@ -20,6 +20,7 @@ pub fn envelope(id: RequestId, grain: GrainName, work: Work, deadline: Time) -> 
         chain: Arc::default(),
         record: None,
         branch: None,
+        is_live: false,
         deadline,
         caller: None,
         identity: Identity::default(),

@@ -123,6 +123,12 @@ pub enum Rule {
     RenewAge,
     /// A grain that loads with an intent keeps its claims.
     RecoverClaims,
+    /// A live read follows what its callees have read.
+    FollowNestedReads,
+    /// It runs again once it follows a new source.
+    RereadNewSources,
+    /// It runs again if rows that it has read have changed while it ran.
+    RecheckChangedRows,
 }
 
 #[cfg(any(test, feature = "mutations"))]

@@ -10,6 +10,7 @@ mod calls;
 pub(crate) mod child_calls;
 mod end;
 pub(crate) mod host;
+mod live_reply;
 pub mod log_only;
 pub(crate) mod method;
 mod overtaking;
@@ -121,7 +122,7 @@ pub async fn run(
         true => Box::pin(batch::run(&mut turn, request)).await,
         false => turn.run_method(request).await,
     };
-    let (end, conclusion) = match turn.request.take() {
+    let (mut end, mut conclusion) = match turn.request.take() {
         Some(request) => atomic::conclude(&mut turn, request, start.version, end).await,
         None => (turn.keep_changes(end, may_commit), None),
     };
@@ -129,6 +130,9 @@ pub async fn run(
     // A limit may have stopped the guest within a call of the host.
     let may_restore = !matches!(&end, TurnEnd::Failed(failure) if failure.code != Code::Trap);
     let is_restored = is_undone && may_restore && turn.guest.undo_changes();
+    if let Some(recorder) = turn.imports.as_ref().and_then(|it| it.scope.recorder.as_deref()) {
+        live_reply::attach_sources(recorder, &mut end, conclusion.as_deref_mut());
+    }
     let Turn { seen, rerun, .. } = turn;
     Ended {
         seen,

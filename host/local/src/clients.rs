@@ -128,7 +128,7 @@ impl Local {
         let index = lookup.index.take().unwrap_or_default();
         let tables = &mut self.shared.lock().tables;
         let json = match lookup.count {
-            Some(true) => serde_json::to_vec(&tables.count(&current, &index, &lookup, user)?),
+            Some(true) => serde_json::to_vec(&tables.count(&current, &index, &lookup, user)?.0),
             _ => serde_json::to_vec(&tables.find(&current, &index, &lookup, user)?),
         };
         Ok(json.expect("a result is made of texts, numbers and JSON"))

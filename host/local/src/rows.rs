@@ -15,6 +15,7 @@ use granary_core::identity::User;
 use granary_core::system::Row;
 use granary_grain::deployed::Deployed;
 use granary_grain::rows::bodies::{Count, Lookup, Page};
+use granary_grain::rows::footprint::Footprint;
 
 use self::table::Table;
 
@@ -55,7 +56,7 @@ impl Tables {
         index: &str,
         lookup: &Lookup,
         user: Option<&User>,
-    ) -> Result<Count, CallFailure> {
+    ) -> Result<(Count, Footprint), CallFailure> {
         let table = self.0.entry(current.kind.clone()).or_default();
         let count = table.count(current, index, lookup, user);
         table.lacks_hosts = false;

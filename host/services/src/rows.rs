@@ -25,6 +25,7 @@ use granary_core::system::UniqueValue;
 use granary_core::time::Time;
 use granary_grain::rows::bodies::{Count, Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
+use granary_grain::rows::footprint::Footprint;
 pub(crate) use granary_grain::rows::gaps::Gaps;
 use granary_grain::rows::lookup::require_row;
 use granary_protocol::rows::layout::{Index, IndexId, Layout};
@@ -177,7 +178,13 @@ impl RowFinder for RowService {
         })
     }
 
-    fn count(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Count> {
+    fn count(
+        self: Arc<Self>,
+        kind: GrainType,
+        index: String,
+        lookup: Lookup,
+        timeout: Duration,
+    ) -> Finding<(Count, Footprint)> {
         Box::pin(async move {
             let prepare = self.prepare(&kind, &index, &lookup, None);
             self.prepare_and_count(prepare, timeout).await

@@ -11,6 +11,7 @@ mod inbox;
 mod links;
 mod lists;
 mod presence;
+mod row_feed;
 mod sockets;
 mod topics;
 mod watches;

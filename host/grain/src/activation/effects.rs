@@ -234,6 +234,7 @@ impl Activation {
             record: delivery.record.clone(),
             rerun: None,
             branch: None,
+            is_live: false,
             arrived_ms: request.arrived_ms,
             next_run: request.next_run.take(),
             span,

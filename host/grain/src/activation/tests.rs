@@ -155,6 +155,7 @@ fn request(token: u64) -> Request {
         record: None,
         rerun: None,
         branch: None,
+        is_live: false,
         arrived_ms: 0,
         next_run: None,
         once: None,

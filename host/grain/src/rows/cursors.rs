@@ -17,9 +17,14 @@ pub fn of_lookup(index: IndexId, range: &Range, entry: &[u8]) -> String {
     seal(&lookup_context(index, range), entry)
 }
 
+/// The entry that a cursor of this lookup names.
+pub(super) fn entry_of_lookup(index: IndexId, range: &Range, text: &str) -> Option<Vec<u8>> {
+    open(&lookup_context(index, range), text).filter(|entry| range.contains(entry))
+}
+
 /// The part of `range` after a cursor.
 pub fn rest_of_lookup(index: IndexId, range: &Range, text: &str) -> Result<Range, CallFailure> {
-    let entry = open(&lookup_context(index, range), text).filter(|entry| range.contains(entry));
+    let entry = entry_of_lookup(index, range, text);
     let detail = "invalid cursor: it must come from a page of the same lookup, and of the index as it is now. Start again without it";
     entry
         .map(|entry| range.after(&entry))

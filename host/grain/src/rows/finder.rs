@@ -12,6 +12,7 @@ use granary_core::rows::layout::Index;
 use granary_core::system::UniqueValue;
 
 use super::bodies::{Count, Lookup, Page};
+use super::footprint::Footprint;
 
 /// The result of a lookup.
 pub type Finding<T> = Pin<Box<dyn Future<Output = Result<T, CallFailure>> + Send>>;
@@ -31,7 +32,13 @@ pub trait RowFinder: Send + Sync {
     fn find(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Page>;
 
     /// Answers a guest's count, whose lookup has `count` set.
-    fn count(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Count>;
+    fn count(
+        self: Arc<Self>,
+        kind: GrainType,
+        index: String,
+        lookup: Lookup,
+        timeout: Duration,
+    ) -> Finding<(Count, Footprint)>;
 
     /// Checks once whether another grain has or wants a value that `claimant` has announced.
     fn rival(self: Arc<Self>, claimant: GrainName, value: UniqueValue, timeout: Duration) -> Finding<Option<Rival>>;

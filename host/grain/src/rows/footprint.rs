@@ -4,11 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::codec::{DecodeError, Reader, put_bytes};
 use granary_core::id::GrainKey;
-use granary_core::rows::entries::{Content, Entry};
+use granary_core::rows::entries::{Content, Entry, Range};
 use granary_core::rows::layout::{Index, IndexId};
+use granary_core::system::Encoding;
 
 use super::bodies::Page;
+use super::cursors::entry_of_lookup;
 use super::lookup::Plan;
 
 /// Stands for a grain's key, which may have 1,024 bytes, while a count keeps 10,000 of them.
@@ -16,14 +19,14 @@ use super::lookup::Plan;
 pub(super) struct KeyHash([u8; 16]);
 
 /// What the result of a lookup depends on. The default is that of an empty page.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
     /// The grains on the page, or those that were counted, in ascending order.
     keys: Vec<KeyHash>,
     extent: Extent,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Extent {
     /// The page is the last.
     #[default]
@@ -38,8 +41,8 @@ enum Extent {
 
 /// The new rows of some grains of one type. It encodes their entries once, however many footprints are compared with it.
 #[derive(Debug)]
-pub struct Changed<'a> {
-    contents: &'a [(GrainKey, Content)],
+pub struct Changed {
+    contents: Vec<(GrainKey, Content)>,
     keys: Vec<KeyHash>,
     entries: BTreeMap<IndexId, BTreeMap<Vec<u8>, KeyHash>>,
 }
@@ -61,6 +64,15 @@ impl Footprint {
         }
     }
 
+    /// Likewise for a turn, which has only the page. If that is short, any later row might have been on it.
+    pub(crate) fn of_page_alone(plan: &Plan, page: &Page) -> Footprint {
+        let cursor = page.cursor.as_ref().filter(|_| page.rows.len() == plan.limit);
+        Footprint::of_page(
+            page,
+            cursor.and_then(|it| entry_of_lookup(plan.index.id, &plan.range, it)),
+        )
+    }
+
     pub(super) fn of_count(keys: BTreeSet<KeyHash>, more: bool) -> Footprint {
         Footprint {
             keys: Vec::from_iter(keys),
@@ -69,10 +81,20 @@ impl Footprint {
     }
 
     /// Whether `plan`, which has left this footprint, may have another result after these changes.
-    pub fn is_touched(&self, plan: &Plan, changed: &mut Changed<'_>) -> bool {
-        let (range, has) = (&plan.rest, |key: &KeyHash| self.keys.binary_search(key).is_ok());
+    pub fn is_touched(&self, plan: &Plan, changed: &mut Changed) -> bool {
+        self.is_touched_in(&plan.index, &plan.rest, changed)
+    }
+
+    /// About the bytes that it takes.
+    pub(crate) fn cost(&self) -> usize {
+        size_of_val(&self.keys[..])
+    }
+
+    /// [`Footprint::is_touched`] for the index and the range of a plan.
+    pub(crate) fn is_touched_in(&self, index: &Index, range: &Range, changed: &mut Changed) -> bool {
+        let has = |key: &KeyHash| self.keys.binary_search(key).is_ok();
         let own = Vec::from_iter(changed.keys.iter().copied().filter(has));
-        let entries = changed.entries(&plan.index).range(range.start.clone()..);
+        let entries = changed.entries(index).range(range.start.clone()..);
         let mut within = entries.take_while(|(entry, _)| range.contains(entry));
         match &self.extent {
             Extent::LastPage => !own.is_empty() || within.next().is_some(),
@@ -87,11 +109,40 @@ impl Footprint {
     }
 }
 
-impl<'a> Changed<'a> {
-    pub fn new(contents: &'a [(GrainKey, Content)]) -> Changed<'a> {
+/// For the replies of [live reads](crate::live).
+impl Encoding for Footprint {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.keys.len() as u64).put(out);
+        self.keys.iter().for_each(|key| key.0.put(out));
+        match &self.extent {
+            Extent::LastPage => out.push(0),
+            Extent::PageUpTo(bound) => {
+                out.push(1);
+                put_bytes(out, bound);
+            }
+            Extent::WholeCount => out.push(2),
+            Extent::FullCount => out.push(3),
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Footprint, DecodeError> {
+        let keys = Vec::<[u8; 16]>::take(reader)?.into_iter().map(KeyHash).collect();
+        let extent = match reader.byte()? {
+            0 => Extent::LastPage,
+            1 => Extent::PageUpTo(reader.bytes()?.to_vec()),
+            2 => Extent::WholeCount,
+            3 => Extent::FullCount,
+            _ => return Err(reader.error("an extent from 0 to 3")),
+        };
+        Ok(Footprint { keys, extent })
+    }
+}
+
+impl Changed {
+    pub fn new(contents: Vec<(GrainKey, Content)>) -> Changed {
         Changed {
-            contents,
             keys: contents.iter().map(|(key, _)| KeyHash::of(key.as_str())).collect(),
+            contents,
             entries: BTreeMap::new(),
         }
     }
@@ -149,7 +200,7 @@ mod tests {
             visible: None,
         };
         let (_, footprint) = counting.finish(Vec::new());
-        footprint.is_touched(&plan, &mut Changed::new(&[row(key, score)]))
+        footprint.is_touched(&plan, &mut Changed::new(vec![row(key, score)]))
     }
 
     #[test]

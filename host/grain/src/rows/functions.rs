@@ -12,27 +12,34 @@ use serde_json::value::RawValue;
 use super::bodies::{Count, Lookup, Page};
 use super::claimer::Claimer;
 use super::finder::{Finding, RowFinder};
+use super::footprint::Footprint;
+use super::lookup::Plan;
 use crate::turn::scope::Scope;
 
 /// Answers the lookup of a turn that has seen the log up to `seen`.
 pub(crate) async fn find(scope: &Scope, kind: &str, lookup: Lookup, seen: Lsn) -> Result<Page, CallFailure> {
-    read_index(scope, kind, lookup.for_page()?, seen, RowFinder::find).await
+    let footprint = |plan: &Plan, page: &Page| (Footprint::of_page_alone(plan, page), page.complete);
+    read_index(scope, kind, lookup.for_page()?, seen, RowFinder::find, footprint).await
 }
 
 /// Likewise for a count.
 pub(crate) async fn count(scope: &Scope, kind: &str, lookup: Lookup, seen: Lsn) -> Result<Count, CallFailure> {
-    read_index(scope, kind, lookup.for_count(), seen, RowFinder::count).await
+    let footprint = |_: &Plan, (count, footprint): &(Count, Footprint)| (footprint.clone(), count.complete);
+    let counted = read_index(scope, kind, lookup.for_count(), seen, RowFinder::count, footprint).await;
+    counted.map(|(count, _)| count)
 }
 
 /// The method of a [`RowFinder`] that answers a lookup.
 type Reader<T> = fn(Arc<dyn RowFinder>, GrainType, String, Lookup, Duration) -> Finding<T>;
 
+/// `footprint` tells a live read what the result depends on, and whether it is complete.
 async fn read_index<T>(
     scope: &Scope,
     kind: &str,
     mut lookup: Lookup,
     seen: Lsn,
     read: Reader<T>,
+    footprint: fn(&Plan, &T) -> (Footprint, bool),
 ) -> Result<T, CallFailure> {
     let (env, claimer) = (&*scope.env, Claimer::of(scope));
     let kind = GrainType::new(kind).map_err(|error| CallFailure::before(Code::UnknownType, error.to_string()))?;
@@ -41,9 +48,17 @@ async fn read_index<T>(
         let horizon = env.claimant().map_or(Lsn(0), |claimant| claimant.horizon());
         env.reached(seen.max(horizon), claimer.time_left()).await?;
     }
-    env.find(&scope.running, &kind).await?;
+    let current = scope.note_type(&kind, env.find(&scope.running, &kind).await)?;
     let index = lookup.index.take().unwrap_or_default();
-    read(env.finder()?, kind, index, lookup, claimer.time_left()).await
+    // If only the finder accepts the lookup, it has another revision, for which a live read runs again anyway.
+    let plan = || Plan::new(&current, &index, &lookup, None).ok().map(Box::new);
+    let live = scope.follower().and_then(|recorder| Some((recorder, plan()?)));
+    let found = read(env.finder()?, kind, index, lookup, claimer.time_left()).await?;
+    if let Some((recorder, plan)) = live {
+        let (footprint, is_complete) = footprint(&plan, &found);
+        recorder.note_range(&current.kind, &plan, footprint, is_complete);
+    }
+    Ok(found)
 }
 
 pub(crate) fn invalid_claim(why: impl ToString) -> CallFailure {

@@ -18,6 +18,7 @@ use super::lock::WAIT;
 use super::messages::decode;
 use super::preemption::Preemption;
 use crate::environment::Environment;
+use crate::live::recorder::{self, Recorder};
 use crate::routing;
 use crate::rules::Rule;
 use crate::waiting::before;
@@ -186,7 +187,12 @@ impl Context {
     }
 
     /// Makes the calls that a guest has made at once.
-    pub(crate) async fn call_all(&self, env: &dyn Environment, calls: Vec<Envelope>) -> Vec<CallResult> {
+    pub(crate) async fn call_all(
+        &self,
+        env: &dyn Environment,
+        live: Option<&Recorder>,
+        calls: Vec<Envelope>,
+    ) -> Vec<CallResult> {
         let (count, (transaction, preemption)) = (calls.len(), self.join(env));
         let holds_any = calls.iter().any(|call| self.must_hold(&transaction, call));
         let is_serial = transaction.history.is_serial || (holds_any && Rule::SerialWrites.holds());
@@ -195,7 +201,7 @@ impl Context {
             let group = Vec::from_iter(calls.by_ref().take(if is_serial { 1 } else { count }));
             let sent = match preemption.is_requested() {
                 true => None,
-                false => before(preemption.requested(), self.call_group(env, &transaction, group)).await,
+                false => before(preemption.requested(), self.call_group(env, live, &transaction, group)).await,
             };
             match sent.unwrap_or_else(|| Err(self.abort(Abort::Conflict, conflict()))) {
                 Ok(some) => results.extend(some),
@@ -246,6 +252,7 @@ impl Context {
     async fn call_group(
         &self,
         env: &dyn Environment,
+        live: Option<&Recorder>,
         transaction: &Arc<Transaction>,
         calls: Vec<Envelope>,
     ) -> Result<Vec<CallResult>, CallFailure> {
@@ -263,8 +270,8 @@ impl Context {
         }
         let is_cached = |call: &Envelope| call.branch.is_none() && !matches!(self.role, Role::Stateless);
         let replies = match envelopes.iter().any(is_cached) {
-            true => before(env.sleep(CACHED_READ_TIMEOUT), env.call_all(envelopes)).await,
-            false => Some(env.call_all(envelopes).await),
+            true => before(env.sleep(CACHED_READ_TIMEOUT), recorder::call_all(env, live, envelopes)).await,
+            false => Some(recorder::call_all(env, live, envelopes).await),
         };
         let mut replies = replies
             .ok_or_else(|| self.abort(Abort::Conflict, conflict()))?

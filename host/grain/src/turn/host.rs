@@ -17,6 +17,7 @@ use granary_core::system::{Abort, Cursor};
 use super::calls::{CallResult, Calls};
 use super::scope::{Scope, not_allowed};
 use crate::deployed::Deployed;
+use crate::live::recorder;
 use crate::staged::TurnEffects;
 use crate::transactions::context::Role;
 use crate::{events, messages, released, requests, schedules};
@@ -114,7 +115,7 @@ impl Imports {
         if let Some(transaction) = self.scope.transaction() {
             let (slots, envelopes): (Vec<_>, _) =
                 prepared.into_iter().map(|(slot, envelope, _)| (slot, envelope)).unzip();
-            let replies = Box::pin(transaction.call_all(env, envelopes)).await;
+            let replies = Box::pin(transaction.call_all(env, self.scope.follower(), envelopes)).await;
             slots
                 .into_iter()
                 .zip(replies)
@@ -150,7 +151,7 @@ impl Imports {
                 }
             }
         }
-        let replies = env.call_all(envelopes).await;
+        let replies = recorder::call_all(env, self.scope.follower(), envelopes).await;
         let mut calls = self.calls();
         for ((result, call, is_read, is_atomic), (reply, horizon)) in sent.into_iter().zip(replies) {
             if !is_read {
@@ -197,7 +198,8 @@ impl Imports {
             GrainType::new(&call.kind).map_err(bad)?,
             GrainKey::new(&call.key).map_err(bad)?,
         );
-        let callee = env.find(running, &grain.kind).await?;
+        let callee = env.find(running, &grain.kind).await;
+        let callee = self.scope.note_type(&grain.kind, callee)?;
         let target = callee.target(Principal::Grain, &call.method)?;
         if !target.read && self.calls().is_in_step {
             // A step that is undone keeps no record of its calls, so its next attempt would repeat this one.
@@ -219,6 +221,7 @@ impl Imports {
         let is_cacheable = self.scope.transaction().is_none()
             || !callee.contract.has_atomic_methods()
             || callee.contract.atomic_method(&target.method).is_some();
+        let is_live = target.read && self.scope.follower().is_some();
         let fingerprint = || callee.contract.fingerprint(&target.method, &call.args);
         let once = self.calls().once(env.name(), &grain, fingerprint);
         let envelope = Envelope {
@@ -232,8 +235,13 @@ impl Imports {
             deadline: self.scope.callees_deadline(),
             caller: Some(env.id()),
             identity: Identity::Grain(env.name().clone()),
-            max_age: if is_cacheable { target.max_age } else { Duration::ZERO },
+            max_age: if is_cacheable && !is_live {
+                target.max_age
+            } else {
+                Duration::ZERO
+            },
             stateless: target.stateless,
+            is_live,
             span: self.scope.span,
         };
         Ok((envelope, callee))
@@ -278,6 +286,10 @@ impl Imports {
 
     fn note_failure(&self, failure: &CallFailure) {
         let Scope { env, running, .. } = &self.scope;
+        self.scope
+            .follower()
+            .into_iter()
+            .for_each(|it| it.note_failure(failure));
         let overtaking = &mut self.calls().overtaking;
         overtaking.observe(&**env, running, failure);
         if let Some(transaction) = self

@@ -5,13 +5,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code, Durability};
-use granary_core::id::{GrainId, RequestId, SpanId};
+use granary_core::id::{GrainId, GrainType, RequestId, SpanId};
 use granary_core::identity::Identity;
 use granary_core::message::Request;
 use granary_core::time::Time;
 
 use crate::deployed::Deployed;
 use crate::environment::{Config, Environment};
+use crate::live::recorder::Recorder;
 use crate::transactions::context::Context;
 
 /// The most time that a turn keeps for itself when one of its calls runs into its deadline.
@@ -29,6 +30,8 @@ pub(crate) struct Scope {
     pub(crate) caller: Identity,
     /// The grains that wait for this turn.
     pub(crate) waiting: Arc<[GrainId]>,
+    /// Set if the turn is a part of a live read.
+    pub(crate) recorder: Option<Box<Recorder>>,
     /// Set once the method is known to run in a transaction.
     pub(super) transaction: OnceLock<Box<Context>>,
     /// Set while an atomic read of a new grain runs `activate`, which may do anything because all of it is discarded.
@@ -48,6 +51,7 @@ impl Scope {
             may_commit: request.may_commit(),
             caller: request.identity.clone(),
             waiting: request.chain.clone(),
+            recorder: Recorder::of(&running.contract, request),
             transaction: OnceLock::new(),
             is_dry_run: false.into(),
             deadline: request.deadline,
@@ -57,6 +61,23 @@ impl Scope {
 
     pub(crate) fn transaction(&self) -> Option<&Context> {
         self.transaction.get().map(|context| &**context)
+    }
+
+    /// The recorder, if a live read follows what this turn reads.
+    pub(crate) fn follower(&self) -> Option<&Recorder> {
+        self.recorder.as_deref().filter(|it| it.follows)
+    }
+
+    /// Passes on the current revision of a type that the turn calls or looks up. A live read depends on it.
+    pub(crate) fn note_type(
+        &self,
+        kind: &GrainType,
+        current: Result<Arc<Deployed>, CallFailure>,
+    ) -> Result<Arc<Deployed>, CallFailure> {
+        if let Some(recorder) = &self.recorder {
+            recorder.note_type(kind, current.as_ref().ok());
+        }
+        current
     }
 
     pub(crate) fn is_dry_run(&self) -> bool {

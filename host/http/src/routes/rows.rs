@@ -59,7 +59,8 @@ pub(crate) async fn count(
         let lookup = read_lookup(&api, &parts, &mut body).await?.for_count();
         let _place = api.place()?;
         let prepare = prepare(&api, &caller, (&kind, &index), &lookup);
-        api.services.rows.prepare_and_count(prepare, timeout).await
+        let counted = api.services.rows.prepare_and_count(prepare, timeout).await;
+        counted.map(|(count, _)| count)
     };
     let result = result.await;
     respond(&api, &caller, &api.finish(result, &parts.headers, body).await?).await

@@ -10,6 +10,7 @@ use granary_core::system::UniqueValue;
 use granary_grain::rows::bodies::{Count, Page};
 use granary_grain::rows::counting::Counting;
 use granary_grain::rows::filling::{Filling, PAGE_BYTES};
+use granary_grain::rows::footprint::Footprint;
 use granary_grain::rows::gaps::{Gaps, MISSING_KEYS};
 use granary_grain::rows::lookup::Plan;
 
@@ -82,13 +83,18 @@ impl Entries {
         plan.page(&filling, &gaps, missing)
     }
 
-    pub(super) fn count(&self, kind: &GrainType, plan: &Plan, lacks_hosts: bool) -> Result<Count, CallFailure> {
+    pub(super) fn count(
+        &self,
+        kind: &GrainType,
+        plan: &Plan,
+        lacks_hosts: bool,
+    ) -> Result<(Count, Footprint), CallFailure> {
         let missing = plan.missing(kind, &self.gaps_of_lookup(lacks_hosts))?;
         let mut counting = Counting::new(plan.limit);
         if !lacks_hosts {
             counting.add(self.within(&plan.range));
         }
-        Ok(counting.finish(missing).0)
+        Ok(counting.finish(missing))
     }
 
     fn gaps_of_lookup(&self, lacks_hosts: bool) -> Gaps {

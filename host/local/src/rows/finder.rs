@@ -10,6 +10,7 @@ use granary_core::rows::layout::Index;
 use granary_core::system::{RowReply, SystemWork, UniqueValue};
 use granary_grain::rows::bodies::{Count, Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
+use granary_grain::rows::footprint::Footprint;
 use granary_grain::rows::rivals::{contest, rival};
 
 use super::table::Search;
@@ -25,7 +26,13 @@ impl RowFinder for Finder {
         })
     }
 
-    fn count(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, _: Duration) -> Finding<Count> {
+    fn count(
+        self: Arc<Self>,
+        kind: GrainType,
+        index: String,
+        lookup: Lookup,
+        _: Duration,
+    ) -> Finding<(Count, Footprint)> {
         Box::pin(async move {
             let current = self.0.lock().current(&kind)?;
             self.0.lock().tables.count(&current, &index, &lookup, None)

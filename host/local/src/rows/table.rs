@@ -10,6 +10,7 @@ use granary_core::rows::layout::{Index, IndexId};
 use granary_core::system::{Row, UniqueValue};
 use granary_grain::deployed::Deployed;
 use granary_grain::rows::bodies::{Count, Lookup, Page};
+use granary_grain::rows::footprint::Footprint;
 use granary_grain::rows::lookup::Plan;
 use granary_grain::rows::rivals::require_coverage;
 use granary_schema::description::Contract;
@@ -82,7 +83,7 @@ impl Table {
         name: &str,
         lookup: &Lookup,
         user: Option<&User>,
-    ) -> Result<Count, CallFailure> {
+    ) -> Result<(Count, Footprint), CallFailure> {
         let plan = Plan::new(current, name, lookup, user)?;
         self.entries(&plan).count(&current.kind, &plan, self.lacks_hosts)
     }

@@ -117,6 +117,7 @@ mod tests {
             record: None,
             rerun: None,
             branch: None,
+            is_live: false,
             arrived_ms: 0,
             next_run: None,
             once: None,

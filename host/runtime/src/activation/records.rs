@@ -133,7 +133,7 @@ impl Records {
     }
 
     /// Keeps what the host says about a grain. The host's log has its own line about it.
-    pub(crate) fn note(&self, grain: &GrainName, request: RequestId, level: LogLevel, message: String) {
+    pub fn note(&self, grain: &GrainName, request: RequestId, level: LogLevel, message: String) {
         let record = LogRecord::new(grain, request, (LEVELS[level as usize], "host"), message);
         let mut ring = self.ring.lock().expect("no panic under this lock");
         let second = record.at_ms / 1000;

@@ -89,7 +89,7 @@ pub(super) struct SentEnvelope {
     /// Time left until the deadline: clocks differ.
     left_nanos: u64,
     forward_state: ForwardState,
-    /// The sender's number for the request, with the flags [`TRACED`] and [`LEGACY_ID`].
+    /// The sender's number for the request, with the flags [`TRACED`], [`LEGACY_ID`] and [`LIVE`].
     number: u64,
 }
 
@@ -111,10 +111,15 @@ const TRACED: u64 = 1 << 63;
 /// deduplicates as before and applies only the table's limit to such calls, not the limit per client.
 const LEGACY_ID: u64 = 1 << 62;
 
+/// Set in the number of a request that is [live](Envelope::is_live). Releases up to 0.4.0 ignore the flag and reply
+/// without sources, which their editions do not follow anyway.
+const LIVE: u64 = 1 << 61;
+
 /// Returns a request's number for its way to another host.
 pub(super) fn number_of(envelope: &Envelope, token: Token) -> u64 {
     let legacy = envelope.once.and_then(|once| once.legacy);
-    token.0 | envelope.span.map_or(0, |_| TRACED) | legacy.map_or(0, |_| LEGACY_ID)
+    let live = if envelope.is_live { LIVE } else { 0 };
+    token.0 | envelope.span.map_or(0, |_| TRACED) | legacy.map_or(0, |_| LEGACY_ID) | live
 }
 
 #[derive(Serialize, Deserialize)]
@@ -245,6 +250,7 @@ impl SentEnvelope {
             identity,
             max_age: Duration::ZERO,
             stateless: false,
+            is_live: self.number & LIVE != 0,
             span: (self.number & TRACED != 0).then(|| spans::of_message(from, self.number)),
         };
         Some((envelope, self.forward_state))
@@ -372,6 +378,7 @@ mod tests {
                 once: Some(once),
                 record: None,
                 branch: None,
+                is_live: false,
                 chain: [].into(),
                 deadline: Time(9),
                 caller: None,

@@ -110,6 +110,7 @@ impl Calls {
             record: None,
             rerun: None,
             branch: None,
+            is_live: false,
             arrived_ms: 0,
             next_run: None,
             once: None,

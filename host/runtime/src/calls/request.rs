@@ -52,6 +52,8 @@ pub enum Freshness {
     Newest,
     /// This host's copy of the grain may answer, however old it is.
     AnyCopy,
+    /// Like `Newest`, for a live read. The reply also has its [sources](granary_grain::live::Sources::detach).
+    Live,
 }
 
 /// Names a request that may come again.
@@ -140,10 +142,11 @@ impl Calls {
         let envelope = Envelope {
             max_age: match call.freshness {
                 Freshness::ByMethod => target.max_age,
-                Freshness::Newest | Freshness::AnyCopy => Duration::ZERO,
+                Freshness::Newest | Freshness::AnyCopy | Freshness::Live => Duration::ZERO,
             },
             identity: call.identity,
             stateless: target.stateless,
+            is_live: call.freshness == Freshness::Live,
             span: call.span,
             ..self.envelope(call.id, call.grain, target.work(call.args), once, call.timeout)
         };

@@ -89,9 +89,9 @@ impl RowService {
         self: &Arc<Self>,
         prepare: impl Future<Output = Result<Prepared, E>>,
         timeout: Duration,
-    ) -> Result<Count, E> {
+    ) -> Result<(Count, Footprint), E> {
         let (prepared, left) = prepare_within(prepare, timeout).await?;
-        Ok(self.count_range(&prepared, left).await?.0)
+        Ok(self.count_range(&prepared, left).await?)
     }
 
     /// Returns a lookup's page or count as JSON, whether that is complete, and what it depends on.

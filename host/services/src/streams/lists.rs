@@ -14,12 +14,12 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, RequestId};
 use granary_grain::json;
 use granary_grain::rows::footprint::{Changed, Footprint};
-use granary_protocol::rows::feed::Cursor;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::Streams;
 use super::inbox::{Inbox, Shared, Subscriber, Subscribers, Update};
+use super::row_feed::RowFeed;
 use crate::rows::{Prepared, RowService, Tail};
 
 /// The shortest pause between evaluations, in which changes coalesce.
@@ -27,8 +27,6 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The pause before a list is tried again that has failed or is incomplete.
 const RETRY: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// With more changes than this at once, it is cheaper to repeat every lookup than to read them.
-const CHANGES: usize = 1000;
 /// Lookups at a time for the lists of one type.
 const LOOKUPS: usize = 8;
 
@@ -119,18 +117,11 @@ impl Lists {
 
     /// Keeps a type's lists up to date until there are none.
     async fn follow(self: Arc<Self>, kind: GrainType, joined: Arc<Notify>) {
-        let mut cursor: Option<Cursor> = None;
+        let mut feed = RowFeed::new(&self.rows, &kind);
         loop {
-            let tail = match &mut cursor {
-                Some(cursor) => self.rows.tail(&kind, cursor, CHANGES).await.ok().flatten(),
-                None => None,
-            };
-            let tail = tail.filter(|tail| tail.is_covered && tail.unread_ms.is_none());
-            if tail.is_none() {
-                // Before the lookups, so that they see whatever the feed skips.
-                cursor = self.rows.end_of_feed(&kind).await.ok();
-            }
-            let (began, Some(due)) = (Instant::now(), self.take_due(&kind, tail.as_ref())) else {
+            let tail = feed.next().await;
+            let has_changes = tail.as_ref().is_none_or(|tail| !tail.contents.is_empty());
+            let (began, Some(due)) = (Instant::now(), self.take_due(&kind, tail)) else {
                 return;
             };
             let is_idle = due.is_empty();
@@ -138,33 +129,26 @@ impl Lists {
             futures_util::stream::iter(due)
                 .for_each_concurrent(LOOKUPS, evaluate)
                 .await;
-            if !is_idle || tail.is_none_or(|tail| !tail.contents.is_empty()) {
+            if !is_idle || has_changes {
                 // The lists get at most half of the time.
                 tokio::time::sleep(began.elapsed().clamp(PAUSE, RETRY)).await;
             }
-            let changed = async {
-                let until = Instant::now() + RETRY;
-                match &cursor {
-                    Some(cursor) if self.rows.await_change(&kind, cursor, until).await.is_ok() => {}
-                    _ => tokio::time::sleep_until(until).await,
-                }
-            };
             tokio::select! {
-                () = changed => {}
+                () = feed.changed() => {}
                 () = joined.notified() => {}
             }
         }
     }
 
     /// The lists to evaluate after these changes, or after unknown ones. `None` ends the type's task.
-    fn take_due(&self, kind: &GrainType, tail: Option<&Tail>) -> Option<Vec<(ListKey, Arc<Prepared>)>> {
+    fn take_due(&self, kind: &GrainType, tail: Option<Tail>) -> Option<Vec<(ListKey, Arc<Prepared>)>> {
         let (mut types, now) = (self.lock(), Instant::now());
         if types.get(kind)?.lists.is_empty() {
             types.remove(kind);
             return None;
         }
         let current = self.streams.modules.current(kind).map(|it| it.revision);
-        let (mut changed, mut due) = (tail.map(|tail| Changed::new(&tail.contents)), Vec::new());
+        let (mut changed, mut due) = (tail.map(|tail| Changed::new(tail.contents)), Vec::new());
         for (key, list) in &mut types.get_mut(kind)?.lists {
             if Some(list.lookup.deployment.revision) != current {
                 // The index or its rule may have changed, so its clients open the list again.
@@ -173,7 +157,7 @@ impl Lists {
                 list.due = Some(now);
                 continue;
             }
-            let is_touched = |changed: &mut Changed<'_>| list.footprint.is_touched(&list.lookup, changed);
+            let is_touched = |changed: &mut Changed| list.footprint.is_touched(&list.lookup, changed);
             if list.due.is_some_and(|due| due <= now) || changed.as_mut().is_none_or(is_touched) {
                 list.subscribers.append(&mut list.joining);
                 list.due = None;

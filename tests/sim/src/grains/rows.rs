@@ -13,6 +13,7 @@ use granary_grain::deployed::Deployed;
 use granary_grain::environment::Pending;
 use granary_grain::rows::bodies::{Count, Lookup, Page};
 use granary_grain::rows::finder::{Finding, Rival, RowFinder};
+use granary_grain::rows::footprint::Footprint;
 use granary_grain::rows::lookup::Plan;
 use granary_protocol::cluster::Input;
 use granary_protocol::configuration::config::Config;
@@ -326,11 +327,17 @@ impl RowFinder for LiveHost {
         })
     }
 
-    fn count(self: Arc<Self>, kind: GrainType, index: String, lookup: Lookup, timeout: Duration) -> Finding<Count> {
+    fn count(
+        self: Arc<Self>,
+        kind: GrainType,
+        index: String,
+        lookup: Lookup,
+        timeout: Duration,
+    ) -> Finding<(Count, Footprint)> {
         Box::pin(async move {
             let (_, current) = RowHost::current(&*self, &kind)?;
             let plan = Plan::new(&current, &index, &lookup, None)?;
-            Ok(self.coordinator().count(&kind, &plan, timeout).await?.0)
+            self.coordinator().count(&kind, &plan, timeout).await
         })
     }
 

@@ -118,6 +118,7 @@ impl World {
             record: None,
             rerun: None,
             branch: None,
+            is_live: false,
             arrived_ms: 0,
             next_run: None,
             span: None,

@@ -24,6 +24,7 @@ fn call(read: bool) -> Envelope {
         chain: Arc::default(),
         record: None,
         branch: None,
+        is_live: false,
         deadline: Time(30 * SECOND),
         caller: None,
         max_age: Duration::ZERO,

@@ -121,6 +121,7 @@ impl World {
             record: None,
             rerun: None,
             branch: None,
+            is_live: false,
             arrived_ms: 0,
             next_run: None,
             once: None,
