@@ -118,7 +118,8 @@ impl Services {
         let (copies, claims) = (&Copies::new(catalog.clone()), Arc::<Claims>::default());
         let compile_timeout = parts.engine.config().compiler.deadline;
 
-        let streams = Streams::new(host, modules, hub, budget, runtime, claims.clone());
+        let rows = RowService::new(host, store, modules);
+        let streams = Streams::new(host, modules, hub, budget, runtime, claims.clone(), &rows);
         let backup = BackupService::new(host, store, modules, configs, budget, runtime, archive);
         let upgrade = UpgradeService::new(host, store, modules, copies, compile_timeout);
         let inspect = InspectService::new(host, store, modules, copies, budget, &parts.records);
@@ -126,7 +127,6 @@ impl Services {
         let deploy = DeployService::new(host, store, modules, configs, copies, &inspect, &upgrade);
         let fetch = FetchService::new(host, store, configs, &parts.outgoing, hub, &parts.spans, &claims);
         let scheduler = Scheduler::new(host, store, configs, &parts.stalls, &parts.holdups, fetch, &streams);
-        let rows = RowService::new(host, store, modules);
         parts.set_row_finder(Arc::<RowService>::downgrade(&rows));
         Arc::new(Services {
             lists: Lists::new(&streams, &rows),

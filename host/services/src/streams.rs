@@ -2,7 +2,8 @@
 //!
 //! All clients of one grain share a `Feed`. `links` registers it with the hosts that may activate the grain and brings
 //! back their notices, which `topics`, `watches` and `presence` act on. Results go to each connection's [`Inbox`]. An idle
-//! feed has no task and keeps no grain in memory. `sockets` builds the WebSockets of handlers on a subscription.
+//! feed has no task and keeps no grain in memory. `sources` follows whatever else a live read has read, and `sockets`
+//! builds the WebSockets of handlers on a subscription.
 //!
 //! **Not here:** the protocol (`granary_grain::events::stream`), authorization and sockets (`granary_http`).
 
@@ -13,6 +14,7 @@ mod lists;
 mod presence;
 mod row_feed;
 mod sockets;
+mod sources;
 mod topics;
 mod watches;
 
@@ -42,10 +44,12 @@ pub use self::lists::{ListStream, Lists};
 use self::presence::Users;
 pub use self::sockets::Connection;
 use self::sockets::Room;
+use self::sources::RowFollowers;
 use self::topics::Group;
 use self::watches::{Watch, WatchKey};
 use crate::claims::Claims;
 use crate::local_host::LocalHost;
+use crate::rows::RowService;
 
 /// Requests in flight for all feeds. After a fail-over thousands are due at once, and calls must still be served.
 /// They are shared among types and then grains, because a request may wait for a long turn.
@@ -66,8 +70,10 @@ pub struct Streams {
     budget: Arc<Budget>,
     runtime: tokio::runtime::Handle,
     claims: Arc<Claims>,
+    rows: Arc<RowService>,
     requests: FairPermits<GrainType, GrainId>,
     state: Mutex<State>,
+    row_followers: Mutex<RowFollowers>,
     /// The rooms that take new WebSockets. Locked before a room.
     rooms: Mutex<HashMap<GrainId, Arc<Room>>>,
 }
@@ -78,6 +84,8 @@ struct State {
     links: HashMap<HostId, Link>,
     /// The leases of other hosts that this one is watching.
     leases: BTreeSet<(GrainId, Claim)>,
+    /// The methods of earlier editions whose live reads were reported to go stale.
+    warned: BTreeSet<(GrainType, Revision, String)>,
     last_id: u64,
 }
 
@@ -123,6 +131,7 @@ impl Streams {
         budget: &Arc<Budget>,
         runtime: &tokio::runtime::Handle,
         claims: Arc<Claims>,
+        rows: &Arc<RowService>,
     ) -> Arc<Streams> {
         Arc::new(Streams {
             host: host.clone(),
@@ -131,8 +140,10 @@ impl Streams {
             budget: budget.clone(),
             runtime: runtime.clone(),
             claims,
+            rows: rows.clone(),
             requests: FairPermits::new(PARALLEL),
             state: Mutex::default(),
+            row_followers: Mutex::default(),
             rooms: Mutex::default(),
         })
     }
@@ -145,7 +156,7 @@ impl Streams {
         identity: &Identity,
         inbox: &Arc<Inbox>,
     ) -> Result<Stream, CallFailure> {
-        self.open(grain, identity, |feed, id| {
+        self.open(grain, identity, STREAM_BYTES, |feed, id| {
             let topic = Arc::<str>::from(topic);
             self.join_topic(feed, (&topic, cursor), id, inbox);
             Source::Topic(topic)
@@ -160,7 +171,7 @@ impl Streams {
         revision: Revision,
         inbox: &Arc<Inbox>,
     ) -> Result<Stream, CallFailure> {
-        self.open(&call.grain, &call.identity, |feed, id| {
+        self.open(&call.grain, &call.identity, STREAM_BYTES, |feed, id| {
             Source::Watch(self.join_watch(feed, (call, revision), id, inbox))
         })
     }
@@ -181,6 +192,7 @@ impl Streams {
                     self.register_feed(feed, links, known.as_deref(), false);
                 }
                 self.note_deploy(feed);
+                self.refresh_after_deploys(feed);
             }
         }
     }
@@ -189,11 +201,12 @@ impl Streams {
         self: &Arc<Self>,
         grain: &GrainName,
         identity: &Identity,
+        bytes: u64,
         join: impl FnOnce(&mut Feed, u64) -> Source,
     ) -> Result<Stream, CallFailure> {
         let level = self.host.format_level();
         level.require_effects(Code::EffectNotAllowed, "a live read or subscription")?;
-        if self.budget.take(STREAM_BYTES).is_none() {
+        if self.budget.take(bytes).is_none() {
             let detail = "the host's memory budget has no room for another stream: retry later, or on another host";
             return Err(CallFailure::before(Code::Overloaded, detail));
         }
@@ -271,6 +284,16 @@ impl Streams {
         (kind, grain): (&GrainType, GrainId),
         ask: impl Fn() -> F,
     ) -> Option<Reply> {
+        self.request_retrying((kind, grain), Code::is_retryable, ask).await
+    }
+
+    /// Like [`Streams::request`], but `is_retried` says which failures are no result.
+    async fn request_retrying<F: Future<Output = Reply>>(
+        self: &Arc<Self>,
+        (kind, grain): (&GrainType, GrainId),
+        is_retried: impl Fn(Code) -> bool,
+        ask: impl Fn() -> F,
+    ) -> Option<Reply> {
         self.until_registered(grain).await?;
         let mut backoff = BACKOFF;
         while !self.host.calls.has_stopped_effects() {
@@ -280,7 +303,7 @@ impl Streams {
             if let Some(by) = reply.by {
                 self.register_at(grain, by.host);
             }
-            if !reply.result.as_ref().is_err_and(|failure| failure.code.is_retryable()) {
+            if !reply.result.as_ref().is_err_and(|failure| is_retried(failure.code)) {
                 return Some(reply);
             }
             tokio::time::sleep(backoff.advance()).await;

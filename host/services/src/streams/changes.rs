@@ -8,7 +8,7 @@ use granary_core::identity::Identity;
 use granary_core::message::Reply;
 use tokio::sync::Notify;
 
-use super::{Feed, Source, Stream, Streams};
+use super::{Feed, STREAM_BYTES, Source, Stream, Streams};
 
 /// Follows one grain until it is dropped.
 #[derive(Debug)]
@@ -21,12 +21,23 @@ pub(crate) struct Changes {
 impl Streams {
     pub(crate) fn follow_changes(self: &Arc<Self>, grain: &GrainName) -> Result<Changes, CallFailure> {
         let changed = Arc::new(Notify::new());
-        let stream = self.open(grain, &Identity::default(), |feed, id| {
-            feed.followers.insert(id, changed.clone());
-            Source::Changes
-        })?;
+        let stream = self.follow(grain, &changed, STREAM_BYTES)?;
         let grain = grain.clone();
         Ok(Changes { stream, grain, changed })
+    }
+
+    /// Notifies `changed` whenever the grain may have changed. The memory budget must have room for `bytes`.
+    pub(super) fn follow(
+        self: &Arc<Self>,
+        grain: &GrainName,
+        changed: &Arc<Notify>,
+        bytes: u64,
+    ) -> Result<Stream, CallFailure> {
+        // Without a user, so that being read by a user's live read does not make that user present.
+        self.open(grain, &Identity::default(), bytes, |feed, id| {
+            feed.followers.insert(id, changed.clone());
+            Source::Changes
+        })
     }
 }
 

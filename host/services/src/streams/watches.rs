@@ -3,25 +3,35 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainId, Revision};
+use granary_core::guest::LogLevel;
+use granary_core::id::{GrainId, GrainType, Revision};
 use granary_core::identity::Identity;
+use granary_core::message::Reply;
 use granary_core::system::Encoding;
 use granary_grain::json;
+use granary_grain::live::{Due, Sources};
 use granary_runtime::calls::{Freshness, Invocation};
 use granary_runtime::modules::TypeRevisions;
+use tokio::sync::Notify;
 
 use super::inbox::{Inbox, Shared, Subscriber, Subscribers, Update};
+use super::sources::Followed;
 use super::{Feed, REQUEST_TIMEOUT, Streams};
 
 /// The shortest pause between evaluations. Changes coalesce meanwhile, so watchers cannot crowd out a busy grain's calls.
 const PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The pause before a read runs again whose value rests on a transient failure or an incomplete page.
+const RETRY: Duration = Duration::from_secs(1);
+/// Warnings that are remembered, so that they are not repeated. Each deploy may add some.
+const WARNING_LIMIT: usize = 1024;
 
 /// Each watch keeps its last value. The limit on streams bounds those up to this size.
 const SMALL_VALUE: usize = 16 << 10;
 
-/// All that a value depends on, besides its grain.
+/// All that a value depends on, besides what it reads.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct WatchKey {
     method: String,
@@ -41,7 +51,10 @@ pub(super) struct Watch {
     /// value reflects all that was acknowledged before.
     first_waiting: u64,
     last: Option<Arc<Shared>>,
-    is_outdated: bool,
+    /// Has a permit, or wakes the task, when another evaluation is due.
+    changed: Arc<Notify>,
+    /// The revisions of the types that the last evaluation has called or looked up.
+    revisions: Vec<(GrainType, Revision)>,
     is_running: bool,
 }
 
@@ -75,14 +88,15 @@ impl Streams {
                 identity,
                 timeout: REQUEST_TIMEOUT,
                 idempotency: None,
-                freshness: Freshness::Newest,
+                freshness: Freshness::Live,
                 span: None,
                 ..call.clone()
             }),
             subscribers: Subscribers::new(),
             first_waiting: id,
             last: None,
-            is_outdated: false,
+            changed: Arc::default(),
+            revisions: Vec::new(),
             is_running: false,
         });
         watch.subscribers.insert(id, Subscriber::new(inbox));
@@ -109,44 +123,132 @@ impl Streams {
             .for_each(|(key, watch)| self.refresh(key, watch));
     }
 
-    fn refresh(self: &Arc<Self>, key: &Arc<WatchKey>, watch: &mut Watch) {
-        watch.is_outdated = true;
-        if !std::mem::replace(&mut watch.is_running, true) {
-            let evaluate = self.clone().evaluate(key.clone(), watch.id, watch.call.clone());
-            self.runtime.spawn(evaluate);
+    /// Refreshes the watches that have called or looked up another revision of a type than the current one.
+    pub(super) fn refresh_after_deploys(self: &Arc<Self>, feed: &mut Feed) {
+        let current = |kind: &GrainType| self.modules.current(kind).map_or(Revision(0), |it| it.revision);
+        for (key, watch) in &mut feed.watches {
+            if watch.revisions.iter().any(|(kind, seen)| current(kind) != *seen) {
+                watch.revisions.clear();
+                self.refresh(key, watch);
+            }
         }
     }
 
-    /// Runs the read until its result is up to date.
-    async fn evaluate(self: Arc<Self>, key: Arc<WatchKey>, id: u64, call: Arc<Invocation>) -> Option<()> {
-        let (grain, revisions) = (call.grain.id(), self.modules.revisions(&call.grain.kind).ok()?);
-        let is_current = || revisions.current().revision == key.revision;
+    fn refresh(self: &Arc<Self>, key: &Arc<WatchKey>, watch: &mut Watch) {
+        watch.changed.notify_one();
+        if !std::mem::replace(&mut watch.is_running, true) {
+            let (call, changed) = (watch.call.clone(), watch.changed.clone());
+            let run = self.clone().run_watch(key.clone(), watch.id, call, changed);
+            self.runtime.spawn(run);
+        }
+    }
+
+    /// Runs the read until its result is up to date, and for as long as it has other sources to follow.
+    async fn run_watch(
+        self: Arc<Self>,
+        key: Arc<WatchKey>,
+        id: u64,
+        call: Arc<Invocation>,
+        changed: Arc<Notify>,
+    ) -> Option<()> {
+        let (at, revisions) = (
+            (call.grain.id(), &*key, id),
+            self.modules.revisions(&call.grain.kind).ok()?,
+        );
+        let mut followed = Followed::new(&self, id, &changed);
         loop {
-            self.with_watch((grain, &key, id), Watch::begin)??;
-            let (began, mut reply) = (tokio::time::Instant::now(), None);
-            if is_current() {
-                let read = || self.host.calls.invoke(Invocation::clone(&call));
-                reply = Some(self.request((&call.grain.kind, grain), read).await?);
-                self.host.metrics.watch_evaluations.inc();
-            }
+            followed.until_registered().await;
+            // This evaluation sees all changes that were announced so far.
+            changed.notified().now_or_never();
+            followed.begin();
+            self.with_watch(at, Watch::begin)??;
+            let began = tokio::time::Instant::now();
             // After a deploy the arguments may mean something else. The watchers then open the read again, unless a
             // rollback comes first.
-            let Some(reply) = reply.filter(|_| is_current()) else {
-                self.with_watch((grain, &key, id), |watch| watch.is_outdated = true)?;
+            let Some((update, sources)) = Box::pin(self.evaluate(at, &call, &revisions)).await? else {
                 tokio::time::sleep(LONGEST_PAUSE).await;
                 continue;
             };
-            let result = match reply.revision {
-                ran if ran == key.revision || ran == Revision(0) => reply.result,
-                ran => self.check_other(&revisions, ran, &key).await.and(reply.result),
+            let (update, due) = match followed.finish(sources) {
+                Ok(due) => (update, due),
+                Err(failure) => (Update::Ended(failure), Due::OnChange),
             };
-            let update = result
-                .and_then(|json| value(&json))
-                .unwrap_or_else(|failure| Update::Failed(failure, call.id));
-            self.with_watch((grain, &key, id), |watch| self.finish(watch, update))?;
+            let seen = followed.revisions();
+            self.with_watch(at, |watch| {
+                watch.revisions = seen;
+                self.finish(watch, update);
+            })?;
             // A slow read gets at most half of its grain's time, but a fail-over must not delay the next one much.
             tokio::time::sleep(began.elapsed().clamp(PAUSE, LONGEST_PAUSE)).await;
+            match due {
+                Due::Now => {}
+                Due::Soon => _ = tokio::time::timeout(RETRY, changed.notified()).await,
+                Due::OnChange if followed.is_empty() => self.with_watch(at, Watch::end_unless_changed)??,
+                Due::OnChange => changed.notified().await,
+            }
         }
+    }
+
+    /// Runs the read once. The outer `None` means that the watch has ended, and the inner one that its revision is not
+    /// the current one.
+    async fn evaluate(
+        self: &Arc<Self>,
+        at @ (grain, key, _): (GrainId, &WatchKey, u64),
+        call: &Invocation,
+        revisions: &TypeRevisions,
+    ) -> Option<Option<(Update, Option<Sources>)>> {
+        let is_current = || revisions.current().revision == key.revision;
+        if !is_current() {
+            return Some(None);
+        }
+        let read = || async {
+            match self.with_watch(at, |_| ()) {
+                Some(()) => self.host.calls.invoke(call.clone()).await,
+                // Two watches that follow each other's grains would keep those feeds, and so retry forever.
+                None => Reply::refused(CallFailure::before(Code::Cancelled, "the live read has ended")),
+            }
+        };
+        // An index may stay incomplete until an operator acts, so its watchers are told, as those of a live list are.
+        let follows = revisions.current().contract.has_atomic_methods();
+        let is_retried = |code: Code| code.is_retryable() && !(follows && code == Code::Incomplete);
+        let mut reply = self
+            .request_retrying((&call.grain.kind, grain), is_retried, read)
+            .await?;
+        self.host.metrics.watch_evaluations.inc();
+        let sources = Sources::detach(&mut reply);
+        if sources.as_ref().is_some_and(Sources::is_unfollowed) {
+            self.warn_of_staleness(call, reply.revision);
+        }
+        if !is_current() {
+            return Some(None);
+        }
+        let result = match reply.revision {
+            ran if ran == key.revision || ran == Revision(0) => reply.result,
+            ran => self.check_other(revisions, ran, key).await.and(reply.result),
+        };
+        let update = result.and_then(|json| value(&json));
+        Some(Some((update.unwrap_or_else(|it| Update::Failed(it, call.id)), sources)))
+    }
+
+    /// Logs one warning per method and revision.
+    fn warn_of_staleness(&self, call: &Invocation, revision: Revision) {
+        let (grain, method) = (&call.grain, &call.method);
+        {
+            let warned = &mut self.lock().warned;
+            if warned.len() >= WARNING_LIMIT {
+                warned.clear();
+            }
+            if !warned.insert((grain.kind.clone(), revision, method.clone())) {
+                return;
+            }
+        }
+        let warning = format!(
+            "the live read of `{method}` will go stale: it calls other grains or makes lookups, and follows those only \
+             from edition 3 on"
+        );
+        tracing::warn!(%grain, "{warning}");
+        let records = &self.host.catalog.parts.records;
+        records.note(grain, call.id, LogLevel::Warn, warning);
     }
 
     /// Refuses the result of a grain that runs another revision, if it would be shared and could depend on the caller.
@@ -194,11 +296,24 @@ impl Streams {
 }
 
 impl Watch {
-    /// Begins an evaluation if one is needed. Otherwise the task must end.
     fn begin(&mut self) -> Option<()> {
-        self.is_running = std::mem::take(&mut self.is_outdated);
         self.first_waiting = self.subscribers.last_key_value()?.0 + 1;
-        self.is_running.then_some(())
+        self.revisions.clear();
+        Some(())
+    }
+
+    /// `None` if the task must end, so that an idle watch of one grain has none.
+    fn end_unless_changed(&mut self) -> Option<()> {
+        let changed = self.changed.notified().now_or_never();
+        self.is_running = changed.is_some();
+        changed
+    }
+}
+
+impl Drop for Watch {
+    /// Lets its task end, and with that its subscriptions.
+    fn drop(&mut self) {
+        self.changed.notify_one();
     }
 }
 
