@@ -16,6 +16,7 @@ mod channel;
 mod environment;
 mod guests;
 mod jobs;
+mod live;
 mod live_host;
 mod mutations;
 mod oracle;
@@ -114,6 +115,7 @@ struct World {
     mutation: Option<Mutation>,
     /// Batches of messages that the network may deliver again.
     batches: VecDeque<Batch>,
+    watches: Vec<live::Watch>,
     timers: BTreeMap<(Time, u64), Waker>,
     jobs: VecDeque<Job>,
     last_number: u64,
@@ -190,6 +192,7 @@ impl Sim {
                 conditions: Conditions::default(),
                 mutation,
                 batches: VecDeque::new(),
+                watches: Vec::new(),
                 timers: BTreeMap::new(),
                 jobs: VecDeque::new(),
                 last_number: 0,

@@ -9,9 +9,11 @@
 //! | `member` | Rows and unique values |
 //! | `room` | Sockets |
 //! | `account` | Transactions, in which members take part too |
+//! | `page` | Live reads |
 
 mod accounts;
 mod imports;
+mod pages;
 mod sagas;
 mod tasks;
 
@@ -30,6 +32,7 @@ use serde_json::{Value, json};
 
 use self::accounts::Account;
 use self::imports::Imports;
+pub(super) use self::pages::{PAGE_ROWS, Shown};
 use self::sagas::Suspended;
 pub(super) use self::sagas::{Pace, Saga, SagaEnding};
 use self::tasks::Function;
@@ -108,7 +111,8 @@ impl Guest for Instance {
         let result = match (method, self.grain.kind.as_str()) {
             ("", _) => Ok(Value::Null),
             ("quit", _) => host.effect(GuestEffect::DeleteSelf).await,
-            (_, "account") | ("write", "member") => self.follow(&host, &args).await,
+            (_, "account") | ("write" | "read", "member") => self.follow(&host, &args).await,
+            (_, "page") => pages::show(&host, &args).await,
             (_, "mailbox" | "worker") => self.mail(&host, method, &args).await,
             (_, "shop" | "depot") => self.apply(&args).await,
             (_, "member") => self.member(&host, method, &args).await,

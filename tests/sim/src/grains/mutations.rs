@@ -240,6 +240,24 @@ impl Mutation {
             "late-decision",
             0,
         ),
+        (
+            "follow-nested-reads",
+            Mutation::Grain(Grain::FollowNestedReads),
+            "live-reads",
+            0,
+        ),
+        (
+            "reread-new-sources",
+            Mutation::Grain(Grain::RereadNewSources),
+            "live-reads",
+            0,
+        ),
+        (
+            "recheck-changed-rows",
+            Mutation::Grain(Grain::RecheckChangedRows),
+            "live-reads",
+            4,
+        ),
         ("await-intents", Mutation::Rows(Rows::AwaitIntents), "stored-intent", 0),
     ];
 }

@@ -1,6 +1,7 @@
 //! What must hold for the commits that a quorum has. Guests say what they have done, and that counts once their commit is chosen.
 
 mod effects;
+mod live;
 mod rows;
 mod sagas;
 mod transactions;
@@ -32,6 +33,7 @@ pub(super) struct Oracle {
     /// Each grain that has proposed a commit, and its effects after the last chosen one.
     pub(super) grains: BTreeMap<GrainName, Option<Arc<Effects>>>,
     pub(super) ledger: Ledger,
+    pub(super) map: live::Map,
     pub(super) rows: Rows,
     pub(super) sagas: Sagas,
     pub(super) transactions: Transactions,
@@ -139,6 +141,7 @@ impl World {
         } in chain.into_iter().rev()
         {
             self.note(|| format!("a quorum has a commit of {grain}: {events:?}"));
+            self.announce(&grain, at, &events, effects.as_deref());
             for event in events {
                 self.whole.coverage.count("chosen", event.name());
                 let is_legal = self.oracle.ledger.apply(&grain, &event);

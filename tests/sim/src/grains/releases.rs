@@ -99,6 +99,7 @@ fn describe(kind: &str, release: Release) -> Value {
             json!({ "methods": methods, "task_drain": "2s", "edition": 3 })
         }
         "shop" => json!({ "methods": [apply], "edition": 3 }),
+        "page" => json!({ "methods": [with(write("show", &["name"]), json!({ "kind": "read" }))], "edition": 3 }),
         "depot" => json!({ "methods": [apply] }),
         "till" => {
             json!({ "methods": [write("order", &[]), write("pay", &["id"]), write("relay", &["id"])], "retry_for": "10s" })
@@ -124,6 +125,7 @@ fn describe(kind: &str, release: Release) -> Value {
                 write("rename", &["name"]),
                 write("reserve", &["name", "ms"]),
                 write("write", &["plan"]),
+                with(write("read", &["plan"]), json!({ "kind": "read" })),
                 row,
             ];
             json!({ "methods": methods, "row": { "method": "row", "indexes": indexes } })

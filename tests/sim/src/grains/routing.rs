@@ -159,7 +159,7 @@ impl LiveHost {
         if is_lost { lost() } else { reply }
     }
 
-    async fn serve(&self, envelope: Envelope) -> Reply {
+    pub(super) async fn serve(&self, envelope: Envelope) -> Reply {
         let (mut attempts, mut tried) = (Attempts::new(&envelope), None);
         loop {
             let state = ForwardState {

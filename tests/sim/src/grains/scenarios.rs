@@ -38,6 +38,7 @@ impl Scenario {
         "transactions" => transactions,
         "contention" => contention,
         "sagas" => sagas,
+        "live-reads" => live_reads,
     };
 
     /// Fixed sequences of faults.

@@ -133,6 +133,18 @@ impl Sim {
         self.storm(20).await;
     }
 
+    /// Pages are watched while their members and accounts change. There are pauses, in which a stale one shows.
+    pub(super) async fn live_reads(&self) {
+        self.begin(Release::Plain).await;
+        ["n0", "n1"].into_iter().for_each(|name| self.watch(name));
+        self.repeat(3, 300, |sim| Box::pin(sim.transact()));
+        self.repeat(3, 400, |sim| Box::pin(sim.change_member(4, 2)));
+        self.sleep_ms(STORM_MS / 4).await;
+        self.storm(20).await;
+        self.calm().await;
+        self.end_watches().await;
+    }
+
     /// Nothing fails here, so every request has to finish. Two non-atomic methods might wait for each other, so there is one.
     pub(super) async fn contention(&self) {
         self.begin(Release::Unique).await;
