@@ -1,4 +1,4 @@
-// `run.mjs client|short|react|sessions|long|agent DIR`: copies the scripts to DIR, installs their packages there, and runs one suite.
+// `run.mjs client|short|react|sessions|live|long|agent DIR`: copies the scripts to DIR, installs their packages there, and runs one suite.
 // `long` includes `agent`. The suite `scenarios` only installs the clients, for `tests/cluster/clients.rs`.
 //
 // `cargo xtask test` and `cargo xtask browser` call this, with the paths of the binary and the modules in the environment.

@@ -33,6 +33,7 @@ mod indexes;
 mod joining;
 mod lifetimes;
 mod listing;
+mod live_reads;
 mod logs;
 mod messages;
 mod migrating;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use granary_tests::{built, cli, tool};
+use granary_tests::{built, cli, soak, tool};
 use tempfile::TempDir;
 
 use crate::own_crate::new_script_of_edition_2;
@@ -28,6 +28,13 @@ fn chat_and_the_dashboard_work_in_chromium() {
 fn the_react_template_works_in_chromium() {
     if has_tools("browser::the_react_template", &["chromium", "node", "npm"]) {
         run("react");
+    }
+}
+
+#[test]
+fn a_live_page_stays_right_among_writers_while_a_host_is_killed() {
+    if has_tools("browser::a_live_page", &["chromium", "node", "npm"]) {
+        run("live");
     }
 }
 
@@ -64,6 +71,10 @@ fn run_in(suite: &str, project: &Path) {
         .env("GRANARY", built::granary())
         .env("GRANARY_PROJECT", project)
         .env("GRANARY_MODULES", modules)
+        .env(
+            "GRANARY_SOAK_SIZE",
+            if suite == "live" && soak::is_on() { "1" } else { "0" },
+        )
         .status();
     assert!(status.unwrap().success(), "the suite `{suite}` failed; see its output");
 }

@@ -33,6 +33,7 @@ mod handlers;
 mod idempotency;
 mod indexes;
 mod large_states;
+mod live_reads;
 mod logs;
 mod manual;
 mod messages;

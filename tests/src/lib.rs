@@ -24,6 +24,7 @@ pub mod indexes;
 pub mod keys;
 pub mod ledger;
 pub mod linearizable;
+pub mod live_reads;
 pub mod mounts;
 pub mod network;
 pub mod occupied;

@@ -37,7 +37,8 @@ impl Access {
         [&users[..], &["--token-file", &self.tokens]].concat()
     }
 
-    pub(super) fn bearer(&self, claims: Value) -> String {
+    /// The header of a user with these claims.
+    pub fn bearer(&self, claims: Value) -> String {
         format!("Bearer {}", self.keys.token(claims))
     }
 }
