@@ -40,7 +40,10 @@ pub struct Instance {
     instance: wasmtime::Instance,
     memory: Memory,
     globals: Vec<Global>,
-    call: TypedFunc<(u32, u32, u32, u32), ()>,
+    /// The globals' values; empty if the guest has run since they were read. wasmtime checks the type at every access.
+    values: Vec<u128>,
+    /// Cloning the function itself would count a reference to its type, which all threads share.
+    call: Arc<TypedFunc<(u32, u32, u32, u32), ()>>,
     /// The engine's slab, or a scratch instance's own.
     slab: Arc<Slab>,
     /// A scratch instance's unused slot in the engine's slab. There are only as many stacks as such slots.
@@ -171,7 +174,8 @@ impl Instance {
             instance,
             memory,
             globals,
-            call,
+            values: Vec::new(),
+            call: Arc::new(call),
             slab,
             place: None,
             offset,
@@ -366,13 +370,22 @@ impl Instance {
 
     /// All mutable globals in the module's order, as raw bits.
     pub fn globals(&mut self) -> Vec<u128> {
-        self.globals
-            .iter()
-            .map(|global| bits(&global.get(&mut self.store)))
-            .collect()
+        self.values().to_vec()
+    }
+
+    fn values(&mut self) -> &[u128] {
+        if self.values.is_empty() {
+            let values = self.globals.iter().map(|global| bits(&global.get(&mut self.store)));
+            self.values.extend(values);
+        }
+        &self.values
     }
 
     pub(super) fn set_globals(&mut self, bits: &[u128]) -> Result<(), StartError> {
+        if self.values == bits {
+            return Ok(());
+        }
+        self.values.clear();
         for ((global, ty), bits) in self.globals.iter().zip(&self.module.facts.globals).zip(bits) {
             let set = global.set(&mut self.store, value(*ty, *bits)?);
             set.map_err(|error| StartError::Host(format!("{error:#}")))?;
@@ -405,10 +418,9 @@ impl Instance {
 
     /// The stack's part that nothing will read: below the stack pointer, if it's sure that only stack is there.
     fn dead_stack(&mut self) -> std::ops::Range<usize> {
-        let Some(stack) = &self.module.facts.stack else {
-            return 0..0;
-        };
-        stack.dead(bits(&self.globals[stack.pointer].get(&mut self.store)))
+        self.values();
+        let stack = self.module.facts.stack.as_ref();
+        stack.map_or(0..0, |stack| stack.dead(self.values[stack.pointer]))
     }
 
     fn entry<P: WasmParams>(&mut self, entry: Entry) -> Result<TypedFunc<P, ()>, TurnFailure> {
@@ -427,13 +439,9 @@ impl Instance {
     async fn construct(&mut self, host: &Arc<dyn TurnHost>) -> Result<(), TurnFailure> {
         if self.fresh && self.module.facts.constructs {
             let construct = self.entry(Entry::Construct)?;
-            let _ = self
-                .enter(
-                    Turn::new(Arc::clone(host), TurnKind::Construct, Arguments::default()),
-                    &construct,
-                    (),
-                )
-                .await?;
+            let turn = Turn::new(Arc::clone(host), TurnKind::Construct, Arguments::default());
+            // Boxed, to keep the future of every call small.
+            let _ = Box::pin(self.enter(turn, &construct, ())).await?;
         }
         self.fresh = false;
         Ok(())
@@ -449,6 +457,7 @@ impl Instance {
         assert!(!self.spent, "an instance whose turn failed must be dropped");
         self.spent = true;
         self.entries += 1;
+        self.values.clear();
         let kind = turn.kind;
         let state = self.store.data_mut();
         state.turn = Some(turn);

@@ -6,7 +6,7 @@
 //!
 //! **Not here:** the pages ([`Tracker`](crate::snapshot::Tracker)).
 
-use super::{Instance, bits};
+use super::Instance;
 use crate::failure::StartError;
 use crate::snapshot::Span;
 
@@ -28,7 +28,7 @@ impl Instance {
     pub(crate) fn checkpoint(&mut self, earlier: Option<Checkpoint>) -> Checkpoint {
         let mut globals = earlier.unwrap_or_default().globals;
         globals.clear();
-        globals.extend(self.globals.iter().map(|global| bits(&global.get(&mut self.store))));
+        globals.extend_from_slice(self.values());
         self.checkpoint_with(globals)
     }
 
@@ -43,8 +43,7 @@ impl Instance {
 
     pub(crate) fn is_at(&mut self, checkpoint: &Checkpoint) -> bool {
         (self.memory_len(), self.fresh) == (checkpoint.memory_len, checkpoint.is_fresh)
-            && (self.globals.iter().zip(&checkpoint.globals))
-                .all(|(global, expected)| bits(&global.get(&mut self.store)) == *expected)
+            && self.values() == checkpoint.globals
     }
 
     /// The memory with the dead stack of `checkpoint`, or `None` if the instance cannot return there. A memory cannot

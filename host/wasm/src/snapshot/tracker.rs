@@ -31,6 +31,8 @@ use super::{BaseImage, Span};
 
 /// The longest difference from the base that is kept, in bytes: a quarter of a page. Longer ones take a copy.
 const SHORT: usize = 1024;
+/// Pages that a scan of a small grain finds: room for them is made at once.
+const USUAL_PAGES: usize = 32;
 
 /// Follows one grain's memory.
 #[derive(Debug)]
@@ -187,6 +189,7 @@ impl Tracker {
     pub fn collect(&mut self, span: &Span<'_>, out: &mut Patches) -> io::Result<()> {
         let mut found = std::mem::take(&mut self.found);
         found.clear();
+        found.reserve(USUAL_PAGES);
         self.tracking.dirty.scan(span, 0..self.armed, &mut found)?;
         if !self.left.is_empty() {
             found.extend_from_slice(&self.left);

@@ -172,7 +172,8 @@ impl Tracker {
             return Ok(None);
         }
         // Pages that a collection has protected again differ from the base, but no scan finds them.
-        let mut touched: Vec<u32> = self.known.iter().map(|known| known.index).collect();
+        let mut touched = Vec::with_capacity(self.known.len() + written.len());
+        touched.extend(self.known.iter().map(|known| known.index));
         touched.extend_from_slice(&written);
         touched.sort_unstable();
         touched.dedup();
@@ -186,6 +187,7 @@ impl Tracker {
             let may_differ = is_live && !is_collected && is_written();
             let now = page(span, index);
             if !is_live || matches!(was, Was::Unknown) {
+                unreverted.reserve(touched.len() - unreverted.len());
                 unreverted.push(index);
             }
             if may_differ {
