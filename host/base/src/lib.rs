@@ -19,3 +19,10 @@ pub mod timeout;
 pub mod tls;
 
 pub use granary_macros::boxed;
+
+/// Like `Box::pin(make())`, but allocates first. The compiler then builds the future in the box, instead of copying all of it
+/// there, although it is mostly uninitialized.
+#[inline(always)]
+pub fn boxed_in_place<F: Future>(make: impl FnOnce() -> F) -> std::pin::Pin<Box<F>> {
+    Box::into_pin(Box::write(Box::new_uninit(), make()))
+}

@@ -6,6 +6,7 @@ use std::time::Instant;
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, StatusCode, header};
+use granary_base::boxed_in_place;
 use granary_base::spans::{OpenSpan, TraceParent};
 use granary_core::api::Code;
 use granary_core::id::{GrainName, RequestId, SpanId};
@@ -128,7 +129,7 @@ fn begin_span(
 ) -> (Option<SpanId>, Option<OpenSpan>) {
     let path = parts.uri.path();
     let grain = path.strip_prefix(path::PREFIX);
-    let is_call = grain.is_some_and(|grain| grain.matches('/').count() == 2);
+    let is_call = grain.is_some_and(|grain| grain.bytes().filter(|byte| *byte == b'/').count() == 2);
     // A single-use URL is a credential, and must not reach the collector.
     let is_untraced = || matches!(path, "/healthz" | "/readyz") || path.contains(single_use::PREFIX);
     if !is_call && (entrance != Entrance::App || is_untraced()) {
@@ -229,7 +230,8 @@ where
     let called = match api.admit_call(&grain, timeout).await {
         Ok(mut admitted) => {
             // Boxed, so that a connection or a queued call does not hold this state, nor push it out of the CPU cache.
-            let called = Box::pin(invoke::call(api, caller, parts, (grain, method), body, &mut admitted)).await;
+            let (target, place) = ((grain, method), &mut admitted);
+            let called = boxed_in_place(move || invoke::call(api, caller, parts, target, body, place)).await;
             if !called.as_ref().is_err_and(|error| is_load(error.code())) {
                 admitted.answered();
             }

@@ -116,7 +116,6 @@ impl DeployService {
     }
 
     /// A type's current revision.
-    #[boxed]
     pub async fn find(&self, kind: &GrainType) -> Result<Deployed, CallFailure> {
         Ok(self.modules.find(kind).await?.deployed()?.into())
     }

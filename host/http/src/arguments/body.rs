@@ -57,7 +57,8 @@ where
     if body.is_end_stream() {
         return Ok(Read::default());
     }
-    let started = Instant::now();
+    // Small bodies have mostly arrived with their headers, and need no clock.
+    let mut started = None;
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > limits.bytes {
         return Err(limits.too_large());
@@ -67,7 +68,8 @@ where
     let mut whole = Vec::new();
     let mut length = 0;
     loop {
-        let deadline = started + limits.time + Duration::from_millis((length * 1000 / SLOWEST) as u64);
+        let allowed = limits.time + Duration::from_millis((length * 1000 / SLOWEST) as u64);
+        let deadline = || *started.get_or_insert_with(Instant::now) + allowed;
         let Some(piece) = piece(body, deadline).await? else {
             break;
         };
@@ -102,9 +104,12 @@ where
 }
 
 /// The next piece of content; trailers are passed over.
-async fn piece<B: Body<Data = Bytes> + Unpin>(body: &mut B, deadline: Instant) -> Result<Option<Bytes>, HttpError> {
+async fn piece<B: Body<Data = Bytes> + Unpin>(
+    body: &mut B,
+    mut deadline: impl FnMut() -> Instant,
+) -> Result<Option<Bytes>, HttpError> {
     loop {
-        match timeout::lazy(|| deadline - Instant::now(), body.frame()).await {
+        match timeout::lazy(|| deadline() - Instant::now(), body.frame()).await {
             Err(_) => {
                 return Err(HttpError::new(
                     Code::SlowClient,
@@ -137,7 +142,7 @@ pub(crate) async fn discard<B: Body<Data = Bytes> + Unpin>(body: &mut B, headers
     let deadline = Instant::now() + time;
     let mut length = 0;
     while length < DISCARD_LIMIT && !body.is_end_stream() {
-        match piece(body, deadline).await {
+        match piece(body, || deadline).await {
             Ok(Some(bytes)) => length += bytes.len(),
             _ => return,
         }

@@ -28,6 +28,9 @@ impl fmt::Display for Wrong {
 
 /// Decodes a text.
 pub(crate) fn decode(text: &str) -> Result<Cow<'_, str>, Wrong> {
+    if text.bytes().all(|byte| byte != b'%') {
+        return Ok(Cow::Borrowed(text));
+    }
     let escapes = text.split('%').skip(1);
     let are_whole = escapes
         .map(str::as_bytes)
