@@ -205,7 +205,7 @@ impl Activation {
             Input::Loaded(loaded) => self.loaded(now, loaded, out),
             Input::LoadFailed(failure) => self.load_failed(failure, out),
             Input::Ended { end, seen } => self.ended(now, end, seen, out),
-            Input::Overtaken(request) => self.overtaken(*request, out),
+            Input::Overtaken(request) => self.overtaken(request, out),
             Input::Upgraded(end) => self.upgraded(now, end, out),
             Input::Appended { lsn, bytes } => self.appended(now, lsn, bytes, out),
             Input::Durable => self.release(now, out),
@@ -328,7 +328,7 @@ impl Activation {
                 .is_none_or(|it| it.may_leave(matches!(self.phase, Phase::Idle)))
     }
 
-    fn arrive(&mut self, now: Now, mut request: Request, out: &mut Vec<Output>) {
+    fn arrive(&mut self, now: Now, mut request: Box<Request>, out: &mut Vec<Output>) {
         if matches!(self.phase, Phase::Gone) {
             out.push(Output::Return(request));
             return;
@@ -484,7 +484,7 @@ impl Activation {
     }
 
     /// Starts a call or a deletion. Returns whether the activation is now busy.
-    fn start_call(&mut self, now: Now, request: Request, out: &mut Vec<Output>) -> bool {
+    fn start_call(&mut self, now: Now, request: Box<Request>, out: &mut Vec<Output>) -> bool {
         if let Some(branch) = &request.branch {
             self.transactions().lock.running = Some((branch.transaction.clone(), None));
         }

@@ -101,7 +101,7 @@ pub async fn run(
     running: &Arc<Deployed>,
     guest: &mut impl Guest,
     mut start: Start,
-    request: Request,
+    request: Box<Request>,
 ) -> Ended {
     let may_commit = request.may_commit();
     let mut turn = Turn {
@@ -123,8 +123,10 @@ pub async fn run(
         false => turn.run_method(request).await,
     };
     let (mut end, mut conclusion) = match turn.request.take() {
-        Some(request) => atomic::conclude(&mut turn, request, start.version, end).await,
-        None => (turn.keep_changes(end, may_commit), None),
+        Some(request) if !atomic::is_ordinary(&turn, &request, &end) => {
+            Box::pin(atomic::conclude(&mut turn, request, start.version, end)).await
+        }
+        _ => (turn.keep_changes(end, may_commit), None),
     };
     let is_undone = turn.is_undone(&end, may_commit) || conclusion.as_ref().is_some_and(|it| it.is_undone);
     // A limit may have stopped the guest within a call of the host.

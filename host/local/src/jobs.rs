@@ -147,7 +147,7 @@ impl Guests {
         world.step(grain, input);
     }
 
-    pub(crate) async fn turn(&self, grain: &GrainName, request: Request) {
+    pub(crate) async fn turn(&self, grain: &GrainName, request: Box<Request>) {
         let (running, start, fail) = {
             let mut world = self.shared.lock();
             let (running, mut start) = (
@@ -198,7 +198,7 @@ impl Guests {
     }
 
     /// Runs a call of a stateless type.
-    pub(crate) async fn turn_alone(&self, grain: &GrainName, request: Request) {
+    pub(crate) async fn turn_alone(&self, grain: &GrainName, request: Box<Request>) {
         let (token, may_commit) = (request.token, request.may_commit());
         let (running, fail) = {
             let mut world = self.shared.lock();
@@ -232,7 +232,7 @@ impl Guests {
         (grain, id): (&GrainName, GrainId),
         running: &Arc<Deployed>,
         instance: Box<dyn Instance>,
-        (start, request): (Start, Request),
+        (start, request): (Start, Box<Request>),
         fail: Option<&Fail>,
     ) -> (Ended, Turning) {
         let calls_left = match fail {
@@ -308,7 +308,7 @@ impl Guests {
     }
 
     /// Replaces the grain's state by the one in a request from [`Local::replace`](crate::Local::replace).
-    pub(crate) async fn replace(&self, grain: &GrainName, request: Request) {
+    pub(crate) async fn replace(&self, grain: &GrainName, request: Box<Request>) {
         let (version, state) = replacement(&request.work).expect("only `replace` makes requests for a memory");
         let to = self.shared.lock().current(&grain.kind);
         let to = to.expect("only a deployed type has grains");

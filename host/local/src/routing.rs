@@ -210,8 +210,8 @@ impl World {
             self.slot(&grain).doomed = Some((token, fail));
         }
         match is_stateless {
-            true => self.jobs.push_back((grain.clone(), Job::RunAlone(request))),
-            false => self.step(&grain, Input::Arrive(request)),
+            true => self.jobs.push_back((grain.clone(), Job::RunAlone(Box::new(request)))),
+            false => self.step(&grain, Input::Arrive(Box::new(request))),
         }
         if closes_cycle {
             // The grain answers with its cached reply if the call has committed before.

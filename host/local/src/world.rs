@@ -139,10 +139,10 @@ pub(crate) enum Lane {
 /// Work with guests, which only the executor can do.
 pub(crate) enum Job {
     Load,
-    Run(Request),
+    Run(Box<Request>),
     Upgrade,
     /// A call of a stateless type, which has no activation.
-    RunAlone(Request),
+    RunAlone(Box<Request>),
     /// Send a message of the commit protocol.
     Send(TransactionMessage),
     /// Stop the grain's running job.

@@ -45,9 +45,9 @@ pub(super) struct ActiveEffects {
     /// The running turn's effects.
     staged: Option<TurnEffects>,
     /// The running turn's delivery, and the request that it came from.
-    pub(super) delivery: Option<(Delivery, Request)>,
+    pub(super) delivery: Option<(Delivery, Box<Request>)>,
     /// The request to put back in the mailbox after the commit that is being appended.
-    pub(super) unfinished: Option<Request>,
+    pub(super) unfinished: Option<Box<Request>>,
     pub(super) slice_ends: Option<Time>,
     /// The revision that tasks have last kept the grain from.
     pub(super) held_from: Option<Revision>,
@@ -196,7 +196,7 @@ impl Activation {
         &mut self,
         now: Now,
         delivery: Delivery,
-        mut request: Request,
+        mut request: Box<Request>,
         out: &mut Vec<Output>,
     ) -> bool {
         request.deadline = request.deadline.min(now.time.plus_nanos(REQUEST_NANOS));
@@ -216,7 +216,7 @@ impl Activation {
             // A schedule may repeat forever, so each run is a request of its own.
             Origin::Schedule(..) => (RequestId(delivery.call.0), None),
         };
-        out.push(Output::Run(Request {
+        out.push(Output::Run(Box::new(Request {
             token: request.token,
             id,
             work: Work::Call {
@@ -238,7 +238,7 @@ impl Activation {
             arrived_ms: request.arrived_ms,
             next_run: request.next_run.take(),
             span,
-        }));
+        })));
         self.phase = Phase::Running(Running::of(Some(&request)));
         let active = self.active();
         active.slice_ends.get_or_insert(now.time.plus_nanos(SLICE_NANOS));
@@ -310,7 +310,7 @@ impl Activation {
         &mut self,
         now: Now,
         running: Running,
-        (delivery, request): (Delivery, Request),
+        (delivery, request): (Delivery, Box<Request>),
         (mut failure, has_run): (CallFailure, bool),
         out: &mut Vec<Output>,
     ) {
@@ -477,7 +477,7 @@ impl ActiveEffects {
     }
 
     /// Returns the request's reply if `delivery` was its last. Otherwise the request continues after the delivery's commit.
-    pub(super) fn after(&mut self, now: Now, delivery: &Delivery, request: Request) -> Vec<u8> {
+    pub(super) fn after(&mut self, now: Now, delivery: &Delivery, request: Box<Request>) -> Vec<u8> {
         let is_last = |number: u64| matches!(&request.work, Work::System(work) if work.last_number() == Some(number));
         let is_late = request.deadline <= now.time;
         let is_part = matches!(&request.work, Work::System(work) if matches!(**work, SystemWork::Part(_)));

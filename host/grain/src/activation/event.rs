@@ -69,7 +69,7 @@ pub struct Now {
 #[derive(Debug)]
 pub enum Input {
     /// A request arrives.
-    Arrive(Request),
+    Arrive(Box<Request>),
     /// The instance is loaded, in the grain's last state; answers [`Output::Load`].
     Loaded(Loaded),
     /// The instance can't be loaded; answers [`Output::Load`].
@@ -195,7 +195,7 @@ pub enum Output {
     /// [`Input::Loaded`] or [`Input::LoadFailed`].
     Load,
     /// Run a turn; answer with [`Input::Ended`], or with [`Input::Upgraded`] if the request is for the memory as a whole.
-    Run(Request),
+    Run(Box<Request>),
     /// Bring the state to the current revision; answer with [`Input::Upgraded`].
     Upgrade,
     /// Append the changes since the last commit, or the whole state after an upgrade. Answer with [`Input::Appended`]
@@ -227,7 +227,7 @@ pub enum Output {
     /// Drop the instance: nobody needs its memory any more.
     Drop,
     /// The request came too late for this activation: ask the catalog again.
-    Return(Request),
+    Return(Box<Request>),
     /// The activation has ended: forget it.
     Gone,
 }

@@ -97,7 +97,12 @@ impl Activation {
     }
 
     /// Returns the request if it can run on the instance as that is.
-    pub(super) fn admit_held(&mut self, now: Now, request: Request, out: &mut Vec<Output>) -> Option<Request> {
+    pub(super) fn admit_held(
+        &mut self,
+        now: Now,
+        request: Box<Request>,
+        out: &mut Vec<Output>,
+    ) -> Option<Box<Request>> {
         let Some(callee) = request.branch.as_ref().and_then(|branch| branch.callee) else {
             return Some(request);
         };
@@ -180,7 +185,7 @@ impl Activation {
                 None
             }
             (Next::Rerun(request), _) => {
-                self.rerun(&running, *request, out);
+                self.rerun(&running, request, out);
                 None
             }
             (Next::Error, TurnEnd::Undone(failure)) if running.may_commit => {
@@ -237,12 +242,11 @@ impl Activation {
     }
 
     /// Puts an aborted root's request back, behind the older calls that it has given way to.
-    fn rerun(&mut self, running: &Running, mut request: Request, out: &mut Vec<Output>) {
+    fn rerun(&mut self, running: &Running, mut request: Box<Request>, out: &mut Vec<Output>) {
         if let Some((_, batch)) = self.effects.as_mut().and_then(|active| active.delivery.take()) {
-            request = Request {
-                next_run: request.next_run,
-                ..batch
-            };
+            let next_run = request.next_run.take();
+            request = batch;
+            request.next_run = next_run;
             self.active().slice_ends = None;
             self.mailbox.end_slice();
         }

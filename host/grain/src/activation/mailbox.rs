@@ -27,7 +27,7 @@ pub(super) struct Mailbox {
 
 #[derive(Debug, Default)]
 struct Queue {
-    requests: VecDeque<Request>,
+    requests: VecDeque<Box<Request>>,
     bytes: usize,
 }
 
@@ -53,7 +53,7 @@ impl Mailbox {
         })
     }
 
-    pub(super) fn push(&mut self, request: Request) {
+    pub(super) fn push(&mut self, request: Box<Request>) {
         match &request.work {
             // A turn ahead of it might claim the same value as the grain that asks, and wait for that one.
             Work::System(work) if matches!(**work, SystemWork::ReadRow(_)) => self.push_front(request),
@@ -68,7 +68,10 @@ impl Mailbox {
                 // the first call, so an older one behind that would wait for a younger holder.
                 let is_younger_call = |other: &Request| other.branch.is_some() && priority(other) > own;
                 let may_overtake = request.branch.is_some() && Rule::SkewedAges.holds();
-                let younger = queue.range(..at).position(is_younger_call).filter(|_| may_overtake);
+                let younger = queue
+                    .range(..at)
+                    .position(|it| is_younger_call(it))
+                    .filter(|_| may_overtake);
                 queue.insert(younger.unwrap_or(at), request);
             }
             _ => self.queue_for(&request).push_back(request),
@@ -76,11 +79,13 @@ impl Mailbox {
     }
 
     /// Puts an aborted root back. If it is a client's and has given up its age, so do the clients' requests behind it.
-    pub(super) fn push_rerun(&mut self, mut request: Request) {
+    pub(super) fn push_rerun(&mut self, mut request: Box<Request>) {
         let (age, ..) = priority(&request);
         let mut behind = VecDeque::new();
         if age > request.arrived_ms && !may_pass(&request) {
-            (self.calls.requests, behind) = std::mem::take(&mut self.calls.requests).into_iter().partition(may_pass);
+            (self.calls.requests, behind) = std::mem::take(&mut self.calls.requests)
+                .into_iter()
+                .partition(|it| may_pass(it));
             behind.iter_mut().for_each(|it| it.arrived_ms = it.arrived_ms.max(age));
             request.arrived_ms = age;
         }
@@ -89,12 +94,12 @@ impl Mailbox {
     }
 
     /// Puts a request back that was popped last.
-    pub(super) fn push_front(&mut self, request: Request) {
+    pub(super) fn push_front(&mut self, request: Box<Request>) {
         self.queue_for(&request).push_front(request);
     }
 
     /// The request whose turn it is at `now`.
-    pub(super) fn next(&mut self, now: Time) -> Option<Request> {
+    pub(super) fn next(&mut self, now: Time) -> Option<Box<Request>> {
         let Some(deliveries) = self
             .deliveries
             .as_mut()
@@ -124,7 +129,7 @@ impl Mailbox {
             .filter_map(|request| request.branch.as_deref())
     }
 
-    pub(super) fn take_branch(&mut self, mut is_wanted: impl FnMut(&Branch) -> bool) -> Option<Request> {
+    pub(super) fn take_branch(&mut self, mut is_wanted: impl FnMut(&Branch) -> bool) -> Option<Box<Request>> {
         let at = self
             .calls
             .requests
@@ -151,11 +156,11 @@ impl Mailbox {
     }
 
     /// Any request, for emptying the mailbox.
-    pub(super) fn pop(&mut self) -> Option<Request> {
+    pub(super) fn pop(&mut self) -> Option<Box<Request>> {
         self.calls.pop().or_else(|| self.deliveries.as_mut()?.queue.pop())
     }
 
-    pub(super) fn remove(&mut self, token: Token) -> Option<Request> {
+    pub(super) fn remove(&mut self, token: Token) -> Option<Box<Request>> {
         let call = self.calls.remove(token);
         call.or_else(|| self.deliveries.as_mut()?.queue.remove(token))
     }
@@ -172,8 +177,8 @@ impl Mailbox {
 
     /// Whether all that waits is reads from outside of transactions.
     pub(super) fn has_only_reads(&self) -> bool {
-        let is_read = |it: &&Request| it.branch.is_none() && matches!(it.work, Work::Call { read: true, .. });
-        self.calls.requests.iter().filter(is_read).count() == self.len()
+        let is_read = |it: &Request| it.branch.is_none() && matches!(it.work, Work::Call { read: true, .. });
+        self.calls.requests.iter().filter(|it| is_read(it)).count() == self.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -185,7 +190,7 @@ impl Mailbox {
     }
 
     /// Charges a request to its queue, and returns that for inserting it.
-    fn queue_for(&mut self, request: &Request) -> &mut VecDeque<Request> {
+    fn queue_for(&mut self, request: &Request) -> &mut VecDeque<Box<Request>> {
         let first = || Deliveries {
             queue: Queue::default(),
             slice_ends: Some(Time(0)),
@@ -205,11 +210,11 @@ impl Mailbox {
 }
 
 impl Queue {
-    fn pop(&mut self) -> Option<Request> {
+    fn pop(&mut self) -> Option<Box<Request>> {
         self.take(0)
     }
 
-    fn pop_ready(&mut self, now: Time) -> Option<Request> {
+    fn pop_ready(&mut self, now: Time) -> Option<Box<Request>> {
         self.take(self.first_ready(now)?)
     }
 
@@ -220,7 +225,7 @@ impl Queue {
             .position(|(at, request)| paused_until(request, now).is_none() && (at == 0 || may_pass(request)))
     }
 
-    fn take(&mut self, at: usize) -> Option<Request> {
+    fn take(&mut self, at: usize) -> Option<Box<Request>> {
         let request = self.requests.remove(at)?;
         self.bytes -= request.cost();
         if self.requests.is_empty() && self.requests.capacity() > 16 {
@@ -230,7 +235,7 @@ impl Queue {
         Some(request)
     }
 
-    fn remove(&mut self, token: Token) -> Option<Request> {
+    fn remove(&mut self, token: Token) -> Option<Box<Request>> {
         self.take(self.requests.iter().position(|request| request.token == token)?)
     }
 }

@@ -13,7 +13,7 @@ use crate::commits;
 use crate::tasks::endings;
 
 impl Activation {
-    pub(super) fn start_memory_work(&mut self, now: Now, request: Request, out: &mut Vec<Output>) {
+    pub(super) fn start_memory_work(&mut self, now: Now, request: Box<Request>, out: &mut Vec<Output>) {
         self.phase = Phase::Upgrading(PendingUpgrade {
             target: now.target,
             asked: Some((request.token, request.caller)),

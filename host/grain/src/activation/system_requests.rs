@@ -111,7 +111,7 @@ impl Activation {
 
     /// Starts a system request that [`Activation::answer_system`] could not answer. Returns whether the activation is
     /// now busy.
-    pub(super) fn start_system(&mut self, now: Now, request: Request, out: &mut Vec<Output>) -> bool {
+    pub(super) fn start_system(&mut self, now: Now, request: Box<Request>, out: &mut Vec<Output>) -> bool {
         let (Work::System(work), running) = (&request.work, Running::of(Some(&request))) else {
             return false;
         };
@@ -185,7 +185,7 @@ impl Activation {
     }
 
     /// Does the next thing that is due. Returns whether the activation is now busy.
-    fn wake(&mut self, now: Now, request: Request, out: &mut Vec<Output>) -> bool {
+    fn wake(&mut self, now: Now, request: Box<Request>, out: &mut Vec<Output>) -> bool {
         self.recheck_held(now, out);
         let (running, ledger) = (Running::of(Some(&request)), self.ledger(now));
         outbox::promote(ledger);

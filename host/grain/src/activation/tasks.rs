@@ -36,7 +36,7 @@ impl Activation {
     ///
     /// One commit for both would be unsafe: while the step runs, a copy of the part would be acknowledged although no
     /// commit has it, and a crash would then leave a gap in the response.
-    pub(super) fn start_part(&mut self, now: Now, part: &Part, request: Request, out: &mut Vec<Output>) -> bool {
+    pub(super) fn start_part(&mut self, now: Now, part: &Part, request: Box<Request>, out: &mut Vec<Output>) -> bool {
         let (running, ledger) = (Running::of(Some(&request)), self.ledger(now));
         if let Some(step) = parts::step_for_part(ledger, part, now.durable) {
             return self.run_delivery(now, step, request, out);

@@ -82,7 +82,7 @@ impl World {
             }
             Output::Run(request) => {
                 self.log.push(format!("run {}", request.token.0));
-                assert!(self.running.replace(request).is_none(), "one turn at a time");
+                assert!(self.running.replace(*request).is_none(), "one turn at a time");
             }
             Output::Commit(order) => {
                 self.log.push(format!("commit {}", order.seq.0));
@@ -116,7 +116,7 @@ impl World {
     }
 
     fn call(&mut self, token: u64) {
-        self.input(Input::Arrive(request(token)));
+        self.input(Input::Arrive(Box::new(request(token))));
     }
 
     fn end(&mut self, end: TurnEnd) {
@@ -220,12 +220,12 @@ fn a_read_waits_for_the_commits_that_it_could_see() {
     let mut world = World::new(Durability::Committed);
     world.call(1);
     world.end_well();
-    world.input(Input::Arrive(read(2)));
+    world.input(Input::Arrive(Box::new(read(2))));
     world.end_well();
     world.expect(&["load", "run 1", "commit 1", "run 2"]);
     world.durable(1);
     world.expect(&["answer 1 ok", "answer 2 ok"]);
-    world.input(Input::Arrive(read(3)));
+    world.input(Input::Arrive(Box::new(read(3))));
     world.end_well();
     world.expect(&["run 3", "answer 3 ok"]);
 }
@@ -241,7 +241,7 @@ fn a_reply_waits_for_commits_of_other_grains_that_its_turn_has_seen() {
     });
     world.expect(&["load", "run 1", "keep"]);
     // The state may hold what was seen: a later reply waits, too.
-    world.input(Input::Arrive(read(2)));
+    world.input(Input::Arrive(Box::new(read(2))));
     world.end_well();
     world.expect(&["run 2"]);
     world.durable(7);
@@ -252,10 +252,10 @@ fn a_reply_waits_for_commits_of_other_grains_that_its_turn_has_seen() {
 fn a_grain_on_the_same_host_is_answered_at_once_with_the_horizon() {
     let mut world = World::new(Durability::Committed);
     let mut out = Vec::new();
-    world.input(Input::Arrive(Request {
+    world.input(Input::Arrive(Box::new(Request {
         caller: Caller::Grain,
         ..request(1)
-    }));
+    })));
     world.running = None;
     let end = TurnEnd::Done(Outcome::Value(b"ok".to_vec()));
     world
@@ -400,10 +400,10 @@ fn a_request_past_its_deadline_is_not_started() {
 fn delete_goes_through_the_mailbox_and_is_repeatable() {
     let mut world = World::new(Durability::Committed);
     world.call(1);
-    world.input(Input::Arrive(Request {
+    world.input(Input::Arrive(Box::new(Request {
         work: Work::Delete,
         ..request(2)
-    }));
+    })));
     world.end_well();
     world.expect(&["load", "run 1", "commit 1", "commit 2", "drop"]);
     world.durable(2);
@@ -430,7 +430,7 @@ fn a_refused_or_reading_turn_commits_nothing() {
     let mut world = World::new(Durability::Committed);
     world.call(1);
     world.end(TurnEnd::Refused(CallFailure::before(Code::BadArguments, "")));
-    world.input(Input::Arrive(read(2)));
+    world.input(Input::Arrive(Box::new(read(2))));
     world.end(TurnEnd::Done(Outcome::GuestError {
         error: None,
         message: "no".into(),
@@ -449,8 +449,8 @@ fn a_refused_or_reading_turn_commits_nothing() {
 fn a_failed_load_answers_all_that_wait_and_is_tried_again() {
     let mut machine = Activation::new(Durability::Committed, Limits::default());
     let mut out = Vec::new();
-    machine.handle(Now::default(), Input::Arrive(request(1)), &mut out);
-    machine.handle(Now::default(), Input::Arrive(request(2)), &mut out);
+    machine.handle(Now::default(), Input::Arrive(Box::new(request(1))), &mut out);
+    machine.handle(Now::default(), Input::Arrive(Box::new(request(2))), &mut out);
     let failure = CallFailure::before(Code::Overloaded, "no slot");
     machine.handle(Now::default(), Input::LoadFailed(failure), &mut out);
     assert_eq!(
@@ -460,7 +460,7 @@ fn a_failed_load_answers_all_that_wait_and_is_tried_again() {
         2
     );
     out.clear();
-    machine.handle(Now::default(), Input::Arrive(request(3)), &mut out);
+    machine.handle(Now::default(), Input::Arrive(Box::new(request(3))), &mut out);
     assert!(matches!(out[..], [Output::Load]));
 }
 

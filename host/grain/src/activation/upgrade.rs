@@ -55,7 +55,7 @@ impl Activation {
 
     /// Begins the upgrade that this request, the first in the mailbox, needs or asks for. Puts the request back while
     /// earlier turns aren't durable.
-    pub(super) fn start_upgrade(&mut self, now: Now, request: Request, out: &mut Vec<Output>) {
+    pub(super) fn start_upgrade(&mut self, now: Now, request: Box<Request>, out: &mut Vec<Output>) {
         if !self.pipeline.is_empty() {
             self.mailbox.push_front(request);
             return;
@@ -76,7 +76,7 @@ impl Activation {
     }
 
     /// Undoes the running turn, and puts its request back, so that it runs again after the upgrade.
-    pub(super) fn overtaken(&mut self, request: Request, out: &mut Vec<Output>) {
+    pub(super) fn overtaken(&mut self, request: Box<Request>, out: &mut Vec<Output>) {
         let Phase::Running(running) = std::mem::replace(&mut self.phase, Phase::Cold) else {
             panic!("a turn ended that wasn't running");
         };

@@ -37,7 +37,7 @@ pub(crate) fn is_batch(request: &Request) -> bool {
 }
 
 /// Runs frames until the batch is large enough. The reply is their number, and a failure has that of the frames before it.
-pub(crate) async fn run(turn: &mut Turn<'_, impl Guest>, mut request: Request) -> TurnEnd {
+pub(crate) async fn run(turn: &mut Turn<'_, impl Guest>, mut request: Box<Request>) -> TurnEnd {
     let frames = match take_frames(&mut request, turn.effects) {
         Ok(frames) => frames,
         Err(failure) => return TurnEnd::Refused(failure),
@@ -136,7 +136,7 @@ async fn deliver(
         ..batch.clone()
     };
     // The row is evaluated after each frame, so that a duplicate closes the socket that has caused it.
-    let (code, reason, message) = match turn.run_method(request).await {
+    let (code, reason, message) = match turn.run_method(Box::new(request)).await {
         _ if turn.rerun.take().is_some() => {
             let failure = CallFailure::before(Code::Overloaded, "the grain's revision was replaced");
             return Err(TurnEnd::Failed(failure));

@@ -23,10 +23,9 @@ use crate::turn::host::Imports;
 use crate::turn::translate::translate;
 
 /// What becomes of a request.
-#[expect(clippy::large_enum_variant, reason = "a box would cost every call an allocation")]
 pub(crate) enum Admitted {
     /// The guest runs it, in the form of its revision.
-    Runs(Request, Option<Plan>),
+    Runs(Box<Request>, Option<Plan>),
     /// It has queued this task, or attached to it. The turn commits without its guest.
     Refers(TaskId),
 }
@@ -43,7 +42,7 @@ pub(crate) enum Plan {
     Drop(Vec<String>),
 }
 
-pub(crate) async fn admit(imports: &Imports, request: Request, is_new: bool) -> Result<Admitted, CallFailure> {
+pub(crate) async fn admit(imports: &Imports, request: Box<Request>, is_new: bool) -> Result<Admitted, CallFailure> {
     let (env, running) = (&*imports.scope.env, &*imports.scope.running);
     let step = imports.effects().step;
     if let Some(task) = step.filter(|task| imports.effects().is_live(*task)) {

@@ -135,6 +135,12 @@ impl Context {
         !self.state().reached.is_empty()
     }
 
+    /// Whether this is a root that has called nobody and is not aborted.
+    pub(crate) fn is_alone(&self) -> bool {
+        let state = self.state();
+        matches!(self.role, Role::Root(_)) && state.run.is_none() && state.abort.is_none()
+    }
+
     /// Fails once the run is aborted. A guest cannot be stopped in the middle, so it gets this for all further calls.
     pub(crate) fn check(&self) -> Result<(), CallFailure> {
         self.state()

@@ -1,6 +1,6 @@
 //! Ends a turn whose last method has run in a transaction. The rules are in [`conclusion`].
 
-use granary_core::message::{Request, Work};
+use granary_core::message::{Caller, Request, Work};
 use granary_core::system::{Branch, TransactionVerb};
 
 use super::answer::result_alone;
@@ -13,10 +13,21 @@ use crate::transactions::conclusion::{self, Called, Conclusion, Next};
 use crate::transactions::context::{Context, Role};
 use crate::turn::TurnEnd;
 
+/// Whether there is nothing to conclude, as for most calls: the method has returned a value to a client without calling anybody.
+pub(super) fn is_ordinary(turn: &Turn<'_, impl Guest>, request: &Request, end: &TurnEnd) -> bool {
+    let context = turn.imports.as_ref().and_then(|imports| imports.scope.transaction());
+    matches!(end, TurnEnd::Done(_))
+        && request.caller == Caller::Outside
+        && request.record.is_none()
+        && !turn.is_discarded
+        && !batch::is_batch(request)
+        && context.is_some_and(Context::is_alone)
+}
+
 /// Returns no conclusion if the turn ends like any other. `version` is that of the grain's state.
 pub(super) async fn conclude(
     turn: &mut Turn<'_, impl Guest>,
-    mut request: Request,
+    mut request: Box<Request>,
     version: Option<u64>,
     end: TurnEnd,
 ) -> (TurnEnd, Option<Box<Conclusion>>) {
@@ -36,7 +47,7 @@ pub(super) async fn conclude(
     {
         turn.env.report(request.id, Report::Rerun(abort));
         request.next_run = Some(Box::new(next_run));
-        conclusion.next = Next::Rerun(Box::new(request));
+        conclusion.next = Next::Rerun(request);
         return (end, Some(Box::new(conclusion)));
     }
     if batch::is_batch(&request) {

@@ -14,7 +14,7 @@ use super::answer::{cause, turn_end, turn_failure};
 use super::host::Imports;
 use super::rerun::Interruption;
 use super::scope::Scope;
-use super::translate::translate;
+use super::translate::{is_native, translate};
 use crate::deployed::Deployed;
 use crate::environment::{Environment, Guest};
 use crate::report::Report;
@@ -46,13 +46,13 @@ pub(crate) struct Turn<'a, G> {
     /// Those of its last method.
     pub(crate) imports: Option<Arc<Imports>>,
     /// Its request, if its last method has run in a transaction.
-    pub(crate) request: Option<Request>,
+    pub(crate) request: Option<Box<Request>>,
     /// Whether its changes are undone even if it ends with a value.
     pub(crate) is_discarded: bool,
 }
 
 impl<G: Guest> Turn<'_, G> {
-    pub(crate) async fn run_method(&mut self, request: Request) -> TurnEnd {
+    pub(crate) async fn run_method(&mut self, request: Box<Request>) -> TurnEnd {
         let (env, running, may_commit) = (self.env, self.running, request.may_commit());
         let has_listener = self.effects.is_awaited || self.effects.step.is_some();
         let involves_tasks = may_commit && (running.contract.tasks.is_some() || self.effects.step.is_some());
@@ -60,7 +60,8 @@ impl<G: Guest> Turn<'_, G> {
         // Boxed here and below, to keep the future of every turn small.
         let admitted = match involves_tasks {
             true => Box::pin(admission::admit(&imports, request, self.is_new)).await,
-            false => (translate(&**env, request, running).await).map(|request| Admitted::Runs(request, None)),
+            false if is_native(&request, running) => Ok(Admitted::Runs(request, None)),
+            false => (Box::pin(translate(&**env, request, running)).await).map(|it| Admitted::Runs(it, None)),
         };
         self.request = None;
         let mut end = match admitted.and_then(|admitted| enter_transaction(&imports, admitted)) {
@@ -110,7 +111,7 @@ impl<G: Guest> Turn<'_, G> {
     async fn call(
         &mut self,
         imports: &Arc<Imports>,
-        mut request: Request,
+        mut request: Box<Request>,
         plan: Option<Plan>,
         has_listener: bool,
     ) -> TurnEnd {
@@ -136,7 +137,7 @@ impl<G: Guest> Turn<'_, G> {
         let has_activated = activates_apart && failed.is_none();
         let answer = match (failed, plan) {
             (Some(answer), _) => answer,
-            (None, None) if is_atomic_read => read_only(imports, self.guest, &id, method, args).await,
+            (None, None) if is_atomic_read => Box::pin(read_only(imports, self.guest, &id, method, args)).await,
             (None, None) => self.guest.call(imports.clone(), key, &id, method, args).await,
             (None, Some(plan)) => Box::pin(TaskGuest::new(imports, self.guest, &id).run(plan, method, args)).await,
         };
@@ -170,7 +171,7 @@ impl<G: Guest> Turn<'_, G> {
         report_delivery(env, &request, method, has_listener, &end);
         if let Some(Interruption::Rerun(rerun)) = &calls.overtaking.interruption {
             request.rerun = Some(rerun.clone());
-            self.rerun = Some(Box::new(request));
+            self.rerun = Some(request);
         }
         end
     }

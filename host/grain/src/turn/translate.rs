@@ -11,13 +11,19 @@ use crate::arguments::{between, by_position, is_still_authorized};
 use crate::deployed::Deployed;
 use crate::environment::{Environment, Obstacle};
 
+/// Whether [`translate`] would leave a request as it is.
+pub(crate) fn is_native(request: &Request, running: &Deployed) -> bool {
+    request.caller != Caller::Effect
+        && matches!(request.work, Work::Call { revision, .. } if revision == running.revision)
+}
+
 /// The request in the form of the revision that runs, or the failure when that revision has no way to run it. Nothing
 /// ran.
 pub(crate) async fn translate(
     env: &dyn Environment,
-    mut request: Request,
+    mut request: Box<Request>,
     running: &Deployed,
-) -> Result<Request, CallFailure> {
+) -> Result<Box<Request>, CallFailure> {
     let Work::Call {
         method,
         args,

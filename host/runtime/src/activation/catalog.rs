@@ -41,7 +41,7 @@ impl Catalog {
         self: &Arc<Self>,
         (grain, id): (&GrainName, GrainId),
         revisions: &Arc<TypeRevisions>,
-        request: Request,
+        request: Box<Request>,
         waiter: Waiter,
     ) -> Arc<Driver> {
         let mut envelope = (request, waiter);

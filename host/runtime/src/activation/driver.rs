@@ -18,11 +18,13 @@ mod status;
 mod tasks;
 mod upgrading;
 
+use std::cell::Cell;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use granary_base::boxed_in_place;
 use granary_base::threads::{Background, run_until_promoted};
 use granary_cluster::{ActivationEvent, ActivationListener};
 use granary_core::api::{Code, Durability};
@@ -51,6 +53,14 @@ use super::turn_history::Asked;
 use super::{Catalog, Parts, Waiter, cohort, work_meter};
 use crate::modules::TypeRevisions;
 
+/// The most outputs for which a thread keeps room.
+const KEPT_OUTPUTS: usize = 64;
+
+thread_local! {
+    /// Room for a step's outputs. A call takes three steps, and each would allocate.
+    static OUTPUTS: Cell<Vec<Output>> = const { Cell::new(Vec::new()) };
+}
+
 /// One grain in memory.
 pub struct Driver {
     grain: Arc<Grain>,
@@ -58,10 +68,9 @@ pub struct Driver {
     state: Mutex<DriverState>,
 }
 
-#[expect(clippy::large_enum_variant, reason = "a box would cost every call an allocation")]
 enum Job {
     Load,
-    Run(Request),
+    Run(Box<Request>),
     Upgrade,
 }
 
@@ -75,7 +84,7 @@ impl Job {
 #[derive(Default)]
 struct After {
     answers: Vec<(Waiter, Reply, Lsn)>,
-    returned: Option<(Request, Waiter)>,
+    returned: Option<(Box<Request>, Waiter)>,
     dropped: Option<Box<ResidentInstance>>,
     shipments: Vec<Shipment>,
     releases: Vec<Release>,
@@ -117,7 +126,7 @@ impl Driver {
     }
 
     /// Takes a request, or gives it back when this activation has ended.
-    pub(crate) fn arrive(self: &Arc<Self>, request: Request, waiter: Waiter) -> Option<(Request, Waiter)> {
+    pub(crate) fn arrive(self: &Arc<Self>, request: Box<Request>, waiter: Waiter) -> Option<(Box<Request>, Waiter)> {
         let waiter = self.admit_post(&request, waiter)?;
         let mut state = self.lock();
         state.waiters.insert(request.token, waiter);
@@ -229,19 +238,22 @@ impl Driver {
     }
 
     /// Gives `input` to the machine and carries out its orders.
-    fn step(self: &Arc<Self>, mut state: MutexGuard<'_, DriverState>, input: Input) -> Option<(Request, Waiter)> {
+    fn step(self: &Arc<Self>, mut state: MutexGuard<'_, DriverState>, input: Input) -> Option<(Box<Request>, Waiter)> {
         if state.is_handed_over {
             return None;
         }
-        let mut after = After::default();
-        let mut out = Vec::new();
-        state.machine.handle(self.now(), input, &mut out);
+        let (mut after, mut out, now) = (After::default(), OUTPUTS.take(), self.now());
+        state.machine.handle(now, input, &mut out);
         let mut at = 0;
         while at < out.len() {
             // An order to commit is answered at once; orders that follow from the answer come last.
             let output = std::mem::replace(&mut out[at], Output::Drop);
-            self.output(&mut state, output, &mut out, &mut after);
+            self.output(&mut state, (now, output), &mut out, &mut after);
             at += 1;
+        }
+        if out.capacity() <= KEPT_OUTPUTS {
+            out.clear();
+            OUTPUTS.set(out);
         }
         state.observe_holder(&self.grain);
         if let Some(place) = state.machine.waits_for()
@@ -267,14 +279,15 @@ impl Driver {
         self.settle(after)
     }
 
-    fn output(&self, state: &mut DriverState, output: Output, out: &mut Vec<Output>, after: &mut After) {
+    fn output(&self, state: &mut DriverState, (now, output): (Now, Output), out: &mut Vec<Output>, after: &mut After) {
         match output {
             Output::Load => state.job = Some(Job::Load),
             Output::Run(request) => state.job = Some(Job::Run(request)),
             Output::Upgrade => state.job = Some(Job::Upgrade),
             Output::Commit(order) => {
                 let appended = state.commit(&self.grain, order);
-                state.machine.handle(self.now(), appended, out);
+                let durable = self.grain.commits.durable(&self.grain.parts);
+                state.machine.handle(Now { durable, ..now }, appended, out);
             }
             Output::Send(shipment) => after.shipments.push(shipment),
             Output::Release(release) => after.releases.push(release),
@@ -316,7 +329,7 @@ impl Driver {
     }
 
     /// Does the work that has waited until the lock is free.
-    fn settle(self: &Arc<Self>, after: After) -> Option<(Request, Waiter)> {
+    fn settle(self: &Arc<Self>, after: After) -> Option<(Box<Request>, Waiter)> {
         let Grain { parts, commits, .. } = &*self.grain;
         for (waiter, reply, horizon) in after.answers {
             waiter.answer(reply, horizon);
@@ -381,7 +394,7 @@ impl Driver {
     async fn work(self: Arc<Self>) {
         cohort::join().await;
         // Boxed after the wait: the turns of a cohort then reuse one allocation, which stays in the CPU cache.
-        Box::pin(self.do_jobs()).await;
+        boxed_in_place(|| self.do_jobs()).await;
     }
 
     /// Does jobs until there are none.
@@ -433,7 +446,7 @@ impl Driver {
         }
     }
 
-    async fn turn(self: &Arc<Self>, request: Request) {
+    async fn turn(self: &Arc<Self>, request: Box<Request>) {
         let (resident, start) = {
             let mut state = self.lock();
             state.observe_turn_start(&self.grain, &request);

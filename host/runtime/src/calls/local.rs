@@ -53,6 +53,8 @@ impl Calls {
         let span = self.begin_call(&mut envelope);
         let is_in_transaction = envelope.branch.is_some();
         let (grain, request) = envelope.open(token, caller);
+        // A request passes a dozen functions and futures, each of which would copy it.
+        let request = Box::new(request);
         let waiting = parts.backlog.admit(&request)?;
         let (waiter, answer) = Waiter::new(edge, waiting);
         let driver = if stateless {
@@ -122,7 +124,7 @@ impl Calls {
         };
         let (waiter, answer) = Waiter::new(None, waiting);
         // An activation that has just ended gives the request back.
-        let is_taken = driver.arrive(request, waiter).is_none();
+        let is_taken = driver.arrive(Box::new(request), waiter).is_none();
         is_taken.then_some(Ok(Pending {
             driver: Some(driver),
             token,

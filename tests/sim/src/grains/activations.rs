@@ -72,7 +72,7 @@ impl World {
         let number = found
             .filter(|it| !self.actives[*it].has_ended)
             .unwrap_or_else(|| self.activate(at, name));
-        self.step(number, Input::Arrive(request));
+        self.step(number, Input::Arrive(Box::new(request)));
         number
     }
 
@@ -175,7 +175,7 @@ impl World {
                     caller.send(reply);
                 }
             }
-            Output::Return(request) => _ = self.deliver(at, &name, request),
+            Output::Return(request) => _ = self.deliver(at, &name, *request),
             Output::Gone => {
                 if !self.end(number) {
                     let (grain, to) = (name.id(), self.actives[number].migration_target);

@@ -137,7 +137,7 @@ impl LiveHost {
         )
     }
 
-    async fn turn(&self, number: usize, request: Request) -> Input {
+    async fn turn(&self, number: usize, request: Box<Request>) -> Input {
         let (running, start) = self
             .sim
             .with(|world| (world.running(number), world.actives[number].machine.start_of_turn()));

@@ -123,7 +123,7 @@ impl World {
             next_run: None,
             span: None,
         };
-        self.input(Input::Arrive(request));
+        self.input(Input::Arrive(Box::new(request)));
     }
 
     fn sync(&mut self) {

@@ -22,7 +22,7 @@ fn a_request_that_waits_fails_and_one_that_runs_or_has_run_goes_its_way() {
 #[test]
 fn a_keyed_call_in_a_cycle_gets_its_stored_reply_or_a_deadlock_that_rests_on_having_none() {
     let mut world = World::new(Durability::Committed);
-    world.input(Input::Arrive(once(1, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(1, 5, 5))));
     world.end_well();
     world.durable(1);
     world.call(2);
@@ -30,7 +30,7 @@ fn a_keyed_call_in_a_cycle_gets_its_stored_reply_or_a_deadlock_that_rests_on_hav
     world.rests_on.clear();
     for request in [once(3, 5, 5), once(4, 6, 6), request(5)] {
         let token = request.token;
-        world.input(Input::Arrive(request));
+        world.input(Input::Arrive(Box::new(request)));
         world.input(Input::Cancel(token));
     }
     world.expect(&["answer 3 ok", "answer 4 deadlock no", "answer 5 deadlock no"]);
@@ -40,7 +40,7 @@ fn a_keyed_call_in_a_cycle_gets_its_stored_reply_or_a_deadlock_that_rests_on_hav
 #[test]
 fn a_grain_that_is_still_loading_does_not_vouch_for_a_keyed_call() {
     let (mut machine, mut out) = (Activation::new(Durability::Committed, Limits::default()), Vec::new());
-    machine.handle(Now::default(), Input::Arrive(once(1, 5, 5)), &mut out);
+    machine.handle(Now::default(), Input::Arrive(Box::new(once(1, 5, 5))), &mut out);
     machine.handle(Now::default(), Input::Cancel(Token(1)), &mut out);
     let [Output::Load, Output::Answer { reply, .. }] = &out[..] else {
         panic!("{out:?}")

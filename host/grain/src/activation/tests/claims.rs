@@ -115,11 +115,11 @@ impl Grain {
     }
 
     fn call(&mut self, token: u64) {
-        self.input(Input::Arrive(request(token)));
+        self.input(Input::Arrive(Box::new(request(token))));
     }
 
     fn send(&mut self, token: u64, work: Work) {
-        self.input(Input::Arrive(Request { work, ..request(token) }));
+        self.input(Input::Arrive(Box::new(Request { work, ..request(token) })));
     }
 
     fn want(&mut self, names: &[&str]) {

@@ -122,7 +122,7 @@ impl World {
             Output::Send(_) | Output::Release(_) | Output::Held(_) | Output::Publish(_) => {
                 unreachable!("these grains have no effects")
             }
-            Output::Run(request) => self.running = Some(request),
+            Output::Run(request) => self.running = Some(*request),
             Output::Upgrade => {
                 let upgraded = Upgraded {
                     window: Default::default(),
@@ -232,7 +232,7 @@ impl World {
             deadline: Time(u64::MAX),
             ..request(self.tokens)
         };
-        self.input(Input::Arrive(request));
+        self.input(Input::Arrive(Box::new(request)));
     }
 
     /// Ends the running turn: with the time on an observer's watch as its value, or with a trap.

@@ -41,14 +41,16 @@ fn with_backlog(limits: Limits, count: u64) -> World {
     world.call(0);
     world.end_well();
     let mut out = Vec::new();
-    world.machine.handle(world.now, Input::Arrive(batch(0, None)), &mut out);
+    world
+        .machine
+        .handle(world.now, Input::Arrive(Box::new(batch(0, None))), &mut out);
     let [Output::Answer { reply, .. }] = &out[..] else {
         panic!("{out:?}")
     };
     let Ok(Receipt::Ticket(ticket)) = Receipt::from_bytes(reply.result.as_ref().unwrap()) else {
         panic!("{reply:?}")
     };
-    (100..100 + count).for_each(|token| world.input(Input::Arrive(batch(token, Some(ticket)))));
+    (100..100 + count).for_each(|token| world.input(Input::Arrive(Box::new(batch(token, Some(ticket))))));
     world
 }
 
@@ -72,10 +74,10 @@ fn failing_messages_make_a_call_wait_for_one_attempt_and_no_backoff() {
 fn failing_calls_below_a_message_start_no_backoff_at_their_callee() {
     let mut world = with_backlog(Limits::default(), 0);
     for token in 1..=20 {
-        world.input(Input::Arrive(Request {
+        world.input(Input::Arrive(Box::new(Request {
             record: Some(Arc::default()),
             ..request(token)
-        }));
+        })));
         world.end(TurnEnd::Failed(CallFailure::before(Code::Trap, "")));
     }
     world.call(21);
@@ -93,10 +95,10 @@ fn a_backlog_of_messages_and_a_flood_of_calls_take_turns() {
         order.push(running(&world));
         world.now.time = world.now.time.plus_nanos(40_000_000);
         let deadline = Time(u64::MAX);
-        world.input(Input::Arrive(Request {
+        world.input(Input::Arrive(Box::new(Request {
             deadline,
             ..request(token)
-        }));
+        })));
         world.end_well();
     }
     assert_eq!(order, [100, 1, 101, 2, 3, 102, 4]);

@@ -7,7 +7,7 @@ use super::*;
 impl World {
     fn ask_for(&mut self, token: u64, work: MemoryWork) {
         let work = Work::Memory(Arc::new(work));
-        self.input(Input::Arrive(Request { work, ..request(token) }));
+        self.input(Input::Arrive(Box::new(Request { work, ..request(token) })));
     }
 
     fn replace(&mut self, token: u64, overwrites: bool) {
@@ -52,7 +52,7 @@ fn a_replacement_is_durable_before_its_reply_whatever_the_type_promises() {
 #[test]
 fn a_replacement_keeps_stored_replies_and_commits_twice_if_it_switches_modules() {
     let mut world = World::new(Durability::Committed);
-    world.input(Input::Arrive(once(1, 9, 9)));
+    world.input(Input::Arrive(Box::new(once(1, 9, 9))));
     world.replace(2, true);
     world.end_well();
     world.replaced(true);
@@ -60,7 +60,7 @@ fn a_replacement_keeps_stored_replies_and_commits_twice_if_it_switches_modules()
     world.durable(2);
     world.expect(&["answer 1 ok"]);
     world.durable(3);
-    world.input(Input::Arrive(once(3, 9, 9)));
+    world.input(Input::Arrive(Box::new(once(3, 9, 9))));
     world.expect(&["answer 2 null", "answer 3 ok"]);
 }
 

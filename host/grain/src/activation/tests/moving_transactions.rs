@@ -34,7 +34,7 @@ fn committed_after(stored: Edit, event: TransactionEvent) -> Vec<Edit> {
     loaded.system.effects = Some(Arc::new(effects));
     let (mut machine, mut out) = (Activation::new(Durability::Committed, Limits::default()), Vec::new());
     for input in [
-        Input::Arrive(request(1)),
+        Input::Arrive(Box::new(request(1))),
         Input::Withdraw(Token(1)),
         Input::Loaded(loaded),
         Input::Transaction(event),

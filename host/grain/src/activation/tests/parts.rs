@@ -18,7 +18,7 @@ struct Reader {
 
 fn arrive(world: &mut World, token: u64, work: SystemWork) {
     let work = Work::System(Arc::new(work));
-    world.input(Input::Arrive(Request { work, ..request(token) }));
+    world.input(Input::Arrive(Box::new(Request { work, ..request(token) })));
 }
 
 fn taken(token: u64) -> String {

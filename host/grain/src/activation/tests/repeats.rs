@@ -8,36 +8,36 @@ use super::*;
 #[test]
 fn a_repeat_gets_the_stored_reply_and_no_second_turn() {
     let mut world = World::new(Durability::Committed);
-    world.input(Input::Arrive(once(1, 5, 5)));
-    world.input(Input::Arrive(once(2, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(1, 5, 5))));
+    world.input(Input::Arrive(Box::new(once(2, 5, 5))));
     world.expect(&["load", "run 1", "answer 2 idempotency_in_progress no"]);
     world.end_well();
     // The first call's commit isn't durable: the repeat waits with it.
-    world.input(Input::Arrive(once(3, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(3, 5, 5))));
     world.expect(&["commit 1"]);
     world.durable(1);
     world.expect(&["answer 1 ok", "answer 3 ok"]);
-    world.input(Input::Arrive(once(4, 5, 6)));
+    world.input(Input::Arrive(Box::new(once(4, 5, 6))));
     world.expect(&["answer 4 idempotency_mismatch no"]);
 }
 
 #[test]
 fn a_call_that_failed_without_effect_may_be_repeated() {
     let mut world = World::new(Durability::Committed);
-    world.input(Input::Arrive(once(1, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(1, 5, 5))));
     world.end(TurnEnd::Failed(CallFailure::before(Code::Trap, "")));
-    world.input(Input::Arrive(once(2, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(2, 5, 5))));
     world.expect(&["load", "run 1", "drop", "answer 1 trap no", "load", "run 2"]);
 }
 
 #[test]
 fn a_failure_that_was_passed_on_stands_and_is_what_a_repeat_gets() {
     let mut world = World::new(Durability::Committed);
-    world.input(Input::Arrive(once(1, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(1, 5, 5))));
     world.end(passed_on());
     world.durable(1);
     world.expect(&["load", "run 1", "commit 1", "answer 1 trap yes"]);
-    world.input(Input::Arrive(once(2, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(2, 5, 5))));
     world.expect(&["answer 2 trap yes"]);
 }
 
@@ -45,7 +45,7 @@ fn a_failure_that_was_passed_on_stands_and_is_what_a_repeat_gets() {
 fn a_call_whose_reply_would_not_be_kept_is_not_begun() {
     let mut world = World::new(Durability::Volatile);
     // None of these replies is dropped for a later one.
-    world.input(Input::Arrive(once(0, 0, 5)));
+    world.input(Input::Arrive(Box::new(once(0, 0, 5))));
     world.end_well();
     let (first, call) = (
         world.machine.replies.iter().next().unwrap().clone(),
@@ -62,15 +62,15 @@ fn a_call_whose_reply_would_not_be_kept_is_not_begun() {
     world.log.clear();
     let mut request = once(call, 1, 5);
     request.once.as_mut().unwrap().call = CallId([0xff; 16]);
-    world.input(Input::Arrive(request.clone()));
+    world.input(Input::Arrive(Box::new(request.clone())));
     let refused = format!("answer {call} idempotency_full no");
     world.expect(&[&refused]);
     // The refused call may come again. Reads and calls that nobody repeats need no room.
-    world.input(Input::Arrive(request.clone()));
-    world.input(Input::Arrive(Request {
+    world.input(Input::Arrive(Box::new(request.clone())));
+    world.input(Input::Arrive(Box::new(Request {
         once: request.once,
         ..read(call + 1)
-    }));
+    })));
     world.end_well();
     world.call(call + 2);
     let ran = [
@@ -85,21 +85,21 @@ fn a_call_whose_reply_would_not_be_kept_is_not_begun() {
 #[test]
 fn a_volatile_grain_exists_and_keeps_its_replies_when_a_later_turn_fails() {
     let mut world = World::new(Durability::Volatile);
-    world.input(Input::Arrive(once(1, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(1, 5, 5))));
     world.end_well();
     world.call(2);
     world.end(TurnEnd::Failed(CallFailure::before(Code::Trap, "")));
-    world.input(Input::Arrive(read(3)));
+    world.input(Input::Arrive(Box::new(read(3))));
     world.end_well();
     assert!(world.machine.exists());
     world.log.clear();
-    world.input(Input::Arrive(once(4, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(4, 5, 5))));
     world.expect(&["answer 4 ok"]);
     let delete = Request {
         work: Work::Delete,
         ..request(5)
     };
-    world.input(Input::Arrive(delete));
+    world.input(Input::Arrive(Box::new(delete)));
     world.expect(&["commit 1", "drop"]);
     assert!(!world.machine.exists());
 }
@@ -112,10 +112,10 @@ fn a_volatile_grain_keeps_no_more_replies_than_repeats_can_get() {
     for call in 0..200 {
         world.now.time = Time(u64::from(call) * minute);
         let deadline = Time(u64::MAX);
-        world.input(Input::Arrive(Request {
+        world.input(Input::Arrive(Box::new(Request {
             deadline,
             ..once(1, call, 5)
-        }));
+        })));
         world.end_well();
     }
     let mut out = Vec::new();
@@ -138,7 +138,7 @@ fn a_grain_that_was_created_again_does_not_expire() {
         work: Work::Expire,
         ..request(2)
     };
-    world.input(Input::Arrive(expire));
+    world.input(Input::Arrive(Box::new(expire)));
     world.expect(&["answer 2 null"]);
     assert!(world.machine.exists());
 }
@@ -146,21 +146,21 @@ fn a_grain_that_was_created_again_does_not_expire() {
 #[test]
 fn a_reply_too_long_to_keep_is_said_to_be_so() {
     let mut world = World::new(Durability::Committed);
-    world.input(Input::Arrive(once(1, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(1, 5, 5))));
     world.end(TurnEnd::Done(Outcome::Value(vec![b'1'; REPLY_LIMIT + 1])));
     world.durable(1);
     world.log.clear();
-    world.input(Input::Arrive(once(2, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(2, 5, 5))));
     world.expect(&["answer 2 reply_not_kept yes"]);
 }
 
 #[test]
 fn a_conditional_deletion_sees_the_turns_before_it_and_a_repeat_gets_its_reply() {
     let delete = |request: Request, precondition| {
-        Input::Arrive(Request {
+        Input::Arrive(Box::new(Request {
             work: Work::DeleteIf(precondition),
             ..request
-        })
+        }))
     };
     let at = |seq| Precondition::AtSeq(vec![Seq(9), Seq(seq)]);
     let mut world = World::new(Durability::Committed);

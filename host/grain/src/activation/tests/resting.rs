@@ -30,7 +30,7 @@ fn a_write_rests_on_its_own_commit() {
         world.end_well();
         world.call(2);
         world.end(passed_on());
-        world.input(Input::Arrive(delete(3)));
+        world.input(Input::Arrive(Box::new(delete(3))));
     });
     assert_eq!(written, [RestsOn::OwnCommit; 3]);
 }
@@ -39,7 +39,7 @@ fn a_write_rests_on_its_own_commit() {
 fn what_commits_nothing_and_tells_something_of_the_state_rests_on_it() {
     let told = rests_on(Durability::Committed, |world| {
         // A deletion of a missing grain.
-        world.input(Input::Arrive(delete(1)));
+        world.input(Input::Arrive(Box::new(delete(1))));
         // A read's value, the guest's own error, a trap, another grain's failure.
         for (token, end) in [
             (2, TurnEnd::Done(Outcome::Value(b"ok".to_vec()))),
@@ -54,7 +54,7 @@ fn what_commits_nothing_and_tells_something_of_the_state_rests_on_it() {
             (4, TurnEnd::Failed(failure(Code::Trap))),
             (5, passed_on()),
         ] {
-            world.input(Input::Arrive(read(token)));
+            world.input(Input::Arrive(Box::new(read(token))));
             world.end(end);
         }
         // A write that traps has committed nothing either.
@@ -67,11 +67,11 @@ fn what_commits_nothing_and_tells_something_of_the_state_rests_on_it() {
 #[test]
 fn a_stored_reply_rests_on_the_state_that_has_it() {
     let told = rests_on(Durability::Committed, |world| {
-        world.input(Input::Arrive(once(1, 7, 1)));
+        world.input(Input::Arrive(Box::new(once(1, 7, 1))));
         world.end_well();
-        world.input(Input::Arrive(once(2, 7, 1)));
+        world.input(Input::Arrive(Box::new(once(2, 7, 1))));
         // Under the same key, but another call.
-        world.input(Input::Arrive(once(3, 7, 2)));
+        world.input(Input::Arrive(Box::new(once(3, 7, 2))));
     });
     assert_eq!(told, [RestsOn::OwnCommit, RestsOn::State, RestsOn::State]);
 }
@@ -95,7 +95,7 @@ fn where_less_is_promised_a_write_rests_on_what_it_has_changed() {
             world.now.durable = Lsn(0);
             world.call(1);
             world.end_well();
-            world.input(Input::Arrive(read(2)));
+            world.input(Input::Arrive(Box::new(read(2))));
             world.end_well();
         });
         assert_eq!(told, [RestsOn::OwnChange, RestsOn::State], "{durability:?}");

@@ -47,10 +47,10 @@ impl World {
     }
 
     fn ask(&mut self, token: u64) {
-        self.input(Input::Arrive(Request {
+        self.input(Input::Arrive(Box::new(Request {
             work: Work::Upgrade,
             ..request(token)
-        }));
+        })));
     }
 }
 
@@ -203,10 +203,10 @@ fn without_room_the_grain_serves_and_tries_again_at_the_next_turn() {
 #[test]
 fn what_has_no_state_or_the_same_module_is_upgraded_without_a_commit() {
     let mut world = World::new(Durability::Committed);
-    world.input(Input::Arrive(read(1)));
+    world.input(Input::Arrive(Box::new(read(1))));
     world.end_well();
     world.deploy(2);
-    world.input(Input::Arrive(read(2)));
+    world.input(Input::Arrive(Box::new(read(2))));
     world.upgraded(UpgradeEnd::Unwritten(Upgraded {
         window: Default::default(),
         revision: Revision(2),
@@ -219,7 +219,7 @@ fn what_has_no_state_or_the_same_module_is_upgraded_without_a_commit() {
 #[test]
 fn a_volatile_grain_takes_its_unsaved_replies_into_the_commit() {
     let mut world = World::new(Durability::Volatile);
-    world.input(Input::Arrive(once(1, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(1, 5, 5))));
     world.end_well();
     world.expect(&["load", "run 1", "keep", "answer 1 ok"]);
     world.deploy(2);
@@ -288,28 +288,28 @@ fn a_grain_is_not_evicted_during_its_upgrade() {
 fn what_is_deleted_is_not_upgraded_before() {
     let mut world = World::with_state(Durability::Committed);
     world.deploy(2);
-    world.input(Input::Arrive(Request {
+    world.input(Input::Arrive(Box::new(Request {
         work: Work::Delete,
         ..request(1)
-    }));
+    })));
     world.expect(&["commit 2", "drop"]);
 }
 
 #[test]
 fn a_repeated_call_gets_its_reply_without_an_upgrade() {
     let mut world = World::new(Durability::Committed);
-    world.input(Input::Arrive(once(1, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(1, 5, 5))));
     world.end_well();
     world.durable(1);
     world.deploy(2);
     world.log.clear();
-    world.input(Input::Arrive(once(2, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(2, 5, 5))));
     world.expect(&["answer 2 ok"]);
     world.call(3);
     world.done(2);
     world.end_well();
     // The stored reply has stayed with the grain.
-    world.input(Input::Arrive(once(4, 5, 5)));
+    world.input(Input::Arrive(Box::new(once(4, 5, 5))));
     world.durable(3);
     world.expect(&["upgrade", "commit 2", "run 3", "commit 3", "answer 3 ok", "answer 4 ok"]);
 }
@@ -317,7 +317,7 @@ fn a_repeated_call_gets_its_reply_without_an_upgrade() {
 /// A keyed call whose turn began on revision 1, which has been replaced since.
 fn overtaken_turn() -> (World, Input) {
     let mut world = World::with_state(Durability::Committed);
-    world.input(Input::Arrive(once(1, 1, 1)));
+    world.input(Input::Arrive(Box::new(once(1, 1, 1))));
     world.call(2);
     world.deploy(2);
     let overtaken = Input::Overtaken(Box::new(world.running.take().unwrap()));
@@ -329,7 +329,7 @@ fn overtaken_turn() -> (World, Input) {
 fn an_overtaken_turn_is_undone_and_runs_again_first_after_the_upgrade() {
     let (mut world, overtaken) = overtaken_turn();
     world.input(overtaken);
-    world.input(Input::Arrive(once(3, 1, 1)));
+    world.input(Input::Arrive(Box::new(once(3, 1, 1))));
     world.done(2);
     world.expect(&[
         "drop",
@@ -346,7 +346,7 @@ fn an_overtaken_turn_that_nobody_waits_for_frees_its_key() {
     let (mut world, overtaken) = overtaken_turn();
     world.input(Input::Withdraw(Token(1)));
     world.input(overtaken);
-    world.input(Input::Arrive(once(3, 1, 1)));
+    world.input(Input::Arrive(Box::new(once(3, 1, 1))));
     world.done(2);
     world.end_well();
     let after = ["drop", "load", "upgrade", "commit 2", "run 2", "commit 3", "run 3"];

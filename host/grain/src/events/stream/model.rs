@@ -111,7 +111,7 @@ impl World {
     }
 
     fn arrive(&mut self, token: Token, work: Work) {
-        self.input(activation::Input::Arrive(Request {
+        self.input(activation::Input::Arrive(Box::new(Request {
             token,
             id: RequestId([0; 16]),
             work,
@@ -127,7 +127,7 @@ impl World {
             once: None,
             identity: Default::default(),
             span: None,
-        }));
+        })));
     }
 
     fn input(&mut self, input: activation::Input) {

@@ -21,7 +21,7 @@ use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
 
 impl Driver {
-    pub(super) async fn memory_work(self: &Arc<Self>, request: Request) {
+    pub(super) async fn memory_work(self: &Arc<Self>, request: Box<Request>) {
         let Work::Memory(work) = &request.work else {
             unreachable!("other requests run as turns");
         };

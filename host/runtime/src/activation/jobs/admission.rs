@@ -33,7 +33,7 @@ pub(super) async fn admit_soon(grain: &Grain, request: &Request) -> Result<(), C
     }
     parts.metrics.log_stalls.inc();
     let left = Duration::from_nanos(request.deadline.nanos_since(parts.clock.time()));
-    let waited = parts.stall.wait(|| grain.commits.has_room(parts), left).await;
+    let waited = Box::pin(parts.stall.wait(|| grain.commits.has_room(parts), left)).await;
     waited.map_err(|error| not_admitted(&error))
 }
 

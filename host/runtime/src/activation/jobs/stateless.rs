@@ -25,7 +25,7 @@ pub(crate) async fn run_stateless(
     parts: Arc<Parts>,
     revisions: Arc<TypeRevisions>,
     (name, id): (GrainName, GrainId),
-    request: Request,
+    request: Box<Request>,
     waiter: Waiter,
 ) {
     let grain = Arc::new(Grain::stateless(id, name, revisions, parts));
@@ -40,7 +40,7 @@ pub(crate) async fn run_stateless(
     waiter.answer(reply, Lsn(0));
 }
 
-async fn run(grain: &Arc<Grain>, mut request: Request) -> Result<Reply, CallFailure> {
+async fn run(grain: &Arc<Grain>, mut request: Box<Request>) -> Result<Reply, CallFailure> {
     let (parts, may_commit) = (&grain.parts, request.may_commit());
     let _room = reservation::of_instance(&parts.budget).await?;
     let env: Arc<dyn Environment> = grain.clone();
@@ -51,7 +51,7 @@ async fn run(grain: &Arc<Grain>, mut request: Request) -> Result<Reply, CallFail
         parts.metrics.turns.inc();
         let mut ended = turn::run(&env, deployment.deployed(), &mut guest, Start::default(), request).await;
         match ended.rerun.take() {
-            Some(again) => request = *again,
+            Some(again) => request = again,
             None => break (ended, deployment),
         }
     };

@@ -28,7 +28,7 @@ pub(in crate::activation) async fn run(
     grain: &Arc<Grain>,
     resident: &mut ResidentInstance,
     start: Start,
-    mut request: Request,
+    mut request: Box<Request>,
 ) -> (Ended, Option<Delta>) {
     resident.is_resting = false;
     grain.parts.metrics.turns.inc();
@@ -108,7 +108,7 @@ impl Guest for Tracked<'_> {
 
     async fn saved_state(&mut self) -> Result<Option<Vec<u8>>, CallFailure> {
         Ok(match self.grain.parts.checks_reads {
-            true => read_check::saved_state(self.grain, self.resident).await,
+            true => Box::pin(read_check::saved_state(self.grain, self.resident)).await,
             false => None,
         })
     }

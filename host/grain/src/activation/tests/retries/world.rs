@@ -204,7 +204,7 @@ impl World {
 
     fn serve(&mut self, grain: usize, request: Request) -> Reply {
         let deadline = Time(u64::MAX);
-        let reply = self.input(grain, Input::Arrive(Request { deadline, ..request }));
+        let reply = self.input(grain, Input::Arrive(Box::new(Request { deadline, ..request })));
         reply.expect("nothing waits for a disk")
     }
 
