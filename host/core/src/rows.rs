@@ -3,5 +3,6 @@
 //! **Not here:** lookups across replicas (`granary_protocol`), and claims on unique values (`granary_grain`).
 
 pub mod entries;
+pub mod generations;
 pub mod key;
 pub mod layout;

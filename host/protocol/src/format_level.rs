@@ -40,6 +40,8 @@ impl FormatLevel {
     pub const TRANSACTIONS: FormatLevel = FormatLevel(4);
     /// What tasks store for their repeats, groups, keys and reruns, and the requests about those.
     pub const WORKFLOWS: FormatLevel = FormatLevel(4);
+    /// Generations of a row's properties, and rows that another revision than the grain's has computed.
+    pub const GENERATIONS: FormatLevel = FormatLevel(4);
     /// The highest level that this release supports. Standalone hosts and new clusters are at this level.
     pub const NEWEST: FormatLevel = FormatLevel::SESSIONS;
 

@@ -6,6 +6,7 @@
 //!
 //! **Not here:** whether a deploy with differences goes on, and the shape of states: that's the guest's `load`.
 
+pub mod generations;
 mod keywords;
 mod narrowing;
 mod range;

@@ -39,8 +39,8 @@ pub use self::initialize::{InitError, initialize};
 pub use self::instance::Instance;
 pub use self::instance::scratch::scratch_memory_bytes;
 pub use self::module::{
-    CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, has_init_hook, unwrap_component,
-    without_save_check,
+    CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, has_init_hook, split_generations,
+    unwrap_component, with_generations, without_save_check,
 };
 pub use self::pool::{Footprint, Occupant, Parked, Pool, Undo, Vacant};
 pub use self::slab::limits::prepare_address_space;

@@ -9,6 +9,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
+use super::generations;
 use super::key::{Kind, NULL};
 
 /// Elements of an indexed list. Each is an entry that every change of the row rewrites.
@@ -21,7 +22,7 @@ pub const VALUES_LIMIT: usize = 1024;
 pub struct Layout {
     /// The type's first revision after its last deletion. Grains of earlier ones count as deleted.
     pub since: Revision,
-    /// The current revision's module. Rows that another one has written are outdated.
+    /// The current revision's module, [as the writer of rows](written_by). Rows of another writer are outdated.
     pub module: ModuleHash,
     /// Without the primary index, and with no ID twice.
     pub indexes: Vec<Index>,
@@ -63,7 +64,7 @@ pub struct Index {
 /// An indexed property of a row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Field {
-    /// Its name in the row.
+    /// Its name in the stored row.
     pub name: String,
     /// The kind of its value, or of its elements.
     pub kind: Kind,
@@ -140,7 +141,27 @@ impl<'de> Deserialize<'de> for Members<'de> {
     }
 }
 
+/// A module's hash that begins with a row's [writer](crate::system::Row::writer), if it has one. Replicas keep only that beginning.
+pub fn written_by(mut module: ModuleHash, writer: u64) -> ModuleHash {
+    if writer != 0 {
+        module.0[..8].copy_from_slice(&writer.to_be_bytes());
+    }
+    module
+}
+
+impl Field {
+    /// The name that users know.
+    pub fn property(&self) -> &str {
+        generations::split(&self.name).0
+    }
+}
+
 impl Layout {
+    /// Whether this is the current revision's module, whoever the writer is.
+    pub fn is_of(&self, module: ModuleHash) -> bool {
+        self.module.0[8..] == module.0[8..]
+    }
+
     /// Finds an index, which may be the primary one.
     pub fn index(&self, id: IndexId) -> Option<&Index> {
         static PRIMARY: Index = Index::PRIMARY;
@@ -177,7 +198,9 @@ impl Index {
             has_null: false,
         }];
         for field in &self.fields {
-            let json = row.get(&field.name).ok_or_else(|| Unfit::Lacks(field.name.clone()))?;
+            let json = row
+                .get(&field.name)
+                .ok_or_else(|| Unfit::Lacks(field.property().to_owned()))?;
             if !field.is_list {
                 all.iter_mut().try_for_each(|values| values.push(field, json.get()))?;
                 continue;
@@ -186,7 +209,7 @@ impl Index {
             let list = list
                 .map(|list| list.unwrap_or(vec![json]))
                 .filter(|it| it.len() <= LIST_LIMIT);
-            let (list, start) = (list.ok_or_else(|| Unfit::List(field.name.clone()))?, all.pop());
+            let (list, start) = (list.ok_or_else(|| Unfit::List(field.property().to_owned()))?, all.pop());
             for (element, mut values) in list.iter().zip(start.iter().cycle().cloned()) {
                 values.push(field, element.get())?;
                 all.push(values);
@@ -221,11 +244,11 @@ impl Values {
     pub fn push(&mut self, field: &Field, json: &str) -> Result<(), Unfit> {
         let start = self.bytes.len();
         let encoded = field.kind.encode(json, &mut self.bytes);
-        encoded.ok_or_else(|| Unfit::Kind(field.name.clone(), field.kind))?;
+        encoded.ok_or_else(|| Unfit::Kind(field.property().to_owned(), field.kind))?;
         self.has_null |= self.bytes[start] == NULL;
         // The limit is on what users count, without the bytes that mark each of up to eight values.
         (self.bytes.len() <= VALUES_LIMIT + 64)
             .then_some(())
-            .ok_or_else(|| Unfit::Long(field.name.clone()))
+            .ok_or_else(|| Unfit::Long(field.property().to_owned()))
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::encoding::{fields, variants};
+use super::encoding::{extended_fields, fields, variants};
 
 /// Bytes of a row's JSON. Commits and index entries carry it whole.
 pub const ROW_LIMIT: usize = 16 << 10;
@@ -27,11 +27,14 @@ pub struct Row {
     pub json: Option<Arc<str>>,
     /// The values that a turn has announced, and that of [`INTENTS`](crate::rows::layout::IndexId::INTENTS).
     pub wanted: Vec<UniqueValue>,
+    /// What has computed `json`, or 0 for the grain's own module. Only format level 4 has other values: a later revision's
+    /// for a grain that is held back, and one that all revisions with the same row share if a deploy may leave rows alone.
+    pub writer: u64,
     /// If the commit or its intent changes `json`, the version of the table of revisions whose unique indexes its host has
     /// respected. It is a fencing token: replicas refuse the commit if a unique index may be newer.
     pub table_version: Option<u64>,
 }
-fields!(Row: id, shape, chosen, json, wanted, table_version);
+extended_fields!(Row: id, shape, chosen, json, wanted; extension: writer; table_version);
 
 /// Asks a grain whether it stands in the way of a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +71,6 @@ fields!(RowReply: exists, row, stance);
 impl Row {
     /// Whether the row is as the next commit would write it anyway.
     pub fn equals(&self, other: &Row) -> bool {
-        (self.shape, &self.json, &self.wanted) == (other.shape, &other.json, &other.wanted)
+        (self.shape, self.writer, &self.json, &self.wanted) == (other.shape, other.writer, &other.json, &other.wanted)
     }
 }

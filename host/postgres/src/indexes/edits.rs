@@ -7,7 +7,7 @@ use granary_core::commit::{Commit, Summary};
 use granary_core::id::{GrainId, ModuleHash};
 use granary_core::system::Row;
 use granary_protocol::rows::key::END;
-use granary_protocol::rows::layout::{IndexId, Layout, Members};
+use granary_protocol::rows::layout::{IndexId, Layout, Members, written_by};
 use granary_protocol::rows::record::{Content, module_tag};
 use granary_protocol::shared::Append;
 use tokio_postgres::types::{ToSql, Type};
@@ -78,7 +78,8 @@ impl Edits {
         let content = Content::of(edit.exists, row);
         self.ids.push(grain.0.to_vec());
         self.versions.push(row.map_or(0, |row| row.id.cast_signed()));
-        self.modules.push(module_number(edit.module));
+        let writer = written_by(edit.module, row.map_or(0, |row| row.writer));
+        self.modules.push(module_number(writer));
         self.contents.push(match content {
             Content::Row(..) => ROW,
             Content::Unknown => UNKNOWN,

@@ -9,7 +9,7 @@ pub use granary_core::rows::entries::Content;
 use granary_core::system::UniqueValue;
 use serde::{Deserialize, Serialize};
 
-use super::layout::{Index, IndexId, Layout, Members};
+use super::layout::{Index, IndexId, Layout, Members, written_by};
 use super::rules::Rule;
 
 /// The values under which each unique index lists the grains whose intents change their rows. Lookups end before them.
@@ -33,7 +33,7 @@ pub struct Update {
     pub seq: u64,
     /// See [`Row::chosen`](granary_core::system::Row::chosen).
     pub chosen: u64,
-    /// The module whose memory the grain has.
+    /// The module whose memory the grain has, [as the writer of its row](written_by).
     pub module: ModuleHash,
     /// Whether the grain has state after the commit.
     pub exists: bool,
@@ -55,7 +55,7 @@ impl Update {
         let is_of_deleted_type = commit.revision < layout.since;
         let exists = !commit.change.deletes() && !commit.change.vacates() && !is_of_deleted_type;
         let is_placeholder = exists && edit.is_none() && !is_copy;
-        if is_placeholder && (commit.module == layout.module || commit.change == CommitChange::SystemOnly) {
+        if is_placeholder && (layout.is_of(commit.module) || commit.change == CommitChange::SystemOnly) {
             return None;
         }
         let row = edit.flatten().filter(|_| !is_of_deleted_type);
@@ -72,7 +72,7 @@ impl Update {
             } else {
                 row.map_or(0, |row| row.chosen)
             },
-            module: commit.module,
+            module: written_by(commit.module, row.map_or(0, |row| row.writer)),
             exists,
             content: Content::of(exists, row.map(|row| &**row)),
             wanted: row.map(|row| row.wanted.clone()).unwrap_or_default(),

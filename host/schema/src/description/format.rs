@@ -47,7 +47,11 @@ const TYPE: [Field; 18] = [
     ("socket_state", Format::Schema, false),
     ("row", Format::Object, false),
 ];
-const ROW: [Field; 2] = [("method", Format::Text, true), ("indexes", Format::List, false)];
+const ROW: [Field; 3] = [
+    ("method", Format::Text, true),
+    ("indexes", Format::List, false),
+    ("version", Format::Version, false),
+];
 const INDEX: [Field; 4] = [
     ("name", Format::Text, true),
     ("fields", Format::List, true),

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use granary_core::identity::User;
+use granary_core::rows::generations::{Generations, stored_name};
 use granary_core::rows::key::Kind;
-use granary_core::rows::layout::{Field, Index, IndexId};
+use granary_core::rows::layout::{Field, Index, IndexId, Members};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -29,6 +30,12 @@ pub struct RowSpec {
     /// The indexes in the guest's order.
     #[serde(default)]
     pub indexes: Vec<IndexSpec>,
+    /// The author changes it to declare that all properties are computed differently.
+    #[serde(default = "super::first_version", skip_serializing_if = "super::is_first")]
+    pub version: u32,
+    /// Set by the host that deploys the module.
+    #[serde(default, skip_serializing_if = "Generations::is_empty")]
+    pub generations: Generations,
 }
 
 /// One index.
@@ -66,8 +73,13 @@ pub struct IndexRule {
 pub struct RowContract {
     /// The row method.
     pub method: String,
-    /// A hash of the row's schema, and never 0.
+    /// A hash of the row's schema and generations, and never 0.
     pub shape: u32,
+    /// The [writer](granary_core::system::Row::writer) of this revision's own rows. Unless it is 0, a deploy that keeps it
+    /// upgrades no idle grain.
+    pub writer: u64,
+    /// Those of the properties that have one.
+    pub generations: Generations,
     /// The schemas of the row's properties.
     pub properties: Map<String, Value>,
     /// In the order of [`RowSpec::indexes`].
@@ -86,6 +98,25 @@ impl Contract {
         specs.zip(self.row.iter().flat_map(|row| &row.indexes))
     }
 
+    /// The generations of the row's properties.
+    pub fn generations(&self) -> Generations {
+        self.row.as_ref().map(|row| row.generations.clone()).unwrap_or_default()
+    }
+
+    /// The same contract with other generations.
+    pub fn with_generations(mut self, generations: Generations) -> Contract {
+        if let Some(row) = self
+            .description
+            .row
+            .as_mut()
+            .filter(|row| row.generations != generations)
+        {
+            row.generations = generations;
+            self.row = contract(&self.description).expect("generations change only the stored names");
+        }
+        self
+    }
+
     /// Finds an index by name.
     pub fn index(&self, name: &str) -> Option<(&IndexSpec, &Index)> {
         self.indexes().find(|(spec, _)| spec.name == name)
@@ -94,6 +125,14 @@ impl Contract {
     /// Finds an index by its ID, which several names may share.
     pub fn index_by_id(&self, id: IndexId) -> Option<(&IndexSpec, &Index)> {
         self.indexes().find(|(_, index)| index.id == id)
+    }
+}
+
+impl RowContract {
+    /// Whether a stored row lacks one of the properties, or has it in another generation.
+    pub fn lacks(&self, json: &str) -> bool {
+        let (members, mut properties) = (Members::of(json).unwrap_or_default(), self.properties.keys());
+        properties.any(|property| members.get(&stored_name(&self.generations, property)).is_none())
     }
 }
 
@@ -107,7 +146,7 @@ impl IndexRule {
         let subject = Value::from(&*user.subject);
         let mut matched = index.fields.iter().zip(equals).take(self.matches.len());
         matched.all(|(field, asked)| {
-            let claim = self.matches.get(&field.name).and_then(|name| match name.as_str() {
+            let claim = self.matches.get(field.property()).and_then(|name| match name.as_str() {
                 "sub" => Some(&subject),
                 name => users::claim(&claims, name),
             });
@@ -203,18 +242,35 @@ pub(super) fn contract(description: &Description) -> Result<Option<RowContract>,
         if !names.insert(&index.name) {
             return Err(format!("{place} is defined twice: names must be unique"));
         }
-        indexes.push(check_index(index, schema, properties).map_err(|why| format!("{place}: {why}"))?);
+        indexes.push(
+            check_index(index, (schema, properties), &spec.generations).map_err(|why| format!("{place}: {why}"))?,
+        );
     }
-    let hash = blake3::hash(schema.to_string().as_bytes());
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(schema.to_string().as_bytes());
+    for property in spec.generations.keys() {
+        hasher.update(stored_name(&spec.generations, property).as_bytes());
+    }
+    let hash = hasher.finalize();
+    // An undeclared change that a deploy's sample misses must be found soon if it could concern a unique value.
+    let is_lazy = description.edition >= 3 && indexes.iter().all(|index| !index.is_unique);
+    let writer = hasher.update(&description.version.to_le_bytes()).finalize();
+    let writer = u64::from_le_bytes(std::array::from_fn(|at| writer.as_bytes()[at])).max(1);
     Ok(Some(RowContract {
         method: spec.method.clone(),
         shape: u32::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at])).max(1),
+        writer: if is_lazy { writer } else { 0 },
+        generations: spec.generations.clone(),
         properties: properties.clone(),
         indexes,
     }))
 }
 
-fn check_index(spec: &IndexSpec, root: &Value, properties: &Map<String, Value>) -> Result<Index, String> {
+fn check_index(
+    spec: &IndexSpec,
+    (root, properties): (&Value, &Map<String, Value>),
+    generations: &Generations,
+) -> Result<Index, String> {
     let property = |name: &String| {
         let known = || Vec::from_iter(properties.keys().take(30).map(String::as_str)).join(", ");
         (properties.get(name))
@@ -235,7 +291,7 @@ fn check_index(spec: &IndexSpec, root: &Value, properties: &Map<String, Value>) 
             "`{name:.128}` cannot be indexed: expected a boolean, a number, a string or a timestamp, or a list of one of these"
         ))?;
         Ok(Field {
-            name: name.clone(),
+            name: stored_name(generations, name).into_owned(),
             kind,
             is_list,
         })

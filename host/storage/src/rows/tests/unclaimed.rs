@@ -54,6 +54,7 @@ impl World {
             id: self.version,
             shape: 1,
             chosen: 0,
+            writer: 0,
             table_version: None,
             json: Some(json(held).into()),
             wanted: unique().unique_values(&Members::of(&json(wanted)).unwrap()).collect(),
