@@ -65,6 +65,17 @@ impl Target {
 }
 
 impl Deployed {
+    /// The [writer](granary_core::system::Row::writer) of the rows that are up to date while this revision is current.
+    pub fn row_writer(&self) -> u64 {
+        let shared = self
+            .contract
+            .row
+            .as_ref()
+            .map(|row| row.writer)
+            .filter(|writer| *writer != 0);
+        shared.unwrap_or_else(|| u64::from_be_bytes(std::array::from_fn(|at| self.module.0[at])))
+    }
+
     /// A method that `principal` may call, and its name to keep.
     pub fn method_for(&self, principal: Principal, name: &str) -> Result<(&Arc<str>, &Method), CallFailure> {
         let (method, found) = self.contract.method(name).ok_or_else(|| {

@@ -238,6 +238,12 @@ pub trait Guest {
         false
     }
 
+    /// The row that the type's current revision computes from a copy of the state, by [`of_copy`](crate::rows::ahead::of_copy).
+    /// `None` if that revision has no row, or cannot load the state. The instance stays as it is.
+    fn row_ahead(&mut self) -> impl Future<Output = Result<Option<Row>, CallFailure>> {
+        std::future::ready(Ok(None))
+    }
+
     /// The state as an upgrade would save it, if reads are to be checked for changes. After a failure the instance is unusable.
     fn saved_state(&mut self) -> impl Future<Output = Result<Option<Vec<u8>>, CallFailure>> {
         std::future::ready(Ok(None))

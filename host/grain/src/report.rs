@@ -26,6 +26,8 @@ pub enum Report<'a> {
     Decided { method: &'a str, participants: usize },
     /// The turn is undone because of its row.
     RowRefused(&'a CallFailure),
+    /// An upgrade has changed these properties of the row, which its deploy has not expected.
+    RowChanged(&'a [String]),
     /// The turn of a message, schedule, callback or step has ended.
     Delivered {
         method: &'a str,
@@ -63,6 +65,11 @@ impl Report<'_> {
             }
             Report::Rerun(_) | Report::Decided { .. } => return None,
             Report::RowRefused(failure) => format!("the turn was undone: {failure}"),
+            Report::RowChanged(properties) => format!(
+                "the upgrade has changed `{}` in the row, which its deploy did not notice: raise the row's `version` and \
+                 deploy again, so that all rows are rewritten",
+                properties.join("`, `")
+            ),
             Report::Delivered {
                 has_listener: true,
                 end: TurnEnd::Done(_),

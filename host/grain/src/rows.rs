@@ -14,6 +14,7 @@
 //!    may have left a row with the value on one replica, which could otherwise still win.
 
 mod admission;
+pub mod ahead;
 pub mod bodies;
 pub mod claimer;
 pub mod claims;
@@ -27,6 +28,7 @@ pub mod footprint;
 pub(crate) mod functions;
 pub mod gaps;
 pub mod lookup;
+pub mod old_rows;
 pub mod ranges;
 pub mod rivals;
 pub mod values;

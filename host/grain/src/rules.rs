@@ -67,6 +67,8 @@ pub enum Rule {
     AwaitUpgrades,
     /// An upgrade claims its values once the check of their index has begun.
     ClaimOnUpgrade,
+    /// Each write of a grain whose row is ahead of its code gets its row from the current revision.
+    KeepRowAhead,
     /// A seal makes a commit, which outranks those that only a minority has.
     SealCommits,
     /// A participant votes only when its intent is durable.

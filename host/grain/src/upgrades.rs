@@ -8,6 +8,7 @@ use granary_schema::compat;
 
 use crate::activation::{Activation, UpgradeEnd, Upgraded};
 use crate::deployed::Deployed;
+use crate::rows::ahead;
 
 /// Why the calls of an upgrade's hooks fail.
 pub const NO_CALLS: &str = "a grain cannot call other grains while it is being upgraded";
@@ -44,6 +45,15 @@ pub fn plan(activation: &Activation, from: &Deployed, to: &Deployed, was_deleted
         }
         None if activation.exists() => UpgradePlan::Convert,
         None => UpgradePlan::Restart,
+    }
+}
+
+impl UpgradePlan {
+    /// Whether the driver first has to stage a row from [`ahead`], because the grain keeps its memory.
+    pub fn needs_row(&self, activation: &Activation, from: &Deployed, to: &Deployed) -> bool {
+        matches!(self, UpgradePlan::HoldBack(_) | UpgradePlan::Renumber)
+            && activation.exists()
+            && ahead::is_due(activation.row(), from, to)
     }
 }
 

@@ -10,13 +10,15 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::guest::wit::tasks::Step;
-use granary_core::guest::{Answer, TurnFailure, TurnHost};
+use granary_core::guest::{Answer, LogLevel, LogSource, TurnFailure, TurnHost};
 use granary_core::id::{GrainId, GrainName, GrainType, RequestId, Revision};
 use granary_core::message::{Caller, MemoryWork, Reply, Request, Work};
 use granary_core::system::{Aftermath, Row, TASK_METHOD, Verdict};
 use granary_grain::activation::{Activation, Input, UpgradeEnd, Upgraded};
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::{Environment, Guest, Obstacle, Stepped};
+use granary_grain::report::Report;
+use granary_grain::rows::ahead;
 use granary_grain::rows::evaluation::of_new_memory;
 use granary_grain::transactions::messages::TransactionMessage;
 use granary_grain::turn::log_only::LogOnly;
@@ -33,6 +35,8 @@ use crate::world::{Shared, World};
 
 type Programs = BTreeMap<(GrainType, Revision), Rc<dyn Program>>;
 type Instances = BTreeMap<GrainName, (u64, Box<dyn Instance>)>;
+/// The revision that runs, the current one, and the latter's code.
+type Successor = (Arc<Deployed>, Arc<Deployed>, Rc<dyn Program>);
 
 /// The guests' side of a run.
 pub(crate) struct Guests {
@@ -244,6 +248,9 @@ impl Guests {
         let mut guest = Turning {
             traps: fail == Some(&Fail::Trap),
             savepoint_count: self.savepoints.borrow().get(grain).map_or(0, Vec::len),
+            successor: Some(env.current())
+                .filter(|current| current.module != running.module && current.contract.row.is_some())
+                .map(|current| (running.clone(), current.clone(), self.program(grain, current.revision))),
             ..Turning::new(&env, instance)
         };
         if guest.traps {
@@ -259,13 +266,17 @@ impl Guests {
     }
 
     pub(crate) async fn upgrade(&self, grain: &GrainName) {
-        let (from, to, plan) = {
+        let (from, to, plan, needs_row) = {
             let mut world = self.shared.lock();
             let (from, to) = (running_of(&mut world, grain), world.current(&grain.kind));
             let to = to.expect("only a deployed type has grains");
             let plan = upgrades::plan(activation_of(&mut world, grain), &from, &to, false);
-            (from, to, plan)
+            let needs_row = plan.needs_row(activation_of(&mut world, grain), &from, &to);
+            (from, to, plan, needs_row)
         };
+        if needs_row {
+            self.stage_row_ahead(grain, &from, &to).await;
+        }
         let (mut row, mut obstacle) = (None, None);
         let end = match plan {
             UpgradePlan::Delete => UpgradeEnd::TypeDeleted,
@@ -297,6 +308,23 @@ impl Guests {
         row.into_iter()
             .for_each(|row| activation_of(&mut world, grain).stage_row(row));
         world.step(grain, Input::Upgraded(end));
+    }
+
+    /// Gives a grain that keeps its memory a row from `to`. If that fails, the new indexes go on lacking the grain.
+    async fn stage_row_ahead(&self, grain: &GrainName, from: &Arc<Deployed>, to: &Arc<Deployed>) {
+        let env = Surroundings::of(&self.shared, grain, grain.id(), None);
+        let row = async {
+            let mut own = Turning::new(&env, self.take_instance(grain, from.revision)?);
+            own.successor = Some((from.clone(), to.clone(), self.program(grain, to.revision)));
+            let row = own.row_ahead().await;
+            self.put_back(grain, own.instance);
+            ahead::admit(&env, to, row?).await
+        };
+        match row.await {
+            Ok(Some(row)) => activation_of(&mut self.shared.lock(), grain).stage_lone_row(row),
+            Ok(None) => {}
+            Err(failure) => env.report(RequestId([0; 16]), Report::RowRefused(&failure)),
+        }
     }
 
     /// Brings the state under the new code, keeps the memory of that, and returns its row.
@@ -446,6 +474,8 @@ struct Turning {
     savepoint_count: usize,
     /// Whether the test wants the method to trap at its end.
     traps: bool,
+    /// Set for a grain on an earlier revision.
+    successor: Option<Successor>,
 }
 
 impl Turning {
@@ -457,6 +487,7 @@ impl Turning {
             savepoint: None,
             savepoint_count: 0,
             traps: false,
+            successor: None,
         }
     }
 
@@ -505,6 +536,25 @@ impl Guest for Turning {
             globals: vec![self.savepoint_count as u128],
             ..Delta::default()
         })
+    }
+
+    async fn row_ahead(&mut self) -> Result<Option<Row>, CallFailure> {
+        let Some((running, current, program)) = &self.successor else {
+            return Ok(None);
+        };
+        let mut copy = Turning::new(&self.env, program.start(self.env.name(), None)?);
+        let loaded = async {
+            let state = self.instance.save(log_only(&self.env)).await?;
+            let version = running.contract.description.version;
+            copy.instance.load(log_only(&self.env), version, state).await
+        };
+        if let Err(failure) = loaded.await {
+            let message = format!("the current revision cannot compute this grain's row: {failure}");
+            self.env
+                .log(RequestId([0; 16]), LogLevel::Warn, LogSource::Log, &message);
+            return Ok(None);
+        }
+        ahead::of_copy(&self.env, (running, current), &mut copy).await
     }
 
     async fn saved_state(&mut self) -> Result<Option<Vec<u8>>, CallFailure> {

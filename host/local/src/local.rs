@@ -1,6 +1,7 @@
 //! A run: its types, its clock, and how its work gets done.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use granary_core::id::{GrainName, GrainType, ModuleHash, Revision};
 use granary_core::system::Effects;
 use granary_grain::activation::Input;
 use granary_grain::deployed::Deployed;
+use granary_schema::compat::generations;
 use granary_schema::description::Contract;
 
 use crate::events::Event;
@@ -53,9 +55,14 @@ impl Local {
         program: Rc<dyn Program>,
     ) -> Revision {
         let mut world = self.shared.lock();
+        let revision = Revision(world.types.get(kind).map_or(0, Vec::len) as u32 + 1);
+        // There is no sample, so an undeclared change shows as it does on a host whose sample has missed it.
+        let next = |old: Arc<Deployed>| generations::next(&old.contract, &contract, &BTreeSet::new(), revision.0);
+        let generations = world.current(kind).map(next).unwrap_or_default();
+        let contract = contract.with_generations(generations);
         let deployed = Arc::new(Deployed {
             kind: kind.clone(),
-            revision: Revision(world.types.get(kind).map_or(0, Vec::len) as u32 + 1),
+            revision,
             module,
             at_ms: world.wall_ms,
             contract: Arc::new(contract),

@@ -47,7 +47,8 @@ impl Activation {
             Work::Call { .. } | Work::System(_) | Work::Memory(_) => {
                 is_away && !self.postponed && !has_failed() && !self.is_held(now)
             }
-            Work::Upgrade => is_away,
+            // A rollback may have come back to the revision of a grain whose row is ahead of it.
+            Work::Upgrade => is_away || (now.target == self.revision && self.row().is_some_and(|row| row.writer != 0)),
             // A deleted grain needs no new form.
             Work::Delete | Work::DeleteIf(_) | Work::Expire => false,
         }
@@ -107,7 +108,7 @@ impl Activation {
             UpgradeEnd::Unchanged(result) => self.answer_upgrade(now, order, result, out),
             UpgradeEnd::HeldBack(failure) => {
                 self.active().held_from = Some(order.target);
-                self.answer_upgrade(now, order, Err(failure), out);
+                self.end_with_same_memory(now, order, Err(failure), out);
             }
             UpgradeEnd::Done(upgraded) | UpgradeEnd::DoneWithoutSockets(upgraded) => {
                 if matches!(end, UpgradeEnd::DoneWithoutSockets(_)) && self.effects.is_some() {
@@ -120,7 +121,7 @@ impl Activation {
             }
             UpgradeEnd::Unwritten(upgraded) => {
                 self.adopt(now, &upgraded);
-                self.answer_upgrade(now, order, Ok(b"null".to_vec()), out);
+                self.end_with_same_memory(now, order, Ok(b"null".to_vec()), out);
             }
             UpgradeEnd::TypeDeleted if self.lingers(now, &order, out) => {}
             UpgradeEnd::TypeDeleted => self.delete_with_type(&order, out),
@@ -142,6 +143,32 @@ impl Activation {
                 self.answer_upgrade(now, order, Err(failure), out);
             }
         }
+    }
+
+    /// Answers an upgrade that has left the memory as it is, after committing the row if one is staged.
+    fn end_with_same_memory(
+        &mut self,
+        now: Now,
+        order: PendingUpgrade,
+        result: Result<Vec<u8>, CallFailure>,
+        out: &mut Vec<Output>,
+    ) {
+        if !self
+            .effects
+            .as_mut()
+            .is_some_and(|active| std::mem::take(&mut active.has_lone_row))
+        {
+            return self.answer_upgrade(now, order, result, out);
+        }
+        let running = Running {
+            token: order.asked.map(|(token, _)| token),
+            caller: order.asked.map_or(Caller::Outside, |(_, caller)| caller),
+            ..Running::of(None)
+        };
+        self.ledger(now);
+        let (makes, replies) = self.without_turn(Vec::new());
+        self.order_commit(makes, replies, out);
+        self.phase = Phase::Recording(running, result, true);
     }
 
     pub(super) fn commit_memory(&mut self, order: PendingUpgrade, upgraded: Upgraded, out: &mut Vec<Output>) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::rows::layout::{IndexId, Members};
+use granary_core::rows::layout::{Index, IndexId, Members, Unfit};
 use granary_core::system::{Row, UniqueValue};
 use granary_schema::description::Contract;
 
@@ -19,11 +19,11 @@ use crate::rules::Rule;
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
 const SWITCH_POLL: Duration = Duration::from_millis(5);
 
-/// Claims the values that `new` has and the committed row lacks.
+/// Claims the values that `new` has and the committed row lacks. `own` is of the revision that has computed it.
 pub(super) async fn admit(
     claimer: Claimer<'_>,
-    old: Option<&Row>,
-    new: Option<Row>,
+    own: &Contract,
+    (old, new): (Option<&Row>, Option<Row>),
     is_upgrade: bool,
 ) -> Result<Option<Row>, CallFailure> {
     let Some(mut row) = new else { return Ok(None) };
@@ -35,6 +35,9 @@ pub(super) async fn admit(
         if let Some(index) = awaited_index(&constraints, old, &row) {
             await_switch(claimer, followed, index).await?;
             continue;
+        }
+        if !std::ptr::eq(own, &*constraints.current) {
+            check_other_revision(own, &constraints.current, old, &row)?;
         }
         let exempt = match is_upgrade {
             true => joined_indexes(env, &constraints.current, old).await?,
@@ -54,6 +57,42 @@ pub(super) async fn admit(
     }
     row.chosen = env.chosen().map_or(u64::MAX, |seq| seq.0);
     Ok(Some(row))
+}
+
+/// Refuses a row of another revision that would damage one of the current indexes.
+fn check_other_revision(own: &Contract, current: &Contract, old: Option<&Row>, new: &Row) -> Result<(), CallFailure> {
+    let old = old.and_then(|it| Members::of(it.json.as_ref()?));
+    let Some(new) = new.json.as_deref().and_then(Members::of) else {
+        return Ok(());
+    };
+    for (spec, index) in current.indexes() {
+        // A row that the index lacks already may change, because a stuck grain keeps serving.
+        let did_fit = |index: &Index| old.as_ref().is_none_or(|old| index.values(old).is_ok());
+        match index.values(&new) {
+            Err(Unfit::Lacks(_)) => {
+                let earlier = own
+                    .index(&spec.name)
+                    .map(|(_, it)| it)
+                    .filter(|it| index.is_unique && did_fit(it));
+                if earlier.is_some_and(|it| it.new_values(old.as_ref(), &new).next().is_some()) {
+                    let detail = format!(
+                        "the index `{}` has changed, and takes no value from a grain that is not upgraded yet",
+                        spec.name
+                    );
+                    return Err(transient(CallFailure::before(Code::Overloaded, detail)));
+                }
+            }
+            Err(why) if did_fit(index) => {
+                let detail = format!(
+                    "the row does not fit the current revision's index `{}`: {why}",
+                    spec.name
+                );
+                return Err(CallFailure::before(Code::BadRow, detail));
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(())
 }
 
 fn assert_passed(env: &dyn Environment, values: &[UniqueValue]) {

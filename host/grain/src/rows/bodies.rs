@@ -39,6 +39,9 @@ pub struct Lookup {
     /// Only guests name the index here.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub index: Option<String>,
+    /// Set for a guest of edition 3, which gets no [old rows](super::old_rows).
+    #[serde(skip)]
+    pub is_strict: bool,
 }
 
 /// The result of a lookup. Its fields are required, so that another server's `{}` does not read as "no rows".
@@ -133,6 +136,7 @@ impl TryFrom<wit::Lookup> for Lookup {
             partial: Some(lookup.partial),
             count: None,
             index: Some(lookup.index),
+            is_strict: false,
         })
     }
 }

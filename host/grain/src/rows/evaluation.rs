@@ -8,14 +8,18 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::guest::TurnHost;
 use granary_core::id::{GrainKey, RequestId};
+use granary_core::rows::generations::{stored_name, stored_row};
 use granary_core::rows::layout::Members;
 use granary_core::system::{ROW_LIMIT, Row};
+use granary_schema::compat::generations;
 use granary_schema::description::{Contract, RowContract};
 
 use super::admission::admit;
 use super::claimer::{CLAIM_TIMEOUT, Claimer};
+use crate::deployed::Deployed;
 use crate::environment::{Environment, Guest};
 use crate::report::Report;
+use crate::rules::Rule;
 use crate::staged::TurnEffects;
 use crate::turn::TurnEnd;
 use crate::turn::answer::{result_alone, turn_end, turn_failure};
@@ -33,9 +37,28 @@ pub(crate) async fn after_method(
 ) -> Result<(), TurnEnd> {
     let (old, env) = (effects.committed_row().cloned(), &scope.env);
     let result = async {
+        let (own, was_ahead) = (
+            &scope.running.contract,
+            old.as_ref().is_some_and(|it| is_ahead(it, &scope.running)),
+        );
+        // Otherwise the old code could take a unique value without a claim, and would leave the new indexes again.
+        if was_ahead
+            && Rule::KeepRowAhead.holds()
+            && let Some(row) = guest.row_ahead().await?
+        {
+            return admit(
+                Claimer::of(scope),
+                &env.current().contract,
+                (old.as_deref(), Some(row)),
+                false,
+            )
+            .await;
+        }
         let (host, key) = (host_of(env, scope.id), &env.name().key);
-        let row = evaluate(guest, host, (key, scope.id), &scope.running.contract, old.as_deref()).await?;
-        admit(Claimer::of(scope), old.as_deref(), row, false).await
+        let row = evaluate(guest, host, (key, scope.id), own, old.as_deref()).await?;
+        // A revision without a row method must not leave a row of an earlier state behind.
+        let row = row.or_else(|| was_ahead.then(Row::default));
+        admit(Claimer::of(scope), own, (old.as_deref(), row), false).await
     };
     match result.await {
         Ok(row) => {
@@ -54,6 +77,11 @@ pub(crate) async fn after_method(
     }
 }
 
+/// Whether another revision than `running` has computed the row.
+pub(super) fn is_ahead(row: &Row, running: &Deployed) -> bool {
+    row.writer != 0 && running.contract.row.as_ref().is_none_or(|own| own.writer != row.writer)
+}
+
 /// The row of an instance that is about to take the place of the grain's, with its values claimed.
 pub async fn of_new_memory(
     env: &Arc<dyn Environment>,
@@ -61,8 +89,37 @@ pub async fn of_new_memory(
     guest: &mut impl Guest,
     is_upgrade: bool,
 ) -> Result<Option<Row>, CallFailure> {
-    let (id, old) = (RequestId([0; 16]), env.claimant().and_then(|claimant| claimant.row()));
+    let id = RequestId([0; 16]);
     let row = evaluate(guest, host_of(env, id), (&env.name().key, id), contract, None).await?;
+    admit_new(env, contract, row, is_upgrade).await
+}
+
+/// The properties in which an upgrade's row differs from the stored one, although the deploy has not made them new.
+pub fn changed_properties(contract: &Contract, old: Option<&Row>, new: Option<&Row>) -> Vec<String> {
+    match old.filter(|old| old.shape != 0).zip(new) {
+        Some((old, new)) => generations::changed(contract, old.json.as_deref(), new.json.as_deref()),
+        None => Vec::new(),
+    }
+}
+
+/// Claims the values of a row that no turn has made.
+pub(super) async fn admit_new(
+    env: &Arc<dyn Environment>,
+    contract: &Contract,
+    row: Option<Row>,
+    is_upgrade: bool,
+) -> Result<Option<Row>, CallFailure> {
+    let old = env.claimant().and_then(|claimant| claimant.row());
+    // A row that was `null` has no generations, so only its shape tells whether the deploy has expected a change.
+    let is_comparable = |old: &&Row| old.json.is_some() || row.as_ref().is_some_and(|new| new.shape == old.shape);
+    let changed = changed_properties(
+        contract,
+        old.as_ref().filter(|_| is_upgrade).filter(is_comparable),
+        row.as_ref(),
+    );
+    if !changed.is_empty() {
+        env.report(RequestId([0; 16]), Report::RowChanged(&changed));
+    }
     let claimer = Claimer {
         env: &**env,
         deadline: env.time().plus_nanos(CLAIM_TIMEOUT.as_nanos() as u64),
@@ -70,10 +127,10 @@ pub async fn of_new_memory(
         transaction: None,
         names_holder: true,
     };
-    admit(claimer, old.as_ref(), row, is_upgrade).await
+    admit(claimer, contract, (old.as_ref(), row), is_upgrade).await
 }
 
-fn host_of(env: &Arc<dyn Environment>, id: RequestId) -> Arc<dyn TurnHost> {
+pub(super) fn host_of(env: &Arc<dyn Environment>, id: RequestId) -> Arc<dyn TurnHost> {
     let (config, env) = (env.config(), env.clone());
     Arc::new(LogOnly {
         log: Box::new(move |level, source, message| env.log(id, level, source, message)),
@@ -115,18 +172,23 @@ pub async fn evaluate(
         .and_then(|it| it.json.as_ref());
     let json = match known {
         _ if json == "null" => None,
-        Some(known) if **known == *json => Some(known.clone()),
+        Some(known) if **known == *json && contract.generations.is_empty() => Some(known.clone()),
         _ => Some(checked(contract, json).map_err(|why| bad(&why))?),
     };
     Ok(Some(Row {
         shape: contract.shape,
+        writer: contract.writer,
         json,
         ..Row::default()
     }))
 }
 
-/// The row with all its declared properties, so that one that is missing means an earlier revision.
+/// The row as it is stored. It has all its declared properties, so that one that is missing means another revision.
 fn checked(contract: &RowContract, json: &str) -> Result<Arc<str>, String> {
+    checked_as_stored(contract, &stored_row(&contract.generations, json))
+}
+
+fn checked_as_stored(contract: &RowContract, json: &str) -> Result<Arc<str>, String> {
     if json.len() > ROW_LIMIT {
         return Err(format!("has returned {} bytes: a row may have {ROW_LIMIT}", json.len()));
     }
@@ -134,13 +196,14 @@ fn checked(contract: &RowContract, json: &str) -> Result<Arc<str>, String> {
     let mut missing = contract
         .properties
         .keys()
+        .map(|property| stored_name(&contract.generations, property))
         .filter(|name| members.get(name).is_none())
         .peekable();
     if missing.peek().is_some() {
         let start = &json[..json.len() - 1];
-        let nulls = Vec::from_iter(missing.map(|name| format!("{}:null", serde_json::Value::from(name.as_str()))));
+        let nulls = Vec::from_iter(missing.map(|name| format!("{}:null", serde_json::Value::from(name))));
         let comma = if members.0.is_empty() { "" } else { "," };
-        return checked(contract, &format!("{start}{comma}{}}}", nulls.join(",")));
+        return checked_as_stored(contract, &format!("{start}{comma}{}}}", nulls.join(",")));
     }
     for index in &contract.indexes {
         index

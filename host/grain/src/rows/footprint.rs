@@ -190,6 +190,7 @@ mod tests {
         let mut counting = Counting::new(limit);
         counting.add(&counted);
         let plan = Plan {
+            old_rows: Default::default(),
             index,
             rest: range.clone(),
             range,

@@ -24,6 +24,8 @@ pub struct Gaps {
     pub lacking: u64,
     pub lacking_keys: BTreeSet<GrainKey>,
     pub unconfirmed: Vec<GrainKey>,
+    /// The grains whose rows belong on the page, but are of another revision.
+    pub old: BTreeSet<GrainKey>,
 }
 
 impl Gaps {
@@ -33,7 +35,7 @@ impl Gaps {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.is_covered() && self.lacking == 0 && self.unconfirmed.is_empty()
+        self.is_covered() && self.lacking == 0 && self.unconfirmed.is_empty() && self.old.is_empty()
     }
 
     /// Adds those of the next page.
@@ -45,6 +47,7 @@ impl Gaps {
         self.lacking = self.lacking.max(other.lacking);
         self.lacking_keys.extend(other.lacking_keys);
         self.unconfirmed.extend(other.unconfirmed);
+        self.old.extend(other.old);
     }
 
     pub fn missing(&self, kind: &GrainType, audience: Audience) -> Vec<Missing> {
@@ -64,6 +67,9 @@ impl Gaps {
         if self.lacking > 0 {
             let what = "some grains have not been upgraded to a revision whose row has the index's fields";
             missing.push(audience.tell("grains", what, progress.as_deref(), &self.lacking_keys));
+        } else if !self.old.is_empty() {
+            let what = "some grains on the page have not been upgraded to the current revision's row";
+            missing.push(audience.tell("grains", what, progress.as_deref(), &self.old));
         }
         if !self.unconfirmed.is_empty() {
             let what = "the replicas of some grains disagree, and those grains have not responded";

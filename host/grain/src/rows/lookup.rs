@@ -2,12 +2,14 @@
 //!
 //! **Not here:** reading an index, which is the driver's job.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
 use granary_core::identity::User;
 use granary_core::rows::entries::{Entry, PageRow, Range};
+use granary_core::rows::generations::public_row;
 use granary_core::rows::layout::{Index, Members};
 use serde_json::value::RawValue;
 
@@ -15,6 +17,7 @@ use super::bodies::{KeyedRow, Lookup, Missing, Page, check_size};
 use super::cursors;
 use super::filling::{Filling, MAX_ROWS};
 use super::gaps::{Audience, Gaps, incomplete};
+use super::old_rows::OldRows;
 use super::ranges::range;
 use crate::deployed::Deployed;
 
@@ -39,6 +42,7 @@ pub struct Plan {
     pub skips_repeats: bool,
     /// For an end user, the properties that it sees.
     pub visible: Option<Vec<String>>,
+    pub old_rows: OldRows,
 }
 
 /// Reads the JSON of a lookup. Nothing at all is the lookup of every row.
@@ -111,6 +115,7 @@ impl Plan {
             range,
             limit,
             visible,
+            old_rows: OldRows::new(&deployed.contract, lookup.is_strict),
         })
     }
 
@@ -170,7 +175,10 @@ impl Plan {
     }
 
     /// A row without the properties that the caller may not see.
-    fn shown(&self, row: PageRow) -> Option<PageRow> {
+    fn shown(&self, mut row: PageRow) -> Option<PageRow> {
+        if let Cow::Owned(json) = public_row(&row.json) {
+            row.json = json.into();
+        }
         let Some(visible) = &self.visible else { return Some(row) };
         let members = Members::of(&row.json)?;
         let member = |name: &String| {

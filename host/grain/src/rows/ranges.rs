@@ -8,7 +8,7 @@ use super::bodies::Lookup;
 
 /// The entries that a lookup asks for.
 pub fn range(index: &Index, equals: &[&str], lookup: &Lookup) -> Result<Range, String> {
-    let names = || Vec::from_iter(index.fields.iter().map(|it| it.name.as_str())).join(", ");
+    let names = || Vec::from_iter(index.fields.iter().map(|it| it.property())).join(", ");
     if equals.len() > index.fields.len() {
         return Err(format!(
             "`equals` has {} values, but the fields are: {}",
@@ -19,7 +19,8 @@ pub fn range(index: &Index, equals: &[&str], lookup: &Lookup) -> Result<Range, S
     let append = |start: &[u8], field: &Field, json: &str| {
         let mut bytes = start.to_vec();
         let element = if field.is_list { "an element of " } else { "" };
-        let misfit = || format!("expected {} for {element}`{}`, not {json:.80}", field.kind, field.name);
+        let (kind, name) = (field.kind, field.property());
+        let misfit = || format!("expected {kind} for {element}`{name}`, not {json:.80}");
         field.kind.encode(json, &mut bytes).map(|()| bytes).ok_or_else(misfit)
     };
     let start = index

@@ -75,7 +75,7 @@ impl<G: Guest> Turn<'_, G> {
         imports.return_effects(self.effects);
         let commits = may_commit && matches!(end, TurnEnd::Done(_)) && !self.is_discarded;
         if commits
-            && running.contract.row.is_some()
+            && (running.contract.row.is_some() || self.effects.committed_row().is_some())
             && !self.effects.deletes()
             && let Err(undone) = Box::pin(evaluation::after_method(&imports.scope, self.guest, self.effects)).await
         {
