@@ -49,6 +49,12 @@ reports! {
         /// The stored properties that are kept although the module's types do not declare them.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub unknown_fields: Vec<UnknownField>,
+        /// The properties of the row that count as new, because they are computed differently.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub new_properties: Vec<String>,
+        /// Those that differ in a tried grain but cannot be made new, as in a rollback.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub changed_properties: Vec<String>,
     }
 }
 

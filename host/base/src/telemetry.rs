@@ -50,6 +50,8 @@ metrics! {
     upgrades: IntCounter = "granary_upgrades_total";
     /// Moves to another revision that failed; the grain stays where it was.
     upgrade_failures: IntCounter = "granary_upgrade_failures_total";
+    /// Upgrades that have changed a row in a way that their deploy has not noticed.
+    changed_rows: IntCounter = "granary_changed_rows_total";
     /// Restores that had to wait for room in the memory budget.
     budget_waits: IntCounter = "granary_memory_waits_total";
     /// Restores that found no room in the memory budget in time.

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
+use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Revision};
 use granary_core::system::{Contest, RowReply};
+use granary_core::time::Time;
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::{Clock, Pending};
 use granary_protocol::configuration::config::{Config, ConfigNumber};
@@ -100,6 +101,9 @@ pub trait RowHost: Clock + Send + Sync {
         contest: Option<Contest>,
     ) -> Pending<'a, Result<RowReply, CallFailure>>;
 
+    /// Has a grain upgraded, or at least its row, and waits until that is durable.
+    fn upgrade<'a>(&'a self, grain: &'a GrainName) -> Pending<'a, Result<(), CallFailure>>;
+
     /// Has a grain make a commit after its running turn.
     fn seal<'a>(&'a self, grain: &'a GrainName) -> Pending<'a, Result<bool, CallFailure>>;
 
@@ -126,6 +130,8 @@ pub trait RowHost: Clock + Send + Sync {
 pub struct State {
     topology: Mutex<Option<Arc<Topology>>>,
     pub(crate) attempts: Attempts,
+    /// Until when a lookup takes each grain for stuck on its way to a revision.
+    pub(crate) stuck: Mutex<BTreeMap<(GrainName, Revision), Time>>,
 }
 
 /// Which hosts have which rows.

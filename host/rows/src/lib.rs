@@ -16,6 +16,7 @@ mod fences;
 mod host;
 mod lookup;
 mod pages;
+mod refresh;
 mod replicas;
 mod unique;
 

@@ -39,7 +39,7 @@ impl Coordinator {
         let (mut filling, mut gaps, mut checks) = (Filling::new(lookup.limit), Gaps::default(), Checks::default());
         let mut doubled = None;
         loop {
-            let mut read = self.page(&reading).await?;
+            let mut read = self.current_page(current, lookup, &reading).await?;
             doubled = doubled.or_else(|| first_doubled(&lookup.index, &read.page.rows));
             lookup.skip_repeats(&mut filling, &mut read.page.rows);
             read.page.truncate(filling.room);

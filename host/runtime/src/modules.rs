@@ -13,6 +13,7 @@ mod departures;
 mod deploys;
 mod failed_upgrades;
 mod following;
+mod generations;
 mod pending;
 mod revisions;
 mod switching;
@@ -30,7 +31,7 @@ use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_grain::deployed::{Deployed, unknown_type};
 use granary_schema::description::Contract;
 use granary_storage::{ModuleRecord, Storage, StorageError};
-use granary_wasm::{Engine, Module, ModuleError, Prepared};
+use granary_wasm::{Engine, Module, ModuleError, Prepared, split_generations};
 use tokio::sync::{Mutex, OnceCell};
 
 pub use self::constraints::IndexChecks;
@@ -389,9 +390,10 @@ impl Shared {
         bytes: Vec<u8>,
         read: fn(&[u8]) -> Result<Contract, String>,
     ) -> Result<(Arc<Module>, Contract), CallFailure> {
+        let (_, generations) = split_generations(&bytes);
         let Prepared { module, document } = self.engine.prepare(module, bytes).await.map_err(refusal)?;
         let contract = read(&document).map_err(|detail| CallFailure::before(Code::BadModule, detail))?;
-        Ok((module, contract))
+        Ok((module, contract.with_generations(generations)))
     }
 }
 

@@ -8,6 +8,7 @@ mod change;
 mod footprint;
 mod pending;
 mod pins;
+mod rows;
 mod survey;
 
 use std::collections::BTreeSet;
@@ -31,6 +32,7 @@ pub(crate) use self::pending::CountMisfits;
 pub(crate) use self::pins::FindPins;
 use crate::inspect::InspectService;
 use crate::local_host::LocalHost;
+use crate::rows::RowService;
 use crate::upgrade::UpgradeService;
 
 /// How long a request sweeps before it reports that grains remain, well within the timeouts of clients and proxies.
@@ -68,6 +70,7 @@ pub struct DeployService {
     copies: Copies,
     inspect: Arc<InspectService>,
     upgrade: Arc<UpgradeService>,
+    rows: Arc<RowService>,
 }
 
 impl DeployService {
@@ -78,7 +81,7 @@ impl DeployService {
         configs: &Arc<TypeConfigs>,
         copies: &Copies,
         inspect: &Arc<InspectService>,
-        upgrade: &Arc<UpgradeService>,
+        (upgrade, rows): (&Arc<UpgradeService>, &Arc<RowService>),
     ) -> Arc<DeployService> {
         Arc::new(DeployService {
             host: host.clone(),
@@ -88,6 +91,7 @@ impl DeployService {
             copies: copies.clone(),
             inspect: inspect.clone(),
             upgrade: upgrade.clone(),
+            rows: rows.clone(),
         })
     }
 

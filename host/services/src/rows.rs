@@ -8,6 +8,7 @@ mod feed;
 mod fences;
 mod fuzzing;
 mod lookup;
+mod misfits;
 mod replicas;
 mod row_host;
 mod status;
@@ -28,7 +29,7 @@ use granary_grain::rows::finder::{Finding, Rival, RowFinder};
 use granary_grain::rows::footprint::Footprint;
 pub(crate) use granary_grain::rows::gaps::Gaps;
 use granary_grain::rows::lookup::require_row;
-use granary_protocol::rows::layout::{Index, IndexId, Layout};
+use granary_protocol::rows::layout::{Index, IndexId, Layout, written_by};
 use granary_protocol::rows::quorums::Topology;
 use granary_rows::{Coordinator, State, after};
 use granary_runtime::activation::GrainStore;
@@ -135,7 +136,7 @@ impl RowService {
             indexes.dedup();
             Arc::new(Layout {
                 since: revisions.first_since_deletion(),
-                module: current.module,
+                module: written_by(current.module, current.row_writer()),
                 indexes,
             })
         });

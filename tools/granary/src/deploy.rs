@@ -4,15 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use granary_api::modules::Module;
-use granary_host::wasm::unwrap_component;
-use serde_json::Value;
+use granary_host::wasm::{unwrap_component, with_generations};
 use ureq::http::Method;
 
 use crate::address::segment;
 use crate::change::{Change, Checks, Plan};
 use crate::client::Client;
 use crate::output::{Format, note};
+use crate::row_schema::Described;
 use crate::{Failure, Target, build, init_hook, type_name, units, workspace};
 
 /// Deploy module files, or build and deploy the guests in this directory
@@ -126,9 +125,11 @@ impl Deploy {
     /// Whether the host is known to run another module for this one's type. The deploy itself reports any failure.
     fn differs_from_host(&self, file: &Path) -> bool {
         let path = format!("/v1/modules/{}", segment(&declared_type(file)));
-        let deployed = Client::new(&self.target).get::<Module<Value>>(&path);
-        deployed.is_ok_and(|deployed| {
-            read_module(file).is_ok_and(|bytes| blake3::hash(&bytes).to_string() != deployed.blake3)
+        let deployed = Client::new(&self.target).get::<Described>(&path);
+        deployed.is_ok_and(|Described { details, row }| {
+            let generations = row.map(|row| row.generations).unwrap_or_default();
+            let hash = |upload: Vec<u8>| blake3::hash(&with_generations(&upload, &generations)).to_string();
+            read_module(file).is_ok_and(|upload| hash(upload) != details.module.blake3)
         })
     }
 }

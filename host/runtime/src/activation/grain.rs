@@ -3,14 +3,18 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
+use granary_core::api::CallFailure;
 use granary_core::guest::LogLevel;
-use granary_core::id::{GrainId, GrainName, RequestId};
+use granary_core::id::{GrainId, GrainName, RequestId, Revision};
 use granary_grain::environment::Claimant;
 use granary_grain::events::stream::Notice;
 
 use super::Parts;
 use super::commit_path::CommitPath;
-use crate::modules::TypeRevisions;
+use crate::modules::{TypeRevisions, UpgradeFailure};
+
+/// Log filters name this target.
+const UPGRADING: &str = "granary_runtime::activation::driver::upgrading";
 
 /// The parts that a grain's jobs work with, besides its instance.
 pub(crate) struct Grain {
@@ -52,6 +56,27 @@ impl Grain {
     /// Tells those who look at the grain what happened to it, apart from any request.
     pub(crate) fn note(&self, level: LogLevel, message: String) {
         self.parts.records.note(&self.name, RequestId([0; 16]), level, message);
+    }
+
+    /// Records that the grain is stuck between these revisions.
+    pub(super) fn note_failed_upgrade(&self, (from, to): (Revision, Revision), failure: &CallFailure) {
+        self.parts.metrics.upgrade_failures.inc();
+        self.note(
+            LogLevel::Warn,
+            format!("upgrade from revision {} failed: {failure}", from.0),
+        );
+        tracing::warn!(target: UPGRADING, grain = %self.name, from = from.0, to = to.0, %failure, "grain upgrade failed");
+        (self.revisions.failed_upgrades()).note(to, self.id, self.left_behind(from, failure));
+    }
+
+    /// The grain's entry in a list of those that stay on their `revision`.
+    pub(super) fn left_behind(&self, revision: Revision, failure: &CallFailure) -> UpgradeFailure {
+        UpgradeFailure {
+            key: self.name.key.clone(),
+            revision,
+            code: failure.code,
+            reason: failure.detail.clone(),
+        }
     }
 
     /// Tells the hosts that follow the grain.

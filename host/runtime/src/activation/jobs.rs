@@ -19,6 +19,7 @@ pub(super) mod stateless;
 pub(super) mod turn;
 mod undo;
 pub(super) mod unrepresentable;
+pub(super) mod untracked;
 pub(super) mod upgrade;
 
 pub use self::stall::WriteStall;

@@ -3,13 +3,14 @@
 //!
 //! **Not here:** the checks between planning and applying (`granary_services::deploy`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use granary_base::boxed;
 use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_core::id::{GrainType, Revision};
 use granary_schema::compat;
 use granary_storage::ModuleRecord;
 use granary_wasm::unwrap_component;
@@ -118,19 +119,32 @@ impl Modules {
     /// Validates and compiles a module for a type.
     #[boxed]
     pub async fn plan_deploy(&self, kind: &GrainType, bytes: Bytes) -> Result<Switch, CallFailure> {
-        let shared = &self.shared;
-        let bytes = core_module(bytes).await?;
-        let module = ModuleHash(*blake3::hash(&bytes).as_bytes());
-        let running = self.current(kind).filter(|current| current.module == module);
-        let candidate = match running {
-            Some(running) => running,
-            None => self.candidate(kind, bytes.to_vec()).await?,
+        self.plan_with_changes(kind, bytes, &BTreeSet::new()).await
+    }
+
+    /// The same for a module that has been seen to compute these properties of the row differently.
+    #[boxed]
+    pub async fn plan_with_changes(
+        &self,
+        kind: &GrainType,
+        upload: Bytes,
+        changed: &BTreeSet<String>,
+    ) -> Result<Switch, CallFailure> {
+        let (shared, upload) = (&self.shared, core_module(upload).await?);
+        let mut current = self.current(kind);
+        let (bytes, candidate) = loop {
+            let (bytes, candidate) = self.successor(kind, &upload, changed).await?;
+            if let Some(by) = shared.agreement.get() {
+                super::agreed::check_format_level(by.format_level(), &candidate)?;
+                shared.meet(by, kind, Some((candidate.module, &bytes))).await?;
+            }
+            // Generations follow from the current revision, which another host may have replaced.
+            let before = std::mem::replace(&mut current, self.current(kind));
+            if candidate.contract.row.is_none() || before.map(|it| it.module) == current.as_ref().map(|it| it.module) {
+                break (bytes, candidate);
+            }
         };
-        if let Some(by) = shared.agreement.get() {
-            super::agreed::check_format_level(by.format_level(), &candidate)?;
-            shared.meet(by, kind, Some((module, &bytes))).await?;
-        }
-        let current = self.current(kind);
+        let module = candidate.module;
         let broken = shared.broken().get(kind).map(|broken| broken.current.revision);
         let from = current
             .as_ref()

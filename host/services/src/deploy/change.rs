@@ -125,17 +125,19 @@ impl DeployService {
     /// Checks and applies a plan. `None` if a type has changed meanwhile.
     async fn change(
         self: &Arc<Self>,
-        switches: Vec<Switch>,
+        mut switches: Vec<Switch>,
         options: &ChangeOptions,
     ) -> Result<Option<Change>, CallFailure> {
         let mut checks: Vec<DryRunReport> = Vec::new();
-        for switch in &switches {
+        for switch in &mut switches {
             // A dry run of the current module shows whether the remaining grains could move to it.
-            let tried = match switch.is_change() || options.is_dry_run {
-                true => self.upgrade.dry_run(switch, options.for_grains()).await?,
-                false => DryRun::default(),
-            };
-            checks.push(tried.into_body(&switch.to.kind));
+            checks.push(match switch.is_change() || options.is_dry_run {
+                true => {
+                    self.try_grains(switch, (options.for_grains(), options.for_counting()))
+                        .await?
+                }
+                false => DryRun::default().into_body(&switch.to.kind),
+            });
         }
         // After the compilations, so that little work is created between the count and the switch.
         for (check, found) in checks.iter_mut().zip(self.check_interfaces(&switches, options).await?) {
@@ -193,12 +195,7 @@ impl DeployService {
             }
             narrowings.insert(to.kind.clone(), narrowed);
         }
-        let default = if options.is_dry_run {
-            DRY_RUN_TIMEOUT
-        } else {
-            COUNT_TIMEOUT
-        };
-        let timeout = options.timeout.unwrap_or(default);
+        let timeout = options.for_counting();
         let mut misfits = self.count_misfits(narrowings.clone(), timeout).await;
         let mut checks = Vec::new();
         for switch in switches {
@@ -335,6 +332,16 @@ impl ChangeOptions {
             sample: self.sample.or(sample),
             timeout: self.timeout.unwrap_or(timeout),
         }
+    }
+
+    /// The time for a check that reads all stored grains or rows.
+    fn for_counting(&self) -> Duration {
+        let default = if self.is_dry_run {
+            DRY_RUN_TIMEOUT
+        } else {
+            COUNT_TIMEOUT
+        };
+        self.timeout.unwrap_or(default)
     }
 
     fn objection(&self, switches: &[Switch], checks: &[DryRunReport], level: FormatLevel) -> Option<CallFailure> {

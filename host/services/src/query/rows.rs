@@ -5,6 +5,7 @@ use std::sync::Arc;
 use granary_api::queries::QueryFailure;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainKey;
+use granary_core::rows::generations::{public_row, stored_name};
 use granary_core::time::Time;
 use granary_protocol::query::{Completeness, Cut};
 use granary_protocol::rows::layout::{Index, Members};
@@ -173,14 +174,15 @@ fn fold(deployment: &Deployment, reduction: &Reduction, rows: Vec<PageRow>, unco
         // A sum over a new or changed property would otherwise be too low, and still claim to be complete.
         let members = (row.shape != contract.shape).then(|| Members::of(&row.json)).flatten();
         match members.and_then(|members| {
-            let value = |name: &str| serde_json::from_str(members.get(name)?.get()).ok();
+            let value =
+                |name: &str| serde_json::from_str(members.get(&stored_name(&contract.generations, name))?.get()).ok();
             (needed.iter()).find(|(name, shape, steps)| value(name).is_none_or(|value| !shape.fits(&value, steps)))
         }) {
             Some((name, ..)) => {
                 let detail = format!("the grain's row has no `{name}` of the current type until it is upgraded");
                 result.add(&folder, &key, Err(CallFailure::before(Code::Incomplete, detail)));
             }
-            None => result.add_value(&folder, &key, &row.json),
+            None => result.add_value(&folder, &key, &public_row(&row.json)),
         }
     }
     for key in unconfirmed {

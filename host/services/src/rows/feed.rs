@@ -8,6 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use granary_api::rows::{Changes, KeyedRow};
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainKey, GrainType, HostId};
+use granary_core::rows::generations::public_row;
 use granary_grain::rows::gaps::{Audience, incomplete};
 use granary_protocol::rows::feed::{Changed, Cursor};
 use granary_protocol::rows::layout::Index;
@@ -253,6 +254,8 @@ fn parts(round: &Round<Option<Changed>>) -> impl Iterator<Item = (HostId, Change
 fn keyed(key: &GrainKey, json: Option<&Arc<str>>) -> KeyedRow {
     KeyedRow {
         key: key.as_str().to_owned(),
-        row: json.map(|json| RawValue::from_string(json.to_string()).expect("a turn fails unless its row is JSON")),
+        row: json.map(|json| {
+            RawValue::from_string(public_row(json).into_owned()).expect("a turn fails unless its row is JSON")
+        }),
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
+use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId};
+use granary_core::message::Work;
 use granary_core::system::{Contest, RowReply, SystemWork};
 use granary_core::time::Time;
 use granary_grain::deployed::Deployed;
@@ -124,6 +125,12 @@ impl RowHost for RowService {
     ) -> Pending<'a, Result<RowReply, CallFailure>> {
         self.host.metrics.row_reads.inc();
         Box::pin(self.host.calls.peek(grain, SystemWork::ReadRow(contest)))
+    }
+
+    fn upgrade<'a>(&'a self, grain: &'a GrainName) -> Pending<'a, Result<(), CallFailure>> {
+        let calls = &self.host.calls;
+        let envelope = calls.envelope(RequestId([0; 16]), grain.clone(), Work::Upgrade, None, RPC_TIMEOUT);
+        Box::pin(async move { calls.serve(envelope).await.result.map(drop) })
     }
 
     fn seal<'a>(&'a self, grain: &'a GrainName) -> Pending<'a, Result<bool, CallFailure>> {

@@ -50,6 +50,8 @@ pub(crate) struct DryRun {
     pub values: Since<7, TriedValues>,
     /// For each kept field that the module's types do not declare: how many grains have it, and the key of one.
     pub unknown: Since<8, BTreeMap<String, (u64, String)>>,
+    /// The properties of the row that the module computes differently.
+    pub changed: Since<8, BTreeSet<String>>,
     /// Found by the comparison of `values`.
     #[serde(skip)]
     pub duplicates: Vec<body::SharedValue>,
@@ -85,6 +87,7 @@ impl DryRun {
             failed: self.failed,
             failures: self.failures,
             duplicates: self.duplicates,
+            changed_properties: self.changed.0.into_iter().flatten().collect(),
             unknown_fields: unknown.collect(),
             held_back: self.held.0.map(|(grains, example)| body::HeldBack { grains, example }),
             drops: (!self.drops_unknown).then(|| drops.collect()),
@@ -95,6 +98,7 @@ impl DryRun {
     pub(super) fn record(&mut self, key: &str, trial: Trial) {
         let mut one = DryRun {
             checked: 1,
+            changed: Since(self.values.0.as_mut().map(|values| std::mem::take(&mut values.changed))),
             ..DryRun::default()
         };
         match trial {
@@ -142,6 +146,15 @@ impl DryRun {
         }
     }
 
+    /// Adds a grain whose stored row shows that its upgrade would fail.
+    pub(crate) fn fail_untried(&mut self, key: &str, revision: Revision, failure: &CallFailure) {
+        if self.failures.iter().all(|known| known.key != key) {
+            self.fail(key, revision, failure);
+            self.failures.truncate(LISTED);
+            self.checked = self.checked.saturating_add(1);
+        }
+    }
+
     fn fail(&mut self, key: &str, revision: Revision, failure: &CallFailure) {
         self.failed = self.failed.saturating_add(1);
         self.failures.push(UpgradeFailure {
@@ -175,6 +188,9 @@ impl DryRun {
                 *grains = grains.saturating_add(count);
             }
         }
+        if let Some(changed) = other.changed.0 {
+            self.changed.0.get_or_insert_default().extend(changed);
+        }
         self.sampled |= other.sampled;
         if let Some((count, example)) = other.held.0 {
             let held = self.held.0.get_or_insert((0, example));
@@ -183,7 +199,7 @@ impl DryRun {
         other.skipped.iter().for_each(|why| self.skip(why));
     }
 
-    pub(super) fn skip(&mut self, why: &str) {
+    pub(crate) fn skip(&mut self, why: &str) {
         if self.skipped.len() < LISTED {
             self.skipped.insert(bounded(why));
         }

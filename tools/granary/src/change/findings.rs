@@ -28,6 +28,8 @@ pub(super) fn is_notable(check: &DryRunReport, plan: &Plan) -> bool {
         || !check.breaking.is_empty()
         || !check.duplicates.is_empty()
         || !check.unknown_fields.is_empty()
+        || !check.new_properties.is_empty()
+        || !check.changed_properties.is_empty()
 }
 
 /// Why the host has refused a change.
@@ -167,6 +169,7 @@ pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
     lines.extend(failure_lines(kind, "would stay", shown));
     lines.extend(more(failed.saturating_sub(shown.len() as u64)));
     lines.extend(held_line(check).map(|line| format!("  {line}")));
+    lines.extend(property_lines(check));
     for DroppedField {
         field,
         declared,
@@ -229,6 +232,24 @@ pub(super) fn held_line(check: &DryRunReport) -> Option<String> {
         counted(held.grains, "grain"),
         escape::key(&held.example)
     ))
+}
+
+/// What follows from properties of the row that are computed differently.
+fn property_lines(check: &DryRunReport) -> impl Iterator<Item = String> {
+    let names = |all: &[String]| (!all.is_empty()).then(|| escape::line(&all.join("`, `")));
+    let new = names(&check.new_properties).map(|names| {
+        format!(
+            "  the row computes `{names}` differently, so all rows are rewritten. Until then, indexes on that are incomplete \
+             and take no new unique values. To avoid the wait, add a property under a new name, and use it in a second deploy"
+        )
+    });
+    let changed = names(&check.changed_properties).map(|names| {
+        format!(
+            "  the row computes `{names}` differently, but the stored rows count as current until their grains are upgraded. \
+             To be safe, raise the row's `version` in this code and deploy it"
+        )
+    });
+    new.into_iter().chain(changed)
 }
 
 fn more(count: u64) -> Option<String> {

@@ -15,7 +15,7 @@ use granary_grain::transactions::messages::TransactionEvent;
 use granary_grain::transactions::preemption::Preemption;
 
 use super::Driver;
-use crate::activation::jobs::turn::Untracked;
+use crate::activation::jobs::untracked::Untracked;
 use crate::activation::jobs::upgrade::UpgradeOutcome;
 use crate::activation::resident_instance::ResidentInstance;
 

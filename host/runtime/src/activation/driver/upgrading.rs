@@ -2,38 +2,38 @@
 
 use std::sync::Arc;
 
-use granary_core::api::CallFailure;
 use granary_core::guest::LogLevel;
 use granary_core::id::Revision;
 use granary_core::system::Row;
 use granary_grain::activation::{Input, UpgradeEnd, Upgraded};
+use granary_grain::environment::Environment;
+use granary_grain::rows::ahead;
 use granary_grain::upgrades::{self, UpgradePlan};
+use granary_protocol::format_level::FormatLevel;
 
 use super::Driver;
+use crate::activation::jobs::admission::admit;
+use crate::activation::jobs::upgrade::ahead::row_ahead;
 use crate::activation::jobs::upgrade::{UpgradeOutcome, restart, upgrade};
-use crate::modules::{Deployment, UpgradeFailure};
+use crate::activation::resident_instance::ResidentInstance;
+use crate::modules::Deployment;
 
 impl Driver {
     /// Brings the state to the current revision.
     pub(super) async fn upgrade(self: &Arc<Self>) {
         let revisions = self.revisions();
-        let (resident, target, plan, unsaved) = {
+        let (mut resident, target, plan, unsaved, needs_row) = {
             let (mut state, target) = (self.lock(), revisions.current());
             let resident = state.resident.take();
             let resident = resident.expect("a grain is upgraded from an instance that was loaded");
             let from = &resident.deployment;
-            match upgrades::plan(&state.machine, from, &target, revisions.was_deleted(from.revision)) {
-                UpgradePlan::HoldBack(failure) => {
-                    revisions
-                        .held_back()
-                        .note(target.revision, self.id(), self.stuck(from.revision, &failure));
-                    state.put_back(resident);
-                    self.step(state, Input::Upgraded(UpgradeEnd::HeldBack(failure)));
-                    return;
-                }
-                plan => (resident, target, plan, state.unsaved_changes.is_some()),
-            }
+            let plan = upgrades::plan(&state.machine, from, &target, revisions.was_deleted(from.revision));
+            let needs_row = plan.needs_row(&state.machine, from, &target);
+            (resident, target, plan, state.unsaved_changes.is_some(), needs_row)
         };
+        if needs_row && self.grain.parts.format_level() >= FormatLevel::GENERATIONS {
+            self.stage_row_ahead(&mut resident, &target).await;
+        }
         let (from, converted) = (
             resident.deployment.revision,
             upgrades::converted(&resident.deployment, &target),
@@ -45,7 +45,14 @@ impl Driver {
                 drop(resident);
                 restart(&self.grain, &target)
             }
-            UpgradePlan::Delete | UpgradePlan::HoldBack(_) => {
+            UpgradePlan::HoldBack(failure) => {
+                let mut state = self.lock();
+                (revisions.held_back()).note(target.revision, self.id(), self.grain.left_behind(from, &failure));
+                state.put_back(resident);
+                self.step(state, Input::Upgraded(UpgradeEnd::HeldBack(failure)));
+                return;
+            }
+            UpgradePlan::Delete => {
                 drop(resident);
                 self.step(self.lock(), Input::Upgraded(UpgradeEnd::TypeDeleted));
                 return;
@@ -53,6 +60,26 @@ impl Driver {
         };
         let (outcome, row) = self.with_row(outcome).await;
         self.end_upgrade(outcome, row, from, target, converted);
+    }
+
+    /// Gives a grain that keeps its memory a row from `target`. After a failure, the next pass over the rows tries again.
+    async fn stage_row_ahead(&self, resident: &mut ResidentInstance, target: &Arc<Deployment>) {
+        let (from, env): (_, Arc<dyn Environment>) = (resident.deployment.revision, self.grain.clone());
+        let row = async {
+            admit(&self.grain, true)?;
+            ahead::admit(&env, target, row_ahead(&self.grain, resident, target).await?).await
+        };
+        match row.await {
+            Ok(Some(row)) => {
+                self.revisions().failed_upgrades().forget(self.id());
+                self.lock().machine.stage_lone_row(row);
+            }
+            Ok(None) => {}
+            Err(failure) if failure.code.is_retryable() => {
+                tracing::debug!(grain = %self.grain.name, %failure, "cannot rewrite a held-back grain's row yet");
+            }
+            Err(failure) => self.grain.note_failed_upgrade((from, target.revision), &failure),
+        }
     }
 
     /// `converted` is the end of an upgrade whose new instance holds the state.
@@ -84,7 +111,7 @@ impl Driver {
                 UpgradeEnd::Unwritten(upgraded)
             }
             UpgradeOutcome::Failed(failure) => {
-                self.note_failed_upgrade((from, target.revision), &failure);
+                self.grain.note_failed_upgrade((from, target.revision), &failure);
                 UpgradeEnd::Failed(failure)
             }
             UpgradeOutcome::Postponed(failure, resident) => {
@@ -94,24 +121,5 @@ impl Driver {
             }
         };
         self.step(state, Input::Upgraded(end));
-    }
-
-    fn note_failed_upgrade(&self, (from, to): (Revision, Revision), failure: &CallFailure) {
-        self.grain.parts.metrics.upgrade_failures.inc();
-        let message = format!("upgrade from revision {} failed: {failure}", from.0);
-        self.grain.note(LogLevel::Warn, message);
-        tracing::warn!(grain = %self.grain.name, from = from.0, to = to.0, %failure, "grain upgrade failed");
-        self.revisions()
-            .failed_upgrades()
-            .note(to, self.id(), self.stuck(from, failure));
-    }
-
-    fn stuck(&self, from: Revision, failure: &CallFailure) -> UpgradeFailure {
-        UpgradeFailure {
-            key: self.grain.name.key.clone(),
-            revision: from,
-            code: failure.code,
-            reason: failure.detail.clone(),
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! Predicts whether an upgrade or a replacement would be refused for a unique value, without claiming it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, RequestId, Revision};
 use granary_core::system::{Row, UniqueValue};
 use granary_grain::rows::claimer::CLAIM_TIMEOUT;
-use granary_grain::rows::evaluation::{NO_CALLS, evaluate};
+use granary_grain::rows::evaluation::{NO_CALLS, changed_properties, evaluate};
 use granary_grain::rows::finder::Rival;
 use granary_grain::rows::values::{duplicate, index_of, new_values, unique_indexes_without};
 use granary_protocol::rows::layout::IndexId;
@@ -17,7 +17,7 @@ use granary_schema::description::Contract;
 use serde::{Deserialize, Serialize};
 
 use super::log_only::log_only;
-use super::turn::Untracked;
+use super::untracked::Untracked;
 use crate::activation::Parts;
 use crate::activation::jobs::image::GrainImage;
 use crate::activation::memory::reservation;
@@ -38,6 +38,9 @@ pub struct TriedValues {
     overruled: BTreeMap<GrainKey, (Revision, UniqueValue, GrainKey)>,
     /// For each new index with duplicates, two grains that keep the same value.
     shared: BTreeMap<IndexId, (GrainKey, GrainKey)>,
+    /// The properties of the row that the module computes differently. The report takes them to other hosts.
+    #[serde(skip)]
+    pub changed: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -94,6 +97,7 @@ impl TriedValues {
         (grain, revision, target): (&GrainName, Revision, &Contract),
         (old, new): (Option<&Row>, Option<&Row>),
     ) -> Result<(), CallFailure> {
+        self.changed.extend(changed_properties(target, old, new));
         let exempt = Vec::from_iter(unique_indexes_without(target, old).iter().map(|index| index.id));
         let claimed = new_values(target, old, new, &exempt);
         // No lookup finds the values that grains keep in an index which the current revision lacks.

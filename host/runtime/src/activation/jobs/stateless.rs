@@ -12,7 +12,8 @@ use granary_core::message::{Reply, Request, RestsOn};
 use granary_grain::environment::Environment;
 use granary_grain::turn::{self, Start};
 
-use super::turn::{Untracked, begin_span};
+use super::turn::begin_span;
+use super::untracked::Untracked;
 use crate::activation::grain::Grain;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::start_copy;

@@ -10,15 +10,16 @@ use granary_core::commit::Delta;
 use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, TurnFailure, TurnHost};
 use granary_core::message::{Caller, Request, Work};
+use granary_core::system::Row;
 use granary_grain::environment::Stepped;
 use granary_grain::environment::{Environment, Guest};
-use granary_grain::released;
 use granary_grain::turn::{self, Ended, Start, TurnEnd};
-use granary_wasm::Instance;
 
 use super::admission::admit_soon;
 use super::read_check;
 use super::undo::undo_in_place;
+use super::untracked::Untracked;
+use super::upgrade::ahead::row_ahead;
 use crate::activation::grain::Grain;
 use crate::activation::memory::near_limit;
 use crate::activation::resident_instance::ResidentInstance;
@@ -57,7 +58,7 @@ pub(in crate::activation) async fn run(
 
 /// A grain's own instance, whose changes are tracked.
 struct Tracked<'a> {
-    grain: &'a Grain,
+    grain: &'a Arc<Grain>,
     resident: &'a mut ResidentInstance,
     memory_before: u64,
     changes: Option<Delta>,
@@ -106,34 +107,19 @@ impl Guest for Tracked<'_> {
         is_undone
     }
 
+    async fn row_ahead(&mut self) -> Result<Option<Row>, CallFailure> {
+        let current = self.grain.revisions.current();
+        if current.contract.row.is_none() || current.module == self.resident.deployment.module {
+            return Ok(None);
+        }
+        row_ahead(self.grain, self.resident, &current).await
+    }
+
     async fn saved_state(&mut self) -> Result<Option<Vec<u8>>, CallFailure> {
         Ok(match self.grain.parts.checks_reads {
-            true => Box::pin(read_check::saved_state(self.grain, self.resident)).await,
+            true => read_check::saved_state(self.grain, self.resident).await,
             false => None,
         })
-    }
-}
-
-/// An instance whose changes nobody asks for.
-pub(in crate::activation) struct Untracked<'a>(pub(in crate::activation) &'a mut Instance);
-
-impl Guest for Untracked<'_> {
-    fn call(
-        &mut self,
-        host: Arc<dyn TurnHost>,
-        key: &str,
-        request_id: &str,
-        method: &str,
-        args: &[u8],
-    ) -> impl Future<Output = Result<Answer, TurnFailure>> {
-        self.0.call(host, key, request_id, method, args)
-    }
-
-    async fn step(&mut self, host: Arc<dyn TurnHost>, key: &str, id: &str, step: Step) -> Result<Stepped, TurnFailure> {
-        match self.0.module().imports_tasks() {
-            true => self.0.step(host, key, id, step).await,
-            false => released::tasks::step(self, host, key, id, step).await,
-        }
     }
 }
 

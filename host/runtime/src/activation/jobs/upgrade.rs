@@ -8,6 +8,7 @@
 //!
 //! **Not here:** when a grain is upgraded and what a failure means (the machine), the commit (the driver).
 
+pub(in crate::activation) mod ahead;
 pub(super) mod exported;
 pub(crate) mod floats;
 pub(crate) mod imported;
