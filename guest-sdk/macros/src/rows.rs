@@ -48,7 +48,8 @@ pub(crate) fn mark(
     } else if !can_be_struct(row_type(&method)) {
         "a `#[row]` method must return a struct with named fields, or an `Option` of one"
     } else {
-        method.indexes = Some(declaration::parse(marks)?);
+        let (indexes, version) = declaration::parse(marks)?;
+        (method.indexes, method.row_version) = (Some(indexes), version);
         return Ok(method);
     };
     Err(Error::new_spanned(mark, why))
@@ -59,13 +60,14 @@ pub(crate) fn constant(methods: &[Method]) -> TokenStream {
     let constants = methods.iter().filter_map(|method| {
         let (cfgs, name, row) = (&method.cfgs, method.name(), row_type(method));
         let indexes = method.indexes.as_ref()?.iter().map(|index| describe(index, row));
+        let version = method.row_version.unwrap_or(1);
         Some(quote! {
             #(#cfgs)*
             const ROW: ::core::option::Option<fn() -> ::granary_sdk::__private::RowDescription> =
                 ::core::option::Option::Some(|| {
                     #[allow(unused_imports, reason = "a struct with renamed fields has its own list")]
                     use ::granary_sdk::__private::NotRenamed as _;
-                    ::granary_sdk::__private::RowDescription { method: #name, indexes: ::std::vec![#(#indexes),*] }
+                    ::granary_sdk::__private::RowDescription { method: #name, indexes: ::std::vec![#(#indexes),*], version: #version }
                 });
         })
     });

@@ -43,6 +43,7 @@ pub(crate) struct Method {
     pub(crate) socket: Option<&'static str>,
     /// Set for the `#[row]` method.
     pub(crate) indexes: Option<Vec<Index>>,
+    pub(crate) row_version: Option<u32>,
     pub(crate) takes_context: bool,
     pub(crate) params: Vec<Param>,
     pub(crate) value: Type,
@@ -137,6 +138,7 @@ pub(crate) fn parse_method(
         transaction_mark: None,
         socket: None,
         indexes: None,
+        row_version: None,
         takes_context,
         params,
         value,

@@ -8,6 +8,12 @@ use serde::Serialize;
 pub struct RowDescription {
     pub method: &'static str,
     pub indexes: Vec<IndexDescription>,
+    #[serde(skip_serializing_if = "is_first")]
+    pub version: u32,
+}
+
+fn is_first(version: &u32) -> bool {
+    *version == 1
 }
 
 #[derive(Debug, Clone, Serialize)]

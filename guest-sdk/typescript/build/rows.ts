@@ -67,6 +67,7 @@ function flawOfCall(
   if (!method) return `\`${type.name}\` has no row: mark a method with \`@row\``;
   const [, name, ...rest] = call.arguments;
   const options = optionsOf(rowDecoratorOf(origins, method));
+  options?.delete('version');
   const indexes = options?.has('indexes') ? propertiesOfLiteral(options.get('indexes')) : options;
   if (!indexes || !name || !isStringLiteralLikeNode(name)) return undefined;
   const index = indexes.get(name.text);

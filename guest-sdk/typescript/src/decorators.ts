@@ -67,6 +67,8 @@ export interface IndexOptions<Field extends string = string> {
 export interface RowOptions<Field extends string = string> {
   /** By name. An array is short for `{ fields }`. */
   indexes?: Record<string, readonly Field[] | IndexOptions<Field>>;
+  /** Raise it when the method computes the row differently, so that the deploy rewrites all rows. The default is 1. */
+  version?: number;
 }
 
 /** The optional argument of a rule's hook. */

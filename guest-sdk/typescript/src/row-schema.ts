@@ -6,6 +6,7 @@ import { compiler, type Decoder, type Schema } from './schema.ts';
 export interface RowDescription {
   method: string;
   indexes: IndexDescription[];
+  version?: number | undefined;
 }
 
 export interface IndexDescription {

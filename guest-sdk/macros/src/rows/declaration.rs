@@ -2,7 +2,7 @@
 
 use proc_macro2::Span;
 use syn::parse::{Parse, ParseBuffer, ParseStream};
-use syn::{Attribute, Error, Ident, LitStr, Meta, Result, Token, parenthesized, token};
+use syn::{Attribute, Error, Ident, LitInt, LitStr, Meta, Result, Token, parenthesized, token};
 
 use crate::signature::plain;
 
@@ -39,18 +39,31 @@ pub(super) enum Field {
     Json(LitStr),
 }
 
-/// The indexes of all `#[row]` attributes of a method.
-pub(super) fn parse(marks: &[Attribute]) -> Result<Vec<Index>> {
-    let mut indexes: Vec<Index> = Vec::new();
+/// One item in the brackets.
+enum Item {
+    Index(Index),
+    Version(LitInt),
+}
+
+/// The indexes and the version in all `#[row]` attributes of a method.
+pub(super) fn parse(marks: &[Attribute]) -> Result<(Vec<Index>, Option<u32>)> {
+    let (mut indexes, mut version) = (Vec::<Index>::new(), None);
     for mark in marks {
         let declared = match &mark.meta {
             Meta::Path(_) => continue,
             Meta::List(_) => {
-                mark.parse_args_with(|input: ParseStream<'_>| input.parse_terminated(Index::parse, Token![,]))?
+                mark.parse_args_with(|input: ParseStream<'_>| input.parse_terminated(Item::parse, Token![,]))?
             }
             Meta::NameValue(_) => return Err(Error::new_spanned(mark, INDEX)),
         };
-        for index in declared {
+        for item in declared {
+            let index = match item {
+                Item::Index(index) => index,
+                Item::Version(number) => match version.replace(number.base10_parse()?) {
+                    Some(_) => return Err(Error::new_spanned(number, "a row has one `version`")),
+                    None => continue,
+                },
+            };
             if indexes.iter().any(|earlier| earlier.name == index.name) {
                 let why = format!("duplicate index `{}`", index.name);
                 return Err(Error::new_spanned(index.name, why));
@@ -62,7 +75,17 @@ pub(super) fn parse(marks: &[Attribute]) -> Result<Vec<Index>> {
             indexes.push(index);
         }
     }
-    Ok(indexes)
+    Ok((indexes, version))
+}
+
+impl Parse for Item {
+    fn parse(input: ParseStream<'_>) -> Result<Self> {
+        if !input.peek2(Token![=]) || !input.fork().parse::<Ident>().is_ok_and(|word| word == "version") {
+            return input.parse().map(Self::Index);
+        }
+        let _: (Ident, Token![=]) = (input.parse()?, input.parse()?);
+        input.parse().map(Self::Version)
+    }
 }
 
 impl Parse for Index {

@@ -33,7 +33,9 @@ export function describeRow(type: Class, methods: Signatures['methods'], seen?: 
   if (!propertiesOf(method.result)) {
     refuse('its result must be one object type with named properties, or that or `null` or `undefined`');
   }
-  requireKnown(row, ['indexes'], refuse);
+  requireKnown(row, ['indexes', 'version'], refuse);
+  const { version = 1 } = row;
+  if (version !== version >>> 0) refuse('`version` must be a whole number');
   const declared = Object.entries(row.indexes ?? {});
   if (declared.length > INDEXES) refuse(`a type has at most ${INDEXES} indexes, not ${declared.length}`);
   const indexes = declared.map(([name, given]) => {
@@ -42,7 +44,7 @@ export function describeRow(type: Class, methods: Signatures['methods'], seen?: 
       throw new TypeError(`the index \`${name}\` of \`${className(type)}\` is invalid: ${why}`);
     });
   });
-  return { method: method.name, indexes };
+  return { method: method.name, indexes, version: version === 1 ? undefined : version };
 }
 
 function describeIndex(name: string, options: IndexOptions, result: Schema, refuse: Refuse): IndexDescription {
