@@ -150,6 +150,8 @@ struct Process {
 struct Conditions {
     /// Hosts neither upgrade grains for their rows, nor check an index before a lookup needs it.
     is_upkeep_late: bool,
+    /// Unless it is 0, all that tasks do is sleep for so long.
+    tasks_sleep_ms: u64,
     /// Hosts wake no grains.
     is_scheduler_late: bool,
     /// The steps of the commit protocol that the network loses.

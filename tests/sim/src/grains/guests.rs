@@ -25,8 +25,11 @@ use granary_core::commit::Delta;
 use granary_core::guest::wit::tasks::{Report, Step};
 use granary_core::guest::{Answer, Fault, FaultKind, GuestEffect, TurnFailure, TurnHost};
 use granary_core::id::GrainName;
+use granary_core::system::Row;
 use granary_core::system::Timing;
-use granary_grain::environment::{Guest, Stepped};
+use granary_grain::deployed::Deployed;
+use granary_grain::environment::{Environment, Guest, Stepped};
+use granary_grain::rows::ahead;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -60,6 +63,8 @@ pub(super) struct Instance {
     sim: Sim,
     grain: GrainName,
     release: Release,
+    /// Those of a grain's own instance, with its revision.
+    pub(super) surroundings: Option<(Arc<dyn Environment>, Arc<Deployed>)>,
     pub(super) memory: Memory,
     pub(super) events: Vec<Event>,
     /// The memory before the turn.
@@ -152,6 +157,17 @@ impl Guest for Instance {
         Ok(())
     }
 
+    async fn row_ahead(&mut self) -> Result<Option<Row>, CallFailure> {
+        let Some((env, running)) = self.surroundings.clone() else {
+            return Ok(None);
+        };
+        let current = env.current();
+        let release = self.sim.lock().releases.release(current.revision.0.into());
+        let mut copy = Instance::new(self.sim.clone(), self.grain.clone(), release, self.memory.clone());
+        self.sim.count("row", "ahead");
+        Box::pin(ahead::of_copy(&env, (&running, &current), &mut copy)).await
+    }
+
     fn take_changes(&mut self) -> Option<Delta> {
         std::mem::take(&mut self.has_changes).then(|| self.memory.to_delta())
     }
@@ -171,6 +187,7 @@ impl Instance {
             sim,
             grain,
             release,
+            surroundings: None,
             before: memory.clone(),
             has_changes: false,
             memory,
@@ -263,6 +280,9 @@ impl Instance {
             return Ok(match (&self.memory.name, self.memory.stamp) {
                 (None, _) => Value::Null,
                 (Some(_), stamp) if self.release == Release::Nameless => json!({ "stamp": stamp }),
+                (Some(name), stamp) if self.release == Release::Folded => {
+                    json!({ "name": name.to_lowercase(), "stamp": stamp })
+                }
                 (Some(name), stamp) => json!({ "name": name, "stamp": stamp }),
             });
         }

@@ -9,6 +9,7 @@ use granary_core::message::{Request, Token};
 use granary_grain::activation::{Input, Loaded, Output, UpgradeEnd, Upgraded};
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::{Environment, Obstacle};
+use granary_grain::rows::ahead;
 use granary_grain::rows::evaluation::of_new_memory;
 use granary_grain::transactions::messages::TransactionMessage;
 use granary_grain::turn::{self, TurnEnd};
@@ -142,6 +143,7 @@ impl LiveHost {
             .sim
             .with(|world| (world.running(number), world.actives[number].machine.start_of_turn()));
         let (env, mut guest) = self.instance(number, &running);
+        guest.surroundings = Some((env.clone(), running.clone()));
         let ended = match env.admit_commit() {
             Ok(()) => turn::run(&env, &running, &mut guest, start, request).await,
             Err(failure) => start.end(TurnEnd::Refused(failure)),
@@ -161,7 +163,7 @@ impl LiveHost {
     }
 
     async fn upgrade(&self, number: usize) -> UpgradeEnd {
-        let (from, to, plan) = self.sim.with(|world| {
+        let (from, to, plan, needs_row) = self.sim.with(|world| {
             let from = world.running(number);
             let to = world
                 .current(self.at, &from.kind)
@@ -173,8 +175,12 @@ impl LiveHost {
                 &to,
                 since.contains(&Release::AfterDeletion),
             );
-            (from, to, plan)
+            let needs_row = plan.needs_row(&world.actives[number].machine, &from, &to);
+            (from, to, plan, needs_row)
         });
+        if needs_row {
+            self.stage_row_ahead(number, &from, &to).await;
+        }
         let end = match plan {
             UpgradePlan::Delete => UpgradeEnd::TypeDeleted,
             UpgradePlan::HoldBack(failure) => UpgradeEnd::HeldBack(failure),
@@ -206,6 +212,26 @@ impl LiveHost {
         };
         world.whole.coverage.count("upgrade", outcome);
         end
+    }
+
+    /// After a failure, the next pass over the rows tries again.
+    async fn stage_row_ahead(&self, number: usize, from: &Deployed, to: &Deployed) {
+        let (env, mut copy) = self.instance(number, to);
+        let row = async {
+            env.admit_commit()?;
+            ahead::admit(&env, to, ahead::of_copy(&env, (from, to), &mut copy).await?).await
+        };
+        match row.await {
+            Ok(row) => {
+                self.sim.count("row", "lone");
+                let machine = &mut self.sim.lock().actives[number].machine;
+                row.into_iter().for_each(|row| machine.stage_lone_row(row));
+            }
+            Err(failure) => self
+                .sim
+                .lock()
+                .note(|| format!("{} gets no row ahead: {failure}", env.name())),
+        }
     }
 
     /// Stages the state under the new code, with its row.

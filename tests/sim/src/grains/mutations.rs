@@ -104,6 +104,12 @@ impl Mutation {
             0,
         ),
         (
+            "keep-row-ahead",
+            Mutation::Grain(Grain::KeepRowAhead),
+            "held-back-row",
+            0,
+        ),
+        (
             "claim-on-upgrade",
             Mutation::Grain(Grain::ClaimOnUpgrade),
             "late-upgrade",

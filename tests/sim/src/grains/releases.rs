@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use granary_core::id::{GrainKey, GrainName, GrainType, ModuleHash, Revision};
+use granary_core::rows::generations::Generations;
 use granary_core::time::Time;
 use granary_grain::deployed::Deployed;
 use granary_schema::description::Contract;
@@ -23,6 +24,8 @@ pub(super) enum Release {
     Plain,
     /// The names are unique.
     Unique,
+    /// The same, and the row has them in lower case, as a new generation.
+    Folded,
     /// The row lacks the name, although the memory has it.
     Nameless,
     /// All types were deleted before this deploy.
@@ -44,6 +47,16 @@ pub(super) fn kind(name: &str) -> GrainType {
 
 pub(super) fn grain(of: &str, key: impl ToString) -> GrainName {
     GrainName::new(kind(of), GrainKey::new(&key.to_string()).expect("a key"))
+}
+
+impl Release {
+    pub(super) fn has_unique_names(self) -> bool {
+        matches!(self, Release::Unique | Release::Folded)
+    }
+
+    pub(super) fn generations(self) -> Generations {
+        Generations::from_iter((self == Release::Folded).then(|| ("name".to_owned(), 1)))
+    }
 }
 
 impl Releases {
@@ -126,9 +139,11 @@ fn describe(kind: &str, release: Release) -> Value {
                 write("reserve", &["name", "ms"]),
                 write("write", &["plan"]),
                 with(write("read", &["plan"]), json!({ "kind": "read" })),
+                start,
                 row,
             ];
-            json!({ "methods": methods, "row": { "method": "row", "indexes": indexes } })
+            let row = json!({ "method": "row", "indexes": indexes, "generations": release.generations() });
+            json!({ "methods": methods, "row": row, "task_drain": "2s" })
         }
         other => unreachable!("there is no type `{other}`"),
     };
@@ -146,7 +161,7 @@ fn row(release: Release) -> (Value, Value) {
     let (properties, indexes) = match release {
         Release::Nameless => (stamp, json!([{ "name": "stamps", "fields": ["stamp"] }])),
         Release::Plain | Release::AfterDeletion => (named, json!([names])),
-        Release::Unique => (
+        Release::Unique | Release::Folded => (
             named,
             json!([names, { "name": UNIQUE_NAMES, "fields": ["name"], "unique": true }]),
         ),

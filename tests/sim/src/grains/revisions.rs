@@ -117,7 +117,7 @@ impl LiveHost {
         if from > 0 {
             self.sim.lock().switch(self.at);
         }
-        if from > 0 && release == Release::Unique && self.sim.lock().releases.release(from) != Release::Unique {
+        if from > 0 && release.has_unique_names() && self.sim.lock().releases.release(from) != release {
             let member = kind("member");
             let unique = contract(&member, release);
             let (_, index) = unique.index(UNIQUE_NAMES).expect("the release has it");

@@ -242,6 +242,11 @@ impl RowHost for LiveHost {
         Box::pin(self.system(grain, SystemWork::ReadRow(contest)))
     }
 
+    fn upgrade<'a>(&'a self, grain: &'a GrainName) -> Pending<'a, Result<(), CallFailure>> {
+        self.sim.count("row", "refresh");
+        Box::pin(async move { self.host_request(grain, Work::Upgrade).await.map(drop) })
+    }
+
     fn seal<'a>(&'a self, grain: &'a GrainName) -> Pending<'a, Result<bool, CallFailure>> {
         self.sim.count("row", "seal");
         Box::pin(self.system(grain, SystemWork::Seal))

@@ -39,6 +39,7 @@ impl Scenario {
         "contention" => contention,
         "sagas" => sagas,
         "live-reads" => live_reads,
+        "generations" => generations,
     };
 
     /// Fixed sequences of faults.
@@ -54,6 +55,7 @@ impl Scenario {
         "slow-claimant" => slow_claimant,
         "lacking-grain" => lacking_grain,
         "late-upgrade" => late_upgrade,
+        "held-back-row" => held_back_row,
         "refusing-replica" => refusing_replica,
         "simultaneous-claims" => simultaneous_claims,
         "lost-delivery" => lost_delivery,
@@ -195,7 +197,13 @@ impl Sim {
             world.check(verdict);
         };
         self.with(check);
-        if self.lock().releases.agreed.last() != Some(&Release::Unique) {
+        if !self
+            .lock()
+            .releases
+            .agreed
+            .last()
+            .is_some_and(|it| it.has_unique_names())
+        {
             return;
         }
         let (deadline, members) = (

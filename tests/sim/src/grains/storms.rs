@@ -83,6 +83,28 @@ impl Sim {
         self.storm(70).await;
     }
 
+    /// Deploys change how names are computed, and change that back, while tasks hold members on their revisions.
+    pub(super) async fn generations(&self) {
+        self.begin(Release::Unique).await;
+        self.lock().conditions.tasks_sleep_ms = 3000;
+        self.repeat(2, 200, |sim| Box::pin(sim.change_member(5, 12)));
+        self.repeat(1, 300, |sim| Box::pin(sim.shout(5, 12)));
+        self.repeat(1, 2500, |sim| {
+            Box::pin(sim.hold_member(sim.any_host(), sim.below(5).to_string()))
+        });
+        self.repeat(2, 200, |sim| Box::pin(sim.look_up_any(12)));
+        self.repeat(1, 200, |sim| Box::pin(sim.count_any(12)));
+        self.repeat(1, 4000, |sim| {
+            let release = if sim.percent(50) {
+                Release::Folded
+            } else {
+                Release::Unique
+            };
+            Box::pin(async move { _ = sim.deploy(sim.any_host(), release).await })
+        });
+        self.storm(70).await;
+    }
+
     /// Deploys add and drop the unique index. There are enough names for its check to pass now and then.
     pub(super) async fn indexes(&self) {
         self.begin(Release::Plain).await;

@@ -81,6 +81,18 @@ impl Sim {
         };
     }
 
+    /// A member takes a name in upper case, which only one release tells from the lower case.
+    pub(super) async fn shout(&self, members: u64, names: u64) {
+        let (member, name) = (grain("member", self.below(members)), format!("N{}", self.below(names)));
+        _ = self.call(self.any_host(), member, "rename", json!([name])).await;
+    }
+
+    /// Starts a task that keeps a member on its revision for some seconds.
+    pub(super) async fn hold_member(&self, at: usize, key: String) {
+        let start = json!([u64::from(u32::MAX) + self.with(super::World::next_number), 2]);
+        _ = self.call(at, grain("member", key), "start", start).await;
+    }
+
     /// Members compete for few `names`.
     pub(super) async fn change_member(&self, members: u64, names: u64) {
         let (at, member, name) = (
@@ -102,6 +114,22 @@ impl Sim {
         _ = self
             .look_up(self.any_host(), index, name.as_deref(), 1 + self.below(8))
             .await;
+    }
+
+    pub(super) async fn count_any(&self, names: u64) {
+        let (began, name) = (self.now(), format!("n{}", self.below(names)));
+        let lookup = parse_lookup(json!({ "equals": [name], "count": true }).to_string().as_bytes());
+        let (lookup, timeout) = (lookup.expect("a valid count"), Duration::from_secs(3));
+        let count = move |host| RowFinder::count(Arc::new(host), kind("member"), NAMES.to_owned(), lookup, timeout);
+        if let Ok(Ok((counted, _))) = self.request(None, self.any_host(), count).await {
+            self.count("lookup", "counted");
+            let during = began..self.now();
+            self.lock()
+                .oracle
+                .rows
+                .counts
+                .push((during, name, counted.count as usize));
+        }
     }
 
     /// Reads all pages of a lookup, and returns whether they were complete.

@@ -88,7 +88,9 @@ impl Instance {
                 args: args.to_string(),
             })
         };
+        let sleep_ms = self.sim.lock().conditions.tasks_sleep_ms;
         let (kind, what, restart) = match self.sim.below(8) {
+            _ if sleep_ms > 0 => (Kind::Sleep, WaitKind::Sleep(now_ms + sleep_ms), None),
             0 => (Kind::Sleep, WaitKind::Sleep(now_ms), None),
             1 | 2 => {
                 let restart = json!([function.id, function.steps]).to_string();

@@ -8,10 +8,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use granary_core::id::{GrainKey, Revision};
+use granary_core::rows::generations::{Generations, generations_of, public_row};
 use granary_core::time::Time;
 use serde_json::Value;
 
-use crate::grains::releases::{Release, Releases};
+use crate::grains::releases::Releases;
 use crate::whole::Broken;
 
 const NEVER: Time = Time(u64::MAX);
@@ -23,6 +24,8 @@ pub(in crate::grains) struct Rows {
     /// When each revision's unique index was first called complete.
     pub(super) complete: BTreeMap<Revision, Time>,
     pub(in crate::grains) lookups: Vec<Lookup>,
+    /// When the members of a name were counted, and how many there were.
+    pub(in crate::grains) counts: Vec<(Range<Time>, String, usize)>,
 }
 
 struct Version {
@@ -45,7 +48,15 @@ pub(in crate::grains) struct Lookup {
 struct Holding<'a> {
     key: &'a GrainKey,
     name: String,
+    generations: Generations,
     during: Range<Time>,
+}
+
+impl Version {
+    fn name(&self) -> Option<String> {
+        let row: Value = serde_json::from_str(&public_row(self.json.as_deref()?)).expect("a row is JSON");
+        row["name"].as_str().map(str::to_owned)
+    }
 }
 
 impl Rows {
@@ -60,11 +71,17 @@ impl Rows {
         let holdings = self.holdings();
         for (revision, since) in &self.complete {
             let mut later = u64::from(revision.0)..=releases.agreed.len() as u64;
-            let dropped = later.find(|version| releases.release(*version) != Release::Unique);
+            let release = releases.release(revision.0.into());
+            let dropped = later.find(|version| releases.release(*version) != release);
+            // A row of another generation is not in the index. Its upgrade will have to claim the name.
+            let generations = release.generations();
             check_unique(
-                &holdings,
+                &Vec::from_iter(holdings.iter().filter(|it| it.generations == generations)),
                 *since..dropped.map_or(NEVER, |version| releases.proposed[&version]),
             )?;
+        }
+        for (during, name, count) in &self.counts {
+            self.check_count(during, name, *count, &holdings)?;
         }
         self.lookups
             .iter()
@@ -75,17 +92,41 @@ impl Rows {
         let mut holdings = Vec::new();
         for (key, history) in &self.histories {
             for (at, version) in history.iter().enumerate() {
-                let row: Value =
-                    serde_json::from_str(version.json.as_deref().unwrap_or("null")).expect("a row is JSON");
                 let during = version.chosen.end..history.get(at + 1).map_or(NEVER, |next| next.chosen.start);
-                holdings.extend(row["name"].as_str().map(|name| Holding {
+                holdings.extend(version.name().map(|name| Holding {
                     key,
-                    name: name.to_owned(),
+                    name,
+                    generations: generations_of(version.json.as_deref().unwrap_or_default()),
                     during,
                 }));
             }
         }
         holdings
+    }
+
+    fn check_count(
+        &self,
+        during: &Range<Time>,
+        name: &str,
+        count: usize,
+        holdings: &[Holding<'_>],
+    ) -> Result<(), Broken> {
+        let is_certain =
+            |it: &&Holding<'_>| it.name == name && it.during.start <= during.start && during.end <= it.during.end;
+        let may_have_name = |history: &&Vec<Version>| {
+            history.iter().enumerate().any(|(at, version)| {
+                let until = history.get(at + 1).map_or(NEVER, |next| next.chosen.end);
+                version.name().as_deref() == Some(name) && version.chosen.start <= during.end && during.start <= until
+            })
+        };
+        let expected =
+            holdings.iter().filter(is_certain).count()..=self.histories.values().filter(may_have_name).count();
+        match expected.contains(&count) {
+            true => Ok(()),
+            false => Err(format!(
+                "a count has the current rows: {count} for `{name}` in {during:?}, not {expected:?}"
+            )),
+        }
     }
 
     fn check_lookup(&self, lookup: &Lookup, holdings: &[Holding<'_>]) -> Result<(), Broken> {
@@ -112,7 +153,9 @@ impl Rows {
             let history = history.map_or(&[][..], Vec::as_slice);
             let is_possible = |(at, version): (usize, &Version)| {
                 let until = history.get(at + 1).map_or(NEVER, |next| next.chosen.end);
-                version.json.as_deref() == Some(json) && version.chosen.start <= end && start <= until
+                version.json.as_deref().is_some_and(|it| public_row(it) == *json)
+                    && version.chosen.start <= end
+                    && start <= until
             };
             if !history.iter().enumerate().any(is_possible) {
                 return Err(format!("a lookup has only rows that were current: {key} in {lookup:?}"));
@@ -122,7 +165,7 @@ impl Rows {
     }
 }
 
-fn check_unique(holdings: &[Holding<'_>], complete: Range<Time>) -> Result<(), Broken> {
+fn check_unique(holdings: &[&Holding<'_>], complete: Range<Time>) -> Result<(), Broken> {
     for (at, one) in holdings.iter().enumerate() {
         for other in holdings[..at]
             .iter()

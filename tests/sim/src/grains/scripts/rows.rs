@@ -1,6 +1,6 @@
 //! Scripts about unique indexes. In most of them, the member `a` has the name `x`, and `b` gets it too while its host lacks the index.
 
-use granary_core::api::CallFailure;
+use granary_core::api::{CallFailure, Code};
 use granary_core::message::Work;
 use granary_protocol::cluster::{Input, RowFences};
 use serde_json::json;
@@ -170,6 +170,43 @@ impl Sim {
         _ = self.rename(2, "b", "x").await;
         self.lock().conditions.postponed_percent = 0;
         _ = self.ask(2, grain("member", "b"), Work::Upgrade, None).await;
+    }
+
+    /// A task holds `a` back while a deploy puts names into lower case. Its old code writes again, and wants the name of `b`.
+    pub(in crate::grains) async fn held_back_row(&self) {
+        self.prepare(Release::Unique).await;
+        _ = self.rename(0, "a", "X").await;
+        self.lock().conditions.tasks_sleep_ms = 10_000;
+        self.hold_member(0, "a".to_owned()).await;
+        _ = self.deploy(0, Release::Folded).await;
+        self.sleep_ms(1500).await;
+        let is_taken = self.rename(0, "c", "x").await.is_ok();
+        self.expect(!is_taken, "a newcomer waits until all rows have the new generation");
+        let upgraded = self.ask(0, grain("member", "a"), Work::Upgrade, None).await;
+        self.expect(
+            upgraded.is_err_and(|it| it.code == Code::HeldBack),
+            "the task holds its grain back",
+        );
+        _ = self.ask(2, grain("member", "b"), Work::Upgrade, None).await;
+        let is_complete = self.await_complete(0, 5000).await;
+        self.expect(
+            is_complete,
+            "a grain that is held back does not keep an index incomplete",
+        );
+        let is_duplicate = |result: Result<_, CallFailure>| result.is_err_and(|it| it.code == Code::Duplicate);
+        self.expect(
+            is_duplicate(self.rename(0, "c", "x").await),
+            "a grain that is held back keeps its name",
+        );
+        self.expect(
+            is_duplicate(self.rename(0, "a", "B").await),
+            "old code claims the names of the current revision",
+        );
+        let is_renamed = self.rename(0, "a", "Y").await.is_ok();
+        self.expect(
+            is_renamed && self.look_up(0, UNIQUE_NAMES, Some("y"), 10).await == Ok(true),
+            "its write leaves the index complete",
+        );
     }
 
     /// One replica is down, and another refuses a commit under a fence from before `granary recover` took the table back.
