@@ -66,9 +66,11 @@ fn every_host_finds_watches_and_guards_the_same_rows() {
     unique::no_way_leads_to_a_duplicate(&members);
     lists::follow_their_first_page(hosts);
     deploys::a_new_unique_index_lists_duplicates(hosts);
-    deploys::a_dry_run_finds_values_that_would_collide(hosts);
+    deploys::a_changed_computation_makes_a_new_property(hosts);
+    deploys::a_deploy_names_the_rows_that_do_not_fit(hosts);
     deploys::a_dry_run_predicts_the_duplicates_of_an_import(hosts);
     deploys::a_deleted_type_leaves_no_row(hosts);
+    deploys::only_a_changed_row_upgrades_idle_grains(hosts);
     deploys::change_indexes_under_load(hosts);
 }
 

@@ -3,6 +3,7 @@
 mod embedded;
 
 use granary_tests::Host;
+use granary_tests::cli::granary;
 use granary_tests::indexes::model::Model;
 use granary_tests::indexes::users::{self, Access};
 use granary_tests::indexes::{EVICTING, Members, counts, deploys, feed, lists, lookups, unique};
@@ -73,25 +74,44 @@ fn a_new_unique_index_is_complete_once_its_duplicates_are_gone() {
 }
 
 #[test]
+fn only_a_changed_row_upgrades_idle_grains() {
+    deploys::only_a_changed_row_upgrades_idle_grains(&[Host::start()]);
+}
+
+#[test]
+fn a_lost_module_with_generations_is_restored_by_its_upload() {
+    let mut hosts = [Host::start()];
+    let parcels = Members::on(&hosts, "parcel");
+    parcels.deploy("parcel", "").expect(201);
+    let stored = parcels.deploy("parcel-2", "").expect(201).json()["blake3"].take();
+    parcels.call("a", "address", serde_json::json!(["fr", 1])).expect(200);
+    hosts[0].kill();
+    let file = hosts[0].data().join("modules").join(stored.as_str().unwrap());
+    std::fs::write(file, "damaged").unwrap();
+    hosts[0].start_again();
+    let parcels = Members::on(&hosts, "parcel");
+    assert_eq!(parcels.deploy("parcel-2", "").json()["blake3"], stored);
+    assert_eq!(parcels.state("a")["country"], "fr");
+}
+
+#[test]
 fn a_dry_run_finds_unique_values_that_would_collide() {
     let hosts = [Host::start()];
-    deploys::a_dry_run_finds_values_that_would_collide(&hosts);
+    deploys::a_changed_computation_makes_a_new_property(&hosts);
+    deploys::a_deploy_names_the_rows_that_do_not_fit(&hosts);
     deploys::a_dry_run_predicts_the_duplicates_of_an_import(&hosts);
-    // No grain has the value yet that both of these would get.
-    let members = Members::deployed(&hosts, "twins");
+    // A rollback cannot make a property new. No grain has the value yet that both of these would get.
+    let members = Members::on(&hosts, "twins");
+    members.deploy("member-2", "").expect(201);
+    members.deploy("member", "?allow_breaking=true").expect(201);
     members.set("left", Some("ann "), "red", 1);
     members.set("right", Some("ann  "), "red", 1);
-    let report = members.try_second();
-    assert_eq!(report["failed"], 1, "{report}");
-    // The index of notes is new. In either order, a note that changes collides with one that stays.
-    let members = Members::deployed(&hosts, "noted");
-    for (key, note) in [("a", "x"), ("b", "x "), ("c", "y "), ("d", "y"), ("e", "z"), ("f", "z")] {
-        members
-            .call(key, "set", serde_json::json!([null, "red", 1, [], note]))
-            .expect(200);
-    }
-    let report = members.try_second();
-    assert_eq!(report["failed"], 2, "{report}");
+    let ended = granary(&hosts[0], &["rollback", "twins", "--dry-run", "--allow-breaking"]);
+    let said = format!("{}{}", ended.expect(1).stdout, ended.stderr);
+    assert!(
+        said.contains("1 would fail to roll back") && said.contains("`name` differently, but"),
+        "{said}"
+    );
 }
 
 #[test]

@@ -36,6 +36,7 @@ mod local;
 mod messages;
 mod requests;
 mod retries;
+mod row_deploys;
 mod rows;
 mod schedules;
 mod sockets;

@@ -13,6 +13,8 @@ pub(super) fn deploy(host: Host, guest: &str, upgrades_now: bool) -> Host {
         "machine" => deploy_type::<machine::Machine>,
         "machine-2" => deploy_type::<machine_2::Machine>,
         "member" => deploy_type::<member::Member>,
+        "parcel" => deploy_type::<parcel::Parcel>,
+        "parcel-2" => deploy_type::<parcel_2::Parcel>,
         "payer" => deploy_type::<payer::Payer>,
         "payer-1" => deploy_type::<payer_1::Payer>,
         "portal" => deploy_type::<portal::Portal>,

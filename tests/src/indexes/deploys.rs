@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 
 use super::feed::{Rows, Table};
 use super::{Members, items, keys, profile, texts};
+use crate::cli::granary;
 use crate::query::ask;
-use crate::{Host, Request, wait};
+use crate::{Host, Request, built, releases, wait};
 
 const IDLE: usize = 60;
 const WRITERS: [&str; 2] = ["wes", "xia"];
@@ -185,34 +186,71 @@ pub fn a_new_unique_index_lists_duplicates(hosts: &[Host]) {
     assert_eq!(members.keys("by_initial", json!({})), ["a", "b", "d"]);
 }
 
-/// A dry run finds the grain whose new row would have another one's unique value.
-pub fn a_dry_run_finds_values_that_would_collide(hosts: &[Host]) {
+/// A deploy whose sample shows that names are now trimmed makes them a new property. Colliding ones become duplicates.
+pub fn a_changed_computation_makes_a_new_property(hosts: &[Host]) {
     let members = Members::deployed(hosts, "trimmed");
     for (key, name) in [("holder", "ann"), ("spaced", "ann "), ("free", "bob ")] {
-        members.set(key, Some(name), "red", 1);
-    }
-    let report = members.try_second();
-    let [failure] = items(&report["failures"]) else {
-        panic!("{report}")
-    };
-    assert_eq!(json!([failure["key"], failure["code"]]), json!(["spaced", "duplicate"]));
-    assert!(
-        failure["reason"].as_str().unwrap().contains("`trimmed/holder`"),
-        "{report}"
-    );
-    // It has claimed nothing.
-    members.set("late", Some("bob"), "red", 1);
-
-    // No grain has these values yet, and in a cluster most pairs are tried on two hosts.
-    for pair in 0..20 {
-        members.set(&format!("left-{pair}"), Some(&format!(" n{pair}")), "red", 1);
-        members.set(&format!("right-{pair}"), Some(&format!("n{pair} ")), "red", 1);
+        members.try_set(key, &with_note(Some(name), key)).expect(200);
     }
     // A host tries its own replicas, which may lag for a moment.
-    wait::until_equal("one of each pair fails", json!([44, 22]), || {
-        let report = members.try_second();
-        json!([report["checked"], report["failed"]])
-    });
+    let duplicates = json!([{"index": "by_name", "keys": ["holder", "spaced"]}, {"index": "by_initial", "keys": ["holder", "spaced"]}]);
+    wait::until_equal(
+        "the dry run sees the change",
+        json!([3, 0, ["name"], duplicates]),
+        || {
+            let report = members.try_second();
+            json!([
+                report["checked"],
+                report["failed"],
+                report["new_properties"],
+                report["duplicates"]
+            ])
+        },
+    );
+    let module = built::module("member-2");
+    let deploy = [
+        "deploy",
+        module.to_str().expect("a UTF-8 path"),
+        "--type=trimmed",
+        "--allow-breaking",
+    ];
+    let said = granary(&hosts[0], &deploy).expect(0).stderr.clone();
+    assert!(said.contains("computes `name` differently"), "{said}");
+    members.until_current(&members.fetch("modules", ""));
+    // However far the upgrades have come, a newcomer never gets an owner's name.
+    members.call("late", "rename", json!(["bob"])).problem(409, "duplicate");
+    members.until_duplicate("by_name", &["holder", "spaced"]);
+    let found = members.rows("by_name", json!({"equals": ["bob"]}));
+    assert_eq!(
+        json!([found[0]["key"], found[0]["row"]["name"]]),
+        json!(["free", "bob"])
+    );
+    assert_eq!(Table::default().catch_up(&members)["free"]["name"], "bob");
+    let again = granary(&hosts[0], &deploy).expect(0).stdout.clone();
+    assert!(again.contains("is already current"), "{again}");
+
+    members.roll_back();
+    members
+        .call("late", "rename", json!(["bob "]))
+        .problem(409, "duplicate");
+    members.until_complete();
+    assert_eq!(members.keys("by_name", json!({"prefix": "ann"})), ["holder", "spaced"]);
+}
+
+/// A deploy is refused if a stored row does not fit a new index, whatever its sample has.
+pub fn a_deploy_names_the_rows_that_do_not_fit(hosts: &[Host]) {
+    let members = Members::deployed(hosts, "wordy");
+    members.try_set("brief", &with_note(None, "n")).expect(200);
+    members.try_set("long", &with_note(None, &"n".repeat(2000))).expect(200);
+    let module = built::module("member-2");
+    let module = module.to_str().expect("a UTF-8 path");
+    let ended = granary(
+        &hosts[0],
+        &["deploy", module, "--type=wordy", "--allow-breaking", "--sample=1"],
+    );
+    let said = &ended.expect(1).stderr;
+    assert!(said.contains("wordy/long") && !said.contains("wordy/brief"), "{said}");
+    assert_eq!(members.fetch("modules", "").value()["revision"], 1);
 }
 
 /// The dry run of an import refuses the same lines as the import.
@@ -244,7 +282,7 @@ pub fn a_dry_run_predicts_the_duplicates_of_an_import(hosts: &[Host]) {
         (&["--overwrite", "--dry-run"], &["a", "b", "left", "e", "right"]),
         (&["--overwrite"], &["a", "b", "left", "e", "right"]),
     ] {
-        let ended = crate::cli::granary(&hosts[0], &[&import[..], flags].concat());
+        let ended = granary(&hosts[0], &[&import[..], flags].concat());
         let errors = &ended.expect(1).stderr;
         let refused = errors.lines().filter(|line| line.ends_with("(duplicate)"));
         let keys = Vec::from_iter(refused.filter_map(|line| line.split('"').nth(1)));
@@ -279,4 +317,43 @@ pub fn a_deleted_type_leaves_no_row(hosts: &[Host]) {
     let rows = Rows::from([("bob".to_owned(), profile(Some("ann"), "blue", 2))]);
     assert_eq!(table.catch_up(&members), &rows);
     assert_eq!(Table::default().catch_up(&members), &rows);
+}
+
+/// A deploy that keeps the row of a type of edition 3 upgrades no idle grain. One that changes it does, and so does its rollback,
+/// which also gives a grain that was held back its own row again.
+pub fn only_a_changed_row_upgrades_idle_grains(hosts: &[Host]) {
+    let parcels = Members::on(hosts, "parcel");
+    parcels.until_current(parcels.deploy("parcel", "").expect(201));
+    let first = parcels.fetch("modules", "").value()["blake3"].take();
+    for key in ["called", "held", "idle"] {
+        parcels.call(key, "address", json!(["fr", 1])).expect(200);
+    }
+    let upgrades = || -> f64 {
+        hosts
+            .iter()
+            .filter_map(|host| host.metric("granary_upgrades_total"))
+            .sum()
+    };
+    let (before, revised) = (upgrades(), releases::revised(&built::module_bytes("parcel"), 1));
+    parcels.until_current(&parcels.send(&Request::new("PUT", "/v1/modules/parcel").body(revised)));
+    let outdated = || parcels.insist(&Request::new("GET", "/v1/indexes/parcel")).value()["outdated"].take();
+    assert_eq!(outdated(), 0);
+    assert_eq!(parcels.rows("by_country", json!({"equals": ["fr"]})).len(), 3);
+    parcels.call("called", "address", json!(["fr", 2])).expect(200);
+    assert_eq!((outdated(), upgrades() - before), (json!(0), 1.0));
+
+    let start = Request::new("POST", "/v1/grains/parcel/held/store").header("prefer", "respond-async");
+    parcels.insist(&start).expect(202);
+    parcels.until_current(parcels.deploy("parcel-2", "").expect(201));
+    assert_eq!(parcels.rows("by_country", json!({"equals": ["FR"]})).len(), 3);
+    parcels.roll_back();
+    assert_eq!(parcels.rows("by_country", json!({"equals": ["fr"]})).len(), 3);
+    wait::until_equal("no row is outdated", json!(0), outdated);
+
+    // Deploying the first file again gives the first module, as a rollback does.
+    parcels.until_current(parcels.deploy("parcel-2", "").expect(201));
+    assert_eq!(
+        parcels.deploy("parcel", "?allow_breaking=true").expect(201).json()["blake3"],
+        first
+    );
 }
