@@ -221,6 +221,14 @@ groups:
             These grains are still serving on a revision that is not current. GET /v1/modules/TYPE/upgrade lists the reasons. Deploy a fix
             or run `granary rollback TYPE`.
 
+      - alert: GranaryRowsChanged
+        expr: increase(granary_changed_rows_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Upgrades on {{ $labels.instance }} have changed rows that their deploy took for unchanged"
+          description: >-
+            Indexes may have the old values of other grains. `granary logs` names the properties. Raise the row's version, and deploy again.
+
       # Messages, schedules and callbacks
       - alert: GranaryDeadLetters
         expr: >-

@@ -485,6 +485,18 @@ tests:
         eval_time: 17m
         exp_samples: []
 
+  - name: GranaryRowsChanged fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_changed_rows_total{job="granary", instance="a"}', values: "0x10 1x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryRowsChanged", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
   - name: GranaryIntentStuck fires
     interval: 30s
     input_series:
