@@ -161,8 +161,7 @@ impl Patches {
             return None;
         }
         let lines = differing_lines(base, after);
-        // Room for both patches at once. The second is about as long as the one that it replaces.
-        self.bytes.reserve(2 * USUAL + patch.bytes.len());
+        self.bytes.reserve(2 * USUAL + patch.bytes.len()); // For both patches at once.
         self.push_lines(index, Over::Previous, (before, after), lines | patched_lines);
         // Made in the spare room here, so that the copy has its final size: it is kept while the grain is parked.
         let start = self.bytes.len();

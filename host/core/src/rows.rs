@@ -6,3 +6,4 @@ pub mod entries;
 pub mod generations;
 pub mod key;
 pub mod layout;
+mod members;

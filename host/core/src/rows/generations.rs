@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::layout::Members;
+use super::members::Members;
 
 /// The generation of each property that has one.
 pub type Generations = BTreeMap<String, u32>;
