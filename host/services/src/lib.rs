@@ -124,7 +124,6 @@ impl Services {
         let upgrade = UpgradeService::new(host, store, modules, copies, compile_timeout);
         let inspect = InspectService::new(host, store, modules, copies, budget, &parts.records);
         let cluster = ClusterService::new(host, store, modules, configs, budget, &backup);
-        let rows = RowService::new(host, store, modules);
         let deploy = DeployService::new(host, store, modules, configs, copies, &inspect, (&upgrade, &rows));
         let fetch = FetchService::new(host, store, configs, &parts.outgoing, hub, &parts.spans, &claims);
         let scheduler = Scheduler::new(host, store, configs, &parts.stalls, &parts.holdups, fetch, &streams);
