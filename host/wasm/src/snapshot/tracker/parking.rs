@@ -187,7 +187,7 @@ impl Tracker {
             let may_differ = is_live && !is_collected && is_written();
             let now = page(span, index);
             if !is_live || matches!(was, Was::Unknown) {
-                unreverted.reserve(touched.len() - unreverted.len());
+                unreverted.reserve(touched.len().saturating_sub(unreverted.len()));
                 unreverted.push(index);
             }
             if may_differ {
