@@ -292,7 +292,7 @@ test('the row method leaves the reactions that a killed task has woken to a turn
   assert.deepEqual(await ticket('b').peek(), ['woken']);
 });
 
-test('a deploy adds indexes, which report pinned grains and existing duplicates', async () => {
+test('a deploy adds indexes, which have held-back grains and report existing duplicates', async () => {
   const script = (indexes: string, more = '') => ({
     'person.ts': `import { ctx, grain, read, row, task } from 'granary-sdk';
       @grain export class Person {
@@ -311,12 +311,11 @@ test('a deploy adds indexes, which report pinned grains and existing duplicates'
   const next = "byName: { fields: ['name'], unique: true }, byLength: ['length']";
   host.deploy(build(script(next, 'length: this.name.length'), '2'));
 
-  await assert.rejects(host.find('person', 'byLength'), { code: 'incomplete' });
-  const { rows, missing } = await host.find('person', 'byLength', { partial: true });
-  assert.deepEqual([rows.length, missing[0]?.reason, missing[0]?.keys], [1, 'grains', ['b']]);
-  assert.deepEqual(await person('a').years(), [1970, 1970], "an earlier revision's row still has its dates");
+  const lengths = async () => (await host.find('person', 'byLength')).rows.map(({ key }) => key);
+  assert.deepEqual(await lengths(), ['a', 'b'], 'the task holds `b` back, but not its row');
+  assert.deepEqual(await person('a').years(), [1970, 1970]);
   host.advance(1000);
-  assert.equal((await host.find('person', 'byLength')).rows.length, 2);
+  assert.deepEqual(await lengths(), ['a', 'b']);
 
   const page = await host.find('person', 'byName');
   assert.deepEqual([page.complete, page.missing[0]?.reason], [false, 'duplicates']);
