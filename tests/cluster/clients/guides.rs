@@ -25,6 +25,7 @@ fn the_python_examples_run() {
         .replace("http://127.0.0.1:7777", &host.url())
         // Streams do not end by themselves.
         .replace("print(balance)", "break")
+        .replace("for page in pages:", "for page in [next(pages)]:")
         .replace(
             r#"print(event.data["amount"])"#,
             r#"print(event.data["amount"]); break"#,
@@ -34,5 +35,6 @@ fn the_python_examples_run() {
     let printed: Vec<&str> = ran.ok().lines().collect();
     // The other lines depend on when the message runs.
     assert_eq!([printed[0], printed[2], printed[3]], ["50", "50", "bob 0"]);
-    assert!(printed[4].contains("Missing"), "{printed:?}");
+    assert_eq!(printed[4], "1");
+    assert!(printed[5].contains("Missing"), "{printed:?}");
 }
