@@ -2,13 +2,13 @@
 //!
 //! A request changes a register (`register.rs`). This file makes the change durable, and the response waits for that.
 
-use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::id::{Ballot, GrainId, HostId, Seq};
 use granary_core::time::Time;
 
 use super::{Load, LoadFor, Output, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::messages::{
-    Accepted, CommitHash, GrainState, Handover, Message, NackReason, Proposal, ReplicaRequest, ReplicaResponse,
+    Accepted, CommitHash, GrainState, Handover, Message, NackReason, Payload, Proposal, ReplicaRequest, ReplicaResponse,
 };
 use crate::replication::mutation::Mutation;
 use crate::replication::record::ReplicaRecord;
@@ -110,17 +110,7 @@ impl Replica {
         let until = now.plus_nanos(self.limits.lease_nanos);
         let mut register = self.read(grain).unwrap_or_default();
         if let Some(holder) = register.held_against(from, now).filter(|_| !asked.preempts) {
-            let left_ms = (holder.until.nanos_since(now) / 1_000_000) as u32;
-            let answer = ReplicaResponse::Busy {
-                grain,
-                ballot,
-                holder: holder.host,
-                left_ms,
-            };
-            out.push(Output::Send {
-                to: from,
-                message: Message::Answer { n, answer },
-            });
+            out.push(busy(now, (from, n), grain, ballot, holder));
             return Ok(());
         }
         let new = register.prepare(self.floor, ballot)?;
@@ -184,6 +174,16 @@ impl Replica {
         proposal: Proposal,
         out: &mut Vec<Output>,
     ) -> Result<(), NackReason> {
+        // Invariant 10: a speculative first commit stands in for a Prepare, so it pre-empts no holder either.
+        let is_first = proposal.seq == Seq(1) && matches!(proposal.payload, Payload::Delta(_));
+        if let Some(register) = is_first.then(|| self.read(grain)).flatten()
+            && register.accepted.is_none()
+            && let Some(holder) = register.held_against(from, now)
+            && register.promised < Some(ballot)
+        {
+            out.push(busy(now, (from, n), grain, ballot, holder));
+            return Ok(());
+        }
         let (step, mut register) = self.accept_into_register(grain, ballot, proposal, out)?;
         if step == Step::Gap {
             let answer = ReplicaResponse::NeedSnap {
@@ -305,6 +305,11 @@ impl Replica {
         }
     }
 
+    /// Whether the replica serves, has never heard of the grain or has forgotten it, and could promise it.
+    pub fn is_new(&self, grain: GrainId) -> bool {
+        self.serves().is_some() && self.grains.get(grain).is_none() && self.check_room(grain).is_ok()
+    }
+
     /// Whether there's room for one more grain, and for one more response that waits.
     fn check_room(&self, grain: GrainId) -> Result<(), NackReason> {
         let is_full = self.grains.len() >= self.limits.grains && self.grains.get(grain).is_none();
@@ -396,4 +401,15 @@ impl Replica {
         });
         self.send_after(register.ticket, to, message, out);
     }
+}
+
+fn busy(now: Time, (to, n): (HostId, ConfigNumber), grain: GrainId, ballot: Ballot, holder: Holder) -> Output {
+    let answer = ReplicaResponse::Busy {
+        grain,
+        ballot,
+        holder: holder.host,
+        left_ms: (holder.until.nanos_since(now) / 1_000_000) as u32,
+    };
+    let message = Message::Answer { n, answer };
+    Output::Send { to, message }
 }

@@ -315,6 +315,16 @@ fn nobody_pre_empts_a_holder_that_shows_life() {
 }
 
 #[test]
+fn a_first_commit_without_a_promise_pre_empts_nobody() {
+    let mut world = World::serving();
+    world.prepare(ballot(1), &[]);
+    world.sync(&["1 <- promise 1 nothing"]);
+    world.accept(ballot_of(2, 2), proposal(1, 0, 1), &["2 <- busy 1 3000ms"]);
+    world.accept(ballot(1), proposal(1, 0, 2), &[]);
+    world.sync(&["1 <- acked #1"]);
+}
+
+#[test]
 fn whoever_sees_the_holder_dead_pre_empts_it() {
     let mut world = World::serving();
     world.accept(ballot(1), proposal(1, 0, 1), &[]);
