@@ -26,7 +26,7 @@
 //! 5. *committed before seen*: no reply or effect of a `committed` grain leaves before its commit has q
 //!    acknowledgements.
 //! 6. *write-back*: an activation is active only after q identical promises, or after writing back under its own
-//!    ballot.
+//!    ballot. Accepting a grain's first commit counts as a promise without any.
 //! 7. *identity is the disk*: a host that lost its disk is another host.
 //! 8. *one history*: all acknowledged or served histories of a grain are prefixes of one another (until a deleted grain
 //!    is forgotten).

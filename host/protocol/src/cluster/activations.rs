@@ -248,6 +248,7 @@ impl Activations {
             Said::Reachable => self.tell(grain, ActivationEvent::Reachable, to),
             // Handled before they come here.
             Said::Send { .. } | Said::NeedImage | Said::Behind(_) => {}
+            Said::Speculative(_) | Said::Aborted => {}
         }
     }
 

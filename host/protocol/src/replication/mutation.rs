@@ -45,6 +45,10 @@ pub enum Mutation {
     NoRepair,
     /// All slots request their listings and states at once.
     NoWindow,
+    /// A speculative first commit goes to this host's replica before another one has acknowledged it.
+    EarlyOwnAccept,
+    /// A speculation is aborted when one of the two other replicas has refused its commit.
+    EarlyAbort,
 }
 
 impl Mutation {

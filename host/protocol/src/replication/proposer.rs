@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! Cold -> Preparing -> (WritingBack) -> Active -> Draining -> Released
+//!   '---> Speculating --------------------^
 //!   any of them -> Fenced, once higher promises keep it from a quorum, or it gives up
 //! ```
 //!
@@ -25,6 +26,7 @@ mod preparing;
 mod reads;
 mod sealing;
 mod sending;
+mod speculating;
 #[cfg(test)]
 mod tests;
 mod vouching;
@@ -40,6 +42,8 @@ pub use self::event::{Input, Limits, Output};
 use self::preparing::Preparing;
 use self::reads::Read;
 use self::sealing::Absences;
+pub use self::speculating::SPECULATION_REPLICAS;
+use self::speculating::Speculating;
 use self::window::Window;
 use super::messages::{
     Accepted, CommitHash, GrainState, Message, NackReason, Proposal, ReplicaRequest, ReplicaResponse,
@@ -53,6 +57,7 @@ use crate::rows::rules::Rule;
 enum Phase {
     Cold,
     Preparing(Preparing),
+    Speculating(Speculating),
     WritingBack {
         head: Accepted,
         state: Option<GrainState>,
@@ -159,12 +164,21 @@ impl Proposer {
                     self.prepare(now, out);
                 }
             }
-            Input::Received { from, n, response } => self.received(now, from, n, response, out),
-            Input::Propose(proposal) => {
-                if matches!(self.phase, Phase::Active) {
-                    self.propose(now, proposal, out);
+            Input::Speculate => {
+                if matches!(self.phase, Phase::Cold) {
+                    self.speculate(now, out);
                 }
             }
+            Input::Verify => self.verify(now, out),
+            Input::Received { from, n, response } if self.is_speculating() => {
+                self.received_speculating(now, (from, n), &response, out);
+            }
+            Input::Received { from, n, response } => self.received(now, from, n, response, out),
+            Input::Propose(proposal) => match self.phase {
+                Phase::Active => self.propose(now, proposal, out),
+                Phase::Speculating(_) => self.propose_speculatively(now, proposal, out),
+                _ => {}
+            },
             Input::Image(state) => self.image(now, &state, out),
             Input::Read { ticket, sees } => self.read(now, ticket, sees, out),
             Input::Release { to } => match self.phase {
@@ -174,7 +188,9 @@ impl Proposer {
                     self.write_tombstone(now, out);
                     self.drain(out);
                 }
-                Phase::Cold | Phase::Preparing(_) | Phase::WritingBack { .. } => self.let_go(to, out),
+                Phase::Cold | Phase::Preparing(_) | Phase::Speculating(_) | Phase::WritingBack { .. } => {
+                    self.let_go(to, out)
+                }
                 // A second Release: somebody wants the grain, and doesn't wait for a replica that lacks its deletion.
                 // Garbage collection sees to that.
                 Phase::Draining(_) if self.committed >= self.window.last().seq => self.let_go(to, out),
@@ -246,6 +262,11 @@ impl Proposer {
         matches!(self.phase, Phase::Preparing(_))
     }
 
+    /// Whether the proposer takes the grain for new, and no quorum has said so yet.
+    pub fn is_speculating(&self) -> bool {
+        matches!(self.phase, Phase::Speculating(_))
+    }
+
     /// Whether the proposer has a quorum accept the state that it found, before it goes on from that.
     pub fn is_writing_back(&self) -> bool {
         matches!(self.phase, Phase::WritingBack { .. })
@@ -285,6 +306,9 @@ impl Proposer {
         if set.n <= self.set.n {
             return;
         }
+        if self.is_speculating() {
+            return self.assigned_speculating(set, out);
+        }
         self.set = set;
         self.moved_with = if self.window.last().seq > self.committed && self.is_active() {
             self.window.last().seq
@@ -301,7 +325,7 @@ impl Proposer {
             Phase::Preparing(_) => self.prepare_elsewhere(now, out),
             Phase::WritingBack { .. } => self.write_back(now, out),
             Phase::Active | Phase::Draining(_) => self.resend(now, out),
-            Phase::Cold | Phase::Released | Phase::Fenced => {}
+            Phase::Cold | Phase::Speculating(_) | Phase::Released | Phase::Fenced => {}
         }
     }
 
@@ -516,6 +540,7 @@ impl Proposer {
         }
         match self.phase {
             Phase::Preparing(_) => self.retry_preparing(now, out),
+            Phase::Speculating(_) => self.retry_speculating(now, out),
             Phase::WritingBack { .. } => {
                 self.attempts += 1;
                 self.image_asked = false;
@@ -534,7 +559,7 @@ impl Proposer {
     /// Whether a response is outstanding, so that the request is retried at the deadline.
     fn is_outstanding(&self) -> bool {
         match self.phase {
-            Phase::Preparing(_) | Phase::WritingBack { .. } | Phase::Draining(_) => true,
+            Phase::Preparing(_) | Phase::Speculating(_) | Phase::WritingBack { .. } | Phase::Draining(_) => true,
             Phase::Active => {
                 let lags = self.window.len() > 0 && self.attempts < self.limits.retries;
                 self.committed < self.window.last().seq || !self.reads.is_empty() || lags

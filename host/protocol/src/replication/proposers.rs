@@ -104,11 +104,11 @@ impl Proposers {
         }
     }
 
-    /// Takes one input of a grain. [`Input::Activate`] makes a proposer if there is none. A proposer that has ended, or
+    /// Takes one input of a grain. An input that begins an activation makes a proposer if there is none. A proposer that has ended, or
     /// has found the grain held, is dropped; later inputs for it have no effect.
     pub fn handle(&mut self, now: Time, grain: GrainId, input: Input, out: &mut Vec<(GrainId, Output)>) {
         let slot = Slot::of(grain);
-        if matches!(input, Input::Activate { .. }) && self.grains.get(grain).is_none() {
+        if matches!(input, Input::Activate { .. } | Input::Speculate) && self.grains.get(grain).is_none() {
             let mut proposer = Proposer::new(self.me, self.incarnation, grain, self.used, self.limits, self.rules);
             if let Some(set) = self.sets.get(&slot) {
                 proposer.handle(now, Input::Assigned(set.clone()), &mut Vec::new());

@@ -196,6 +196,9 @@ impl Replicated {
                 let state = activation.had.as_ref().unwrap_or(&activation.state).state();
                 self.proposer(now, grain, Input::Image(state), out);
             }
+            ProposerOutput::Speculative(_) | ProposerOutput::Aborted => {
+                unreachable!("only the grain engine speculates")
+            }
             ProposerOutput::Rejected => {
                 reached("rejected", out);
                 self.leave(now, grain, None, out);

@@ -58,6 +58,11 @@ pub enum Input {
         /// Fence a live holder: it's seen dead, or hands over.
         preempts: bool,
     },
+    /// Become the activation of a grain that is probably new, without waiting for promises. This host must be one of
+    /// [three](super::SPECULATION_REPLICAS) replicas.
+    Speculate,
+    /// Something waits for a quorum to say that the grain is new, and there is no commit whose acknowledgement would.
+    Verify,
     /// A replica responds.
     Received {
         /// The replica's host.
@@ -67,7 +72,8 @@ pub enum Input {
         /// The response.
         response: ReplicaResponse,
     },
-    /// The next commit, in the order of their numbers. Only between [`Output::Active`] and the end; dropped otherwise.
+    /// The next commit, in the order of their numbers. Only between [`Output::Active`] or [`Output::Speculative`] and the
+    /// end; dropped otherwise.
     Propose(Proposal),
     /// Answers [`Output::NeedImage`].
     Image(GrainState),
@@ -114,6 +120,11 @@ pub enum Output {
         /// The state after that commit, unless this host has it or the grain is deleted.
         state: Option<GrainState>,
     },
+    /// The grain's first turn may run under this ballot, but nothing may leave it before [`Output::Committed`]. That comes
+    /// after [`Output::Active`], and names commit 0 if there is no other.
+    Speculative(Ballot),
+    /// The speculation has failed, and no replica has accepted any of its commits or ever will. The activation has ended.
+    Aborted,
     /// Another live host holds the grain; this machine rests until it's asked again.
     Held {
         /// The grain's holder.

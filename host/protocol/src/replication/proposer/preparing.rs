@@ -218,7 +218,13 @@ impl Proposer {
     }
 
     /// **Invariant 6**: only after `q` identical promises or a write-back to `q`.
-    fn activate(&mut self, now: Time, head: Option<Accepted>, state: Option<GrainState>, out: &mut Vec<Output>) {
+    pub(super) fn activate(
+        &mut self,
+        now: Time,
+        head: Option<Accepted>,
+        state: Option<GrainState>,
+        out: &mut Vec<Output>,
+    ) {
         self.phase = Phase::Active;
         self.attempts = 0;
         self.lease_from = self.quorum_stamp().unwrap_or(0).max(self.lease_from);

@@ -119,7 +119,7 @@ impl Proposer {
         self.send(to, accept, out);
     }
 
-    fn send_from(&mut self, now: Time, to: HostId, seq: Seq, out: &mut Vec<Output>) {
+    pub(super) fn send_from(&mut self, now: Time, to: HostId, seq: Seq, out: &mut Vec<Output>) {
         let missing: Vec<Proposal> = self.window.from(seq, self.limits.resent_commits).cloned().collect();
         for proposal in missing {
             self.send_accept(now, to, proposal, out);

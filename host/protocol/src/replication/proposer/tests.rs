@@ -4,6 +4,7 @@ mod behind;
 mod large;
 mod reads;
 mod rivals;
+mod speculating;
 mod unknown;
 
 use granary_core::id::{Ballot, Seq};
@@ -88,6 +89,7 @@ impl World {
                 let state = if state.is_some() { " with state" } else { "" };
                 format!("active {} at {head}{state}", show_ballot(ballot))
             }
+            Output::Speculative(ballot) => format!("speculative {}", show_ballot(ballot)),
             Output::Held { holder, left_ms } => format!("held by {} for {left_ms}ms", holder.0[0]),
             Output::Committed(seq) => format!("committed #{}", seq.0),
             Output::Fenced { by } => format!("fenced by {}", show_ballot(by)),
