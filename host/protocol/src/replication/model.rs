@@ -7,7 +7,8 @@
 //!
 //! A commit's hash spells out the history that it ends, so comparing hashes compares histories. All that a client may
 //! see, acknowledged commits and results of reads, has to be one history (**invariant 8**). A read has to show all that
-//! anybody has seen before it came (**invariant 9**). Each of the six mutations has to be found.
+//! anybody has seen before it came (**invariant 9**). Nobody ever sees the commit of an aborted speculation.
+//! Each mutation of replication has to be found.
 //!
 //! **Not here:** time, the choice of configurations (`configuration`), messages that are doubled (unit tests). Leases,
 //! the no-pre-emption policy and retries are left out, as safety can't depend on them.
@@ -43,6 +44,8 @@ struct Case {
     restarts: u8,
     /// Repairs by anti-entropy, in all.
     repairs: u8,
+    /// Whether an activation speculates if its host's replica knows nothing of the grain.
+    speculates: bool,
     rules: Rules,
 }
 
@@ -84,6 +87,8 @@ struct World {
     acknowledged: CommitHash,
     /// The longest history that anybody saw.
     seen: CommitHash,
+    /// The first commits of aborted speculations.
+    aborted: BTreeSet<u8>,
     forked: bool,
     stale: bool,
 }
@@ -206,7 +211,7 @@ impl World {
             let activation = &mut self.activations[index];
             match output {
                 proposer::Output::Send { to, message } => self.post(at, to, message, queue),
-                proposer::Output::Active { head, .. } => activation.head = head.map_or([0; 16], |head| head.hash),
+                proposer::Output::Active { head: Some(head), .. } => activation.head = head.hash,
                 proposer::Output::Committed(seq) => {
                     let history = prefix(&activation.head, seq);
                     self.see(history);
@@ -220,6 +225,9 @@ impl World {
                         self.see(returns);
                     }
                 }
+                proposer::Output::Aborted => self
+                    .aborted
+                    .extend(activation.head.first().filter(|first| **first != 0)),
                 proposer::Output::ReadRefused(_) => activation.read = None,
                 proposer::Output::NeedImage => {
                     let hash = activation.head;
@@ -338,7 +346,11 @@ impl Model for Case {
     fn init_states(&self) -> Vec<World> {
         let mut numbers: BTreeSet<u8> = self.configs.iter().flatten().copied().collect();
         numbers.extend(self.activations.iter().map(|(at, ..)| *at));
-        let new = |at: u8| Replica::new(host(at), Slot::of(GRAIN), replica::Limits::default(), self.rules);
+        let limits = replica::Limits {
+            lease_nanos: 0,
+            ..replica::Limits::default()
+        };
+        let new = |at: u8| Replica::new(host(at), Slot::of(GRAIN), limits, self.rules);
         let mut world = World {
             hosts: numbers
                 .iter()
@@ -361,6 +373,7 @@ impl Model for Case {
             repaired: false,
             acknowledged: [0; 16],
             seen: [0; 16],
+            aborted: BTreeSet::new(),
             forked: false,
             stale: false,
         };
@@ -394,8 +407,10 @@ impl Model for Case {
             if !activation.started && (index == 0 || world.activations[index - 1].started) {
                 actions.push(Action::Activate(index));
             }
-            if activation.proposer.is_active() {
+            if activation.proposer.is_active() || activation.proposer.is_speculating() {
                 actions.extend((activation.writes > 0).then_some(Action::Commit(index)));
+            }
+            if activation.proposer.is_active() {
                 actions.extend((activation.reads > 0 && activation.read.is_none()).then_some(Action::Read(index)));
             }
             let waits =
@@ -427,8 +442,13 @@ impl Model for Case {
             }
             Action::Activate(index) => {
                 world.activations[index].started = true;
-                let have = None;
-                world.run(Due::Proposer(index, proposer::Input::Activate { have, preempts: true }));
+                let (at, have) = (world.activations[index].at, None);
+                let is_new = self.set(world.known(at)).holds(at) && world.hosts[&at].replica.is_new(GRAIN);
+                let input = match self.speculates && is_new {
+                    true => proposer::Input::Speculate,
+                    false => proposer::Input::Activate { have, preempts: true },
+                };
+                world.run(Due::Proposer(index, input));
             }
             Action::Commit(index) => {
                 let activation = &mut world.activations[index];
@@ -481,8 +501,14 @@ impl Model for Case {
         vec![
             Property::always("one history", |_, world: &World| !world.forked),
             Property::always("fresh reads", |_, world: &World| !world.stale),
+            Property::always("aborted for good", |_, world: &World| {
+                !world.aborted.contains(&world.seen[0])
+            }),
             // Without these a case could hold because nothing happens in it.
             Property::sometimes("a commit", |_, world: &World| len(&world.acknowledged) > 0),
+            Property::sometimes("an abort", |case: &Case, world: &World| {
+                !case.speculates || !world.aborted.is_empty()
+            }),
             Property::sometimes("a repair", |case: &Case, world: &World| {
                 case.repairs == 0 || world.repaired
             }),

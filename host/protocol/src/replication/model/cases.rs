@@ -17,14 +17,22 @@ fn case(configs: &[&[u8]], activations: &[(u8, u8, u8)]) -> Case {
         wakes: 0,
         restarts: 0,
         repairs: 0,
+        speculates: false,
         rules: Rules::default(),
+    }
+}
+
+fn speculating(configs: &[&[u8]], activations: &[(u8, u8, u8)]) -> Case {
+    Case {
+        speculates: true,
+        ..case(configs, activations)
     }
 }
 
 /// The rules that `checker` saw broken.
 fn broken(checker: &impl Checker<Case>) -> Vec<&'static str> {
     let found = checker.discoveries();
-    ["one history", "fresh reads"]
+    ["one history", "fresh reads", "aborted for good"]
         .into_iter()
         .filter(|name| found.contains_key(name))
         .collect()
@@ -32,7 +40,7 @@ fn broken(checker: &impl Checker<Case>) -> Vec<&'static str> {
 
 fn check_coverage(checker: &impl Checker<Case>) {
     let found = checker.discoveries();
-    for name in ["a commit", "a handover", "a repair"] {
+    for name in ["a commit", "a handover", "a repair", "an abort"] {
         assert!(found.contains_key(name), "no run has {name}");
     }
 }
@@ -132,6 +140,30 @@ fn a_configuration_is_given_up_before_anybody_knows_that_it_was_served() {
         &[&[0, 1, 2], &[3, 4, 5], &[0, 1, 2]],
         &[(0, 1, 1), (3, 1, 1), (1, 1, 1)],
     ));
+}
+
+#[test]
+fn speculative_activations_write_one_history() {
+    check_all(speculating(&[&[0, 1, 2]], &[(0, 1, 0), (1, 1, 0)]));
+    check_some(Case {
+        restarts: 1,
+        wakes: 3,
+        repairs: 1,
+        ..speculating(&[&[0, 1, 2]], &[(0, 2, 1), (1, 2, 1), (2, 1, 2)])
+    });
+    for after in [[0, 1, 3], [2, 3, 4]] {
+        check_some(Case {
+            wakes: 2,
+            ..speculating(&[&[0, 1, 2], &after], &[(0, 2, 1), (1, 1, 1), (3, 1, 2)])
+        });
+    }
+}
+
+#[test]
+fn every_broken_rule_of_speculation_is_found() {
+    for mutation in [Mutation::EarlyOwnAccept, Mutation::EarlyAbort] {
+        check_finds(mutation, speculating(&[&[0, 1, 2]], &[(0, 1, 0), (1, 1, 0), (2, 0, 1)]));
+    }
 }
 
 #[test]
