@@ -50,6 +50,7 @@ mod pipeline;
 mod precondition;
 mod publishing;
 mod settling;
+mod speculating;
 mod system_requests;
 mod tasks;
 #[cfg(test)]
@@ -215,7 +216,8 @@ impl Activation {
             Input::Delivered(target, receipt) => self.delivered(now, target, receipt),
             Input::Withdraw(token) => self.withdraw(now, token, out),
             Input::Cancel(token) => self.cancel(now, token, out),
-            Input::Oust => return self.oust(out),
+            Input::Oust => return self.oust(Committed::Unknown, out),
+            Input::Abort => return self.oust(Committed::No, out),
             Input::Depart => self.depart(now, out),
             Input::Evict => self.evict(now, out),
             Input::Wake => self.mailbox.wake(now),
@@ -430,7 +432,10 @@ impl Activation {
     /// Starts the next turn, or loads the instance for it.
     fn start_next(&mut self, now: Now, out: &mut Vec<Output>) {
         let ignores_holder = !Rule::ReadsWait.holds() && self.mailbox.has_only_reads();
-        while !self.pipeline.is_full(&self.limits) && (!self.is_prepared() || ignores_holder) {
+        while !self.pipeline.is_full(&self.limits)
+            && !self.awaits_verdict(now)
+            && (!self.is_prepared() || ignores_holder)
+        {
             if self.holder().is_none() && self.commit_acknowledged(now, out) {
                 return;
             }

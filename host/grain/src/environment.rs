@@ -105,7 +105,7 @@ pub trait Commits {
     /// Fails if the next commit would not be accepted.
     fn admit_commit(&self) -> Result<(), CallFailure>;
 
-    /// Waits until other grains may see the state after the commit `seq`.
+    /// Waits until other grains may see the state after the commit `seq`. A speculative activation has to be verified for that.
     fn settled(&self, seq: Seq, timeout: Duration) -> Pending<'_, Result<(), CallFailure>>;
 
     /// Waits until the commits up to `position` are durable.

@@ -38,6 +38,7 @@ impl World {
             wall_ms: self.wall_ms,
             durable: self.lsn,
             target: current.revision,
+            is_speculative: false,
         };
         // A test must not have to move the clock to see what becomes of a trap.
         let limits = Limits {
@@ -63,6 +64,7 @@ impl World {
             }
             Output::Apply(delta) => self.slot(grain).applied = Some(delta),
             Output::Transaction(outgoing) => self.jobs.push_back((grain.clone(), Job::Send(outgoing))),
+            Output::Verify => unreachable!("there are no replicas"),
             Output::Keep => {
                 let slot = self.slot(grain);
                 slot.stored.revision = slot.running.as_ref().map(|running| running.revision);

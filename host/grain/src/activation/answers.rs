@@ -99,7 +99,7 @@ impl Activation {
         out: &mut Vec<Output>,
     ) {
         let horizon = self.horizon;
-        let is_durable = horizon <= now.durable;
+        let is_durable = horizon <= now.durable && !now.is_speculative;
         let mut answer = token.map(|token| (token, reply));
         if (caller == Caller::Grain || is_durable)
             && let Some((token, reply)) = answer.take()
@@ -112,12 +112,15 @@ impl Activation {
                 bytes,
                 answer,
             });
+            self.ask_for_verdict(now, out);
         }
     }
 
     /// Sends the replies whose commits are durable now.
     pub(super) fn release(&mut self, now: Now, out: &mut Vec<Output>) {
-        while let Some(pending) = self.pipeline.pop(now.durable) {
+        while !now.is_speculative
+            && let Some(pending) = self.pipeline.pop(now.durable)
+        {
             if let Some((token, reply)) = pending.answer {
                 out.push(Output::Answer {
                     token,

@@ -63,6 +63,9 @@ pub struct Now {
     pub durable: Lsn,
     /// The revision that is current for the grain's type; 0 when none is known.
     pub target: Revision,
+    /// Whether the grain was loaded as a new one, and its replicas have yet to confirm that. [`Input::Durable`] follows when
+    /// they have.
+    pub is_speculative: bool,
 }
 
 /// An event for an activation, or an answer to its outputs.
@@ -108,6 +111,8 @@ pub enum Input {
     Cancel(Token),
     /// Another activation of the grain has taken over. This one is over, and drops all that it has promised to nobody.
     Oust,
+    /// The same for a speculative activation whose commits will never take effect.
+    Abort,
     /// The grain goes to another host: finish running work, take nothing more, then leave.
     Depart,
     /// Memory is wanted: leave if nothing is going on.
@@ -201,6 +206,8 @@ pub enum Output {
     /// Append the changes since the last commit, or the whole state after an upgrade. Answer with [`Input::Appended`]
     /// at once.
     Commit(CommitOrder),
+    /// Have the replicas confirm a speculative activation that has no commit to show them.
+    Verify,
     /// Keep the turn's changes in memory, in case a `volatile` grain's instance has to be rebuilt.
     Keep,
     /// Take these changes of a transaction as those of a turn that has just ended. An instance has them already.

@@ -253,6 +253,12 @@ impl Mailbox {
         self.len() > calls.len() || calls.iter().any(|request| request.caller != Caller::Query)
     }
 
+    /// The oldest call, or else the oldest delivery.
+    pub(super) fn first(&self) -> Option<&Request> {
+        let first = self.calls.requests.front();
+        first.or_else(|| self.deliveries()?.requests.front()).map(Box::as_ref)
+    }
+
     /// Whether all that waits is reads from outside of transactions.
     pub(super) fn has_only_reads(&self) -> bool {
         let is_read = |it: &Request| it.branch.is_none() && matches!(it.work, Work::Call { read: true, .. });

@@ -9,7 +9,8 @@ use granary_core::api::{CallFailure, Code, Committed};
 use super::{Activation, Input, Output, Phase};
 
 impl Activation {
-    pub(super) fn oust(&mut self, out: &mut Vec<Output>) {
+    /// `begun` is the outcome of the requests that have begun.
+    pub(super) fn oust(&mut self, begun: Committed, out: &mut Vec<Output>) {
         if matches!(self.phase, Phase::Gone) {
             return;
         }
@@ -19,24 +20,24 @@ impl Activation {
         }
         for pending in self.pipeline.take() {
             if let Some((token, _)) = pending.answer {
-                self.fail(token, moved(Committed::Unknown), out);
+                self.fail(token, moved(begun), out);
             }
         }
         self.fail_transaction_requests(&moved(Committed::No), out);
         for token in self.transactions.take().into_iter().flat_map(|it| it.end()) {
-            self.fail(token, moved(Committed::Unknown), out);
+            self.fail(token, moved(begun), out);
         }
         self.at_work.clear();
         self.unsaved = None;
         match &mut self.phase {
             Phase::Running(running) | Phase::Committing(running, ..) | Phase::Recording(running, ..) => {
                 if let Some(token) = running.token.take() {
-                    self.fail(token, moved(Committed::Unknown), out);
+                    self.fail(token, moved(begun), out);
                 }
             }
             Phase::Upgrading(order) | Phase::Switching(order, _) => {
                 if let Some((token, _)) = order.asked.take() {
-                    self.fail(token, moved(Committed::Unknown), out);
+                    self.fail(token, moved(begun), out);
                 }
             }
             Phase::Loading => {}

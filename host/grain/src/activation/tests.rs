@@ -13,6 +13,7 @@ mod parts;
 mod repeats;
 mod resting;
 mod retries;
+mod speculating;
 mod upgrade;
 
 use std::sync::Arc;
@@ -109,6 +110,7 @@ impl World {
             Output::Send(_) | Output::Release(_) | Output::Held(_) | Output::Apply(_) | Output::Transaction(_) => {
                 unreachable!("these grains have no effects")
             }
+            Output::Verify => self.log.push("verify".into()),
             Output::Keep => self.log.push("keep".into()),
             Output::Drop => self.log.push("drop".into()),
             Output::Return(request) => self.log.push(format!("return {}", request.token.0)),

@@ -230,6 +230,7 @@ impl Driver {
             wall_ms: granary_base::clock::wall_millis(),
             durable: commits.durable(parts),
             target: revisions.revision(),
+            is_speculative: false,
         }
     }
 
@@ -298,6 +299,7 @@ impl Driver {
                 state.outgoing += 1;
                 after.outgoing.push(outgoing);
             }
+            Output::Verify => {}
             Output::Keep => state.keep_changes(&self.grain),
             Output::Answer { token, reply, horizon } => {
                 if let Err(failure) = &reply.result

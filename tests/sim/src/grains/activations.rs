@@ -151,6 +151,7 @@ impl World {
             wall_ms: self.wall_ms_of(number),
             durable: Lsn(self.actives[number].committed.0),
             target: self.target(self.actives[number].at),
+            is_speculative: false,
         };
         self.actives[number].machine.handle(now, input, out);
     }
@@ -191,7 +192,7 @@ impl World {
             }
             Output::Drop => self.actives[number].instance = None,
             // Clients read topics instead of following them.
-            Output::Publish(_) => {}
+            Output::Publish(_) | Output::Verify => {}
             Output::Keep => unreachable!("no simulated type is volatile"),
         }
     }

@@ -68,6 +68,7 @@ impl World {
             time: Time(self.real - self.started),
             durable: Lsn(self.durable as u64),
             target: self.revision,
+            is_speculative: false,
         }
     }
 
@@ -145,7 +146,7 @@ impl World {
                 }
             }
             Output::Gone => self.leave(),
-            Output::Drop | Output::Keep => {}
+            Output::Drop | Output::Keep | Output::Verify => {}
             Output::Apply(_) | Output::Transaction(_) => unreachable!("this grain is in no transaction"),
             Output::Return(_) => unreachable!("nothing is sent to one that is gone"),
         }

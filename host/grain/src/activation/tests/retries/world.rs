@@ -216,6 +216,7 @@ impl World {
                 wall_ms: self.now_ms,
                 durable: Lsn(u64::MAX),
                 target: Revision(1),
+                is_speculative: false,
             };
             let mut out = Vec::new();
             self.grains[grain].machine.handle(now, input, &mut out);
