@@ -151,6 +151,10 @@ metrics! {
     surplus_refused: IntCounter = "granary_cluster_surplus_refused_total";
     /// Calls that this host sent on their way again, since their grain had moved or its host was gone.
     resent: IntCounter = "granary_cluster_resent_total";
+    /// Activations that began to run a grain as a new one before its replicas had confirmed that.
+    speculations: IntCounter = "granary_cluster_speculations_total";
+    /// Those of them that the replicas refused, so that their calls were sent again.
+    aborted_speculations: IntCounter = "granary_cluster_speculations_aborted_total";
     /// Hosts of the cluster, including this one, whose free disk space is below the reserve.
     low_disk_hosts: IntGauge = "granary_cluster_low_disk_hosts";
     /// 1 while this host's commit log, checkpoints, journal, reads or database connection are stalled.

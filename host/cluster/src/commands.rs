@@ -36,6 +36,8 @@ pub struct Opened {
     pub head: Option<Accepted>,
     /// The state after `head`, when this host's storage doesn't have it.
     pub state: Option<Stored>,
+    /// See [`machine::Opened::is_speculative`].
+    pub is_speculative: bool,
 }
 
 /// Why an activation doesn't open on this host.
@@ -90,6 +92,7 @@ pub(super) enum ClusterCommand {
     },
     Open {
         name: GrainName,
+        may_speculate: bool,
         listener: Arc<dyn ActivationListener>,
         reply: oneshot::Sender<Result<machine::Opened, OpenError>>,
     },

@@ -293,18 +293,43 @@ impl Handle {
         self.tell(Input::Load(load_report));
     }
 
-    /// Opens an activation of the grain on this host.
-    pub async fn open(&self, name: &GrainName, listener: Arc<dyn ActivationListener>) -> Result<Opened, OpenError> {
+    /// Opens an activation of the grain on this host, as [`Input::Open`] describes.
+    pub async fn open(
+        &self,
+        name: &GrainName,
+        may_speculate: bool,
+        listener: Arc<dyn ActivationListener>,
+    ) -> Result<Opened, OpenError> {
         let (reply, answer) = oneshot::channel();
         let (grain, name) = (name.id(), name.clone());
-        self.send(ClusterCommand::Open { name, listener, reply });
-        let machine::Opened { ballot, head, state } = answer.await.unwrap_or(Err(OpenError::Over))?;
+        self.send(ClusterCommand::Open {
+            name,
+            may_speculate,
+            listener,
+            reply,
+        });
+        let machine::Opened {
+            ballot,
+            head,
+            state,
+            is_speculative,
+        } = answer.await.unwrap_or(Err(OpenError::Over))?;
         // Decoded by the caller, because a large state would stall the network thread.
         let Ok(state) = state.as_ref().map(stored_of).transpose() else {
             self.close(grain, None);
             return Err(OpenError::Unreadable);
         };
-        Ok(Opened { ballot, head, state })
+        Ok(Opened {
+            ballot,
+            head,
+            state,
+            is_speculative,
+        })
+    }
+
+    /// See [`Input::Verify`].
+    pub fn verify(&self, grain: GrainId) {
+        self.tell(Input::Verify(grain));
     }
 
     /// Returns whether loading `grain` gives the state after the commit `last`, which may still have been in flight.

@@ -280,7 +280,12 @@ impl ClusterTask {
     /// Takes the commands of this host's own activations, router and tools.
     fn take_ask(&mut self, now: Time, command: ClusterCommand) {
         match command {
-            ClusterCommand::Open { name, listener, reply } => self.open(now, name, listener, reply),
+            ClusterCommand::Open {
+                name,
+                may_speculate,
+                listener,
+                reply,
+            } => self.open(now, name, may_speculate, listener, reply),
             ClusterCommand::Reload { grain, last, reply } => {
                 let token = self.token();
                 self.readers.insert(token, reply);
@@ -338,13 +343,21 @@ impl ClusterTask {
         &mut self,
         now: Time,
         name: GrainName,
+        may_speculate: bool,
         listener: Arc<dyn ActivationListener>,
         reply: oneshot::Sender<Result<machine::Opened, OpenError>>,
     ) {
         let token = self.token();
         self.activations.insert(token, name.id(), listener, reply);
         self.count_activations();
-        self.step(now, Input::Open { token, name });
+        self.step(
+            now,
+            Input::Open {
+                token,
+                name,
+                may_speculate,
+            },
+        );
     }
 
     fn no_longer_listens(&mut self, token: Token) {
@@ -434,7 +447,7 @@ impl ClusterTask {
 
     fn tell(&mut self, token: Token, event: ActivationEvent) {
         self.activations.tell(token, event);
-        if event == ActivationEvent::Over {
+        if matches!(event, ActivationEvent::Over | ActivationEvent::Aborted) {
             self.no_longer_listens(token);
         }
     }

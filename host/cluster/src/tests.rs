@@ -246,19 +246,19 @@ async fn what_was_committed_is_served_by_another_host_when_the_first_is_dead() {
     let net = Arc::new(Net::default());
     let sides = cluster(&net).await;
     let (grain, ear) = (name("alice"), Arc::new(Ear::default()));
-    let opened = sides[0].handle.open(&grain, ear.clone()).await.unwrap();
+    let opened = sides[0].handle.open(&grain, false, ear.clone()).await.unwrap();
     assert!(opened.head.is_none() && opened.state.is_none());
     let last = write(&sides[0], &grain, &ear, &opened, 20).await;
     assert!(sides[0].handle.read(grain.id(), opened.ballot, Seq(20)).await);
 
-    let held = sides[1].handle.open(&grain, Arc::new(Ear::default())).await;
+    let held = sides[1].handle.open(&grain, false, Arc::new(Ear::default())).await;
     assert_eq!(held.err(), Some(OpenError::Held(sides[0].id)));
     net.dead.write().unwrap().insert(sides[0].id);
     for side in &sides[1..] {
         side.see(sides[0].id, MemberStatus::Down);
     }
     let ear = Arc::new(Ear::default());
-    let opened = sides[1].handle.open(&grain, ear.clone()).await.unwrap();
+    let opened = sides[1].handle.open(&grain, false, ear.clone()).await.unwrap();
     let head = opened.head.unwrap();
     assert_eq!((head.seq, head.hash), (Seq(20), last));
     write(&sides[1], &grain, &ear, &opened, 3).await;
@@ -280,7 +280,7 @@ async fn a_closed_activation_counts_until_its_last_commit_is_accepted() {
     let net = Arc::new(Net::default());
     let sides = cluster(&net).await;
     let (grain, ear) = (name("alice"), Arc::new(Ear::default()));
-    let opened = sides[0].handle.open(&grain, ear.clone()).await.unwrap();
+    let opened = sides[0].handle.open(&grain, false, ear.clone()).await.unwrap();
     assert_eq!(sides[0].handle.activations(), 1);
     net.dead.write().unwrap().insert(sides[0].id);
     let handle = &sides[0].handle;
@@ -293,7 +293,7 @@ async fn a_closed_activation_counts_until_its_last_commit_is_accepted() {
     until("it's over", async || handle.activations() == 0).await;
     let mut head = None;
     until("another host takes it", async || {
-        let opened = sides[1].handle.open(&grain, Arc::new(Ear::default())).await;
+        let opened = sides[1].handle.open(&grain, false, Arc::new(Ear::default())).await;
         head = opened.ok().and_then(|opened| opened.head);
         head.is_some()
     })
@@ -310,7 +310,7 @@ async fn all_hosts_start_again_and_nothing_is_lost() {
     for (i, grain) in names.iter().enumerate() {
         let ear = Arc::new(Ear::default());
         let side = &sides[i % 3];
-        let opened = side.handle.open(grain, ear.clone()).await.unwrap();
+        let opened = side.handle.open(grain, false, ear.clone()).await.unwrap();
         lasts.push(write(side, grain, &ear, &opened, 1 + i as u64).await);
     }
     let mut again = Vec::new();
@@ -326,7 +326,7 @@ async fn all_hosts_start_again_and_nothing_is_lost() {
         let (side, ear) = (&again[(i + 1) % 3], Arc::new(Ear::default()));
         let mut opened = None;
         until("the grain can be taken", async || {
-            opened = side.handle.open(grain, ear.clone()).await.ok();
+            opened = side.handle.open(grain, false, ear.clone()).await.ok();
             opened.is_some()
         })
         .await;

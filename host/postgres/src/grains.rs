@@ -183,7 +183,7 @@ impl Session<'_> {
             deleted: stored.deleted,
         });
         let (state, agenda) = (None, stored.and_then(|stored| stored.agenda));
-        Ok(Acquired::Owned(Opened { ballot, head, state }, agenda))
+        Ok(Acquired::Owned(Opened::new(ballot, head, state), agenda))
     }
 
     async fn owners(&self, grains: &[GrainId]) -> Result<Vec<Option<Owner>>, Error> {

@@ -121,7 +121,12 @@ impl Cluster {
             Input::TableVersion { after, version } => {
                 self.inputs.push_back(protocols::Input::TableVersion { after, version });
             }
-            Input::Open { token, name } => self.open(now, token, name.id(), files, out),
+            Input::Open {
+                token,
+                name,
+                may_speculate,
+            } => self.open(now, token, name.id(), may_speculate, files, out),
+            Input::Verify(grain) => self.activations(out, |lives, to| lives.verify(grain, to)),
             Input::Propose {
                 grain,
                 proposal,
@@ -275,7 +280,15 @@ impl Cluster {
         }
     }
 
-    fn open(&mut self, now: Time, token: Token, grain: GrainId, files: &mut dyn Files, out: &mut Vec<Output>) {
+    fn open(
+        &mut self,
+        now: Time,
+        token: Token,
+        grain: GrainId,
+        may_speculate: bool,
+        files: &mut dyn Files,
+        out: &mut Vec<Output>,
+    ) {
         self.activations(out, |lives, to| lives.drop_it(grain, to));
         // The end of the earlier activation has to take effect first.
         self.run(now, files, out);
@@ -285,7 +298,9 @@ impl Cluster {
             .filter(|_| !self.repairs.is_damaged(grain))
             .map(|stored| stored.hash);
         let is_busy = self.protocols.proposers().proposer(grain).is_some();
-        self.activations(out, |lives, to| lives.open(token, grain, had, is_busy, to));
+        self.activations(out, |lives, to| {
+            lives.open(token, grain, had, is_busy, may_speculate, to)
+        });
     }
 
     /// Gets a state from memory, or has it read.

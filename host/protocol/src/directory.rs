@@ -141,6 +141,11 @@ impl Directory {
         self.host_view.has_gone(host)
     }
 
+    /// Whether a host is alive and not suspected.
+    pub fn is_up(&self, host: HostId) -> bool {
+        self.host_view.is_up(host)
+    }
+
     /// How many activations this host knows as a primary.
     pub fn places(&self) -> usize {
         self.partition.places()

@@ -48,6 +48,8 @@ impl FormatLevel {
     pub const APPS: FormatLevel = FormatLevel(4);
     /// Grains check the order of pipelined calls.
     pub const PIPELINING: FormatLevel = FormatLevel(4);
+    /// Replicas refuse a first commit that would pre-empt a holder.
+    pub const SPECULATION: FormatLevel = FormatLevel(4);
     /// The highest level that this release supports. Standalone hosts and new clusters are at this level.
     pub const NEWEST: FormatLevel = FormatLevel::SESSIONS;
 

@@ -90,7 +90,7 @@ impl SharedCluster {
     /// Takes one input and appends the actions to `out`. Requests to the store wait for [`Self::next_request`].
     pub fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) {
         match input {
-            Input::Open { token, name } => self.own(now, out, |own, to| own.open(token, name, to)),
+            Input::Open { token, name, .. } => self.own(now, out, |own, to| own.open(token, name, to)),
             Input::Propose { grain, proposal, .. } => self.ownership.propose(grain, proposal),
             Input::Read { token, grain, by, sees } => self.ownership.read(token, grain, Some((by, sees)), out),
             Input::Close { grain, .. } => self.own(now, out, |own, to| own.close(grain, to)),

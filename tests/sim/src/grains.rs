@@ -412,7 +412,11 @@ impl World {
     fn apply_output(&mut self, at: usize, output: Output) {
         let process = self.process(at);
         match output {
-            Output::Opened { token, opened } => answer(self.actives[token.0 as usize].opening.take(), opened),
+            Output::Opened { token, opened } => {
+                let active = &mut self.actives[token.0 as usize];
+                active.is_speculative = opened.as_ref().is_ok_and(|opened| opened.is_speculative);
+                answer(active.opening.take(), opened);
+            }
             Output::Event { token, event } => self.hear_replicas(token.0 as usize, event),
             Output::Confirmed { token, is_confirmed } => answer(process.reads.remove(&token), is_confirmed),
             Output::Route(

@@ -30,14 +30,14 @@ mod traps;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use granary_core::id::{GrainName, HostId};
+use granary_core::id::{GrainName, HostId, Seq};
 use granary_core::time::Time;
 use granary_protocol::cluster::{Input, Output, PeerMessage};
 use granary_protocol::configuration::config::Member;
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::membership::{MemberChange, MemberStatus, Seen};
 use granary_protocol::placement::LoadReport;
-use granary_protocol::replication::messages::GrainState;
+use granary_protocol::replication::messages::{GrainState, Message, ReplicaRequest};
 use granary_protocol::routing::ForwardState;
 
 use self::disk::File;
@@ -441,7 +441,11 @@ impl Whole {
                 })
             });
         }
-        let copies = if self.dice.permille(10) { 2 } else { 1 };
+        let copies = if self.dice.permille(10) && !is_first_commit(&message) {
+            2
+        } else {
+            1
+        };
         for _ in 0..copies {
             // Mostly quick, now and then so slow that others overtake it.
             let late = if self.dice.percent(2) { 60 * MILLI } else { 600_000 };
@@ -526,4 +530,12 @@ fn kind(message: &PeerMessage) -> &'static str {
         PeerMessage::AntiEntropy(_) => "anti-entropy",
         PeerMessage::Epoch(_) => "epoch",
     }
+}
+
+/// The real transport duplicates nothing. Only an aborted speculation relies on that, and only for this message.
+fn is_first_commit(message: &PeerMessage) -> bool {
+    let PeerMessage::Replication(Message::Ask { ask, .. }) = message else {
+        return false;
+    };
+    matches!(ask, ReplicaRequest::Accept { proposal, .. } if proposal.seq == Seq(1))
 }

@@ -57,7 +57,9 @@ enum Phase {
 
 #[derive(Debug)]
 enum Kind {
-    Grain,
+    Grain {
+        may_speculate: bool,
+    },
     Table(Editing),
     /// Ends a deleted grain's tombstone, or brings this host's replica up to date; nobody waits for it.
     Tombstone,
@@ -109,9 +111,10 @@ impl Activations {
         grain: GrainId,
         had: Option<CommitHash>,
         is_busy: bool,
+        may_speculate: bool,
         to: &mut Effects<'_>,
     ) {
-        self.begin(token, grain, had, is_busy, Kind::Grain, to);
+        self.begin(token, grain, had, is_busy, Kind::Grain { may_speculate }, to);
     }
 
     /// Begins an edit of a table.
@@ -163,10 +166,10 @@ impl Activations {
             phase,
             kind,
         };
-        self.lives.insert(grain, life);
         if !is_busy {
-            to.inputs.push_back(protocols::Input::Activate { grain, have: had });
+            life.activate(grain, to);
         }
+        self.lives.insert(grain, life);
     }
 
     pub(super) fn propose(&mut self, grain: GrainId, proposal: Proposal, new_row: Option<u64>, to: &mut Effects<'_>) {
@@ -192,6 +195,12 @@ impl Activations {
     pub(super) fn seal(&self, grain: GrainId, to: &mut Effects<'_>) {
         if self.is_active(grain) {
             to.proposer(grain, proposer::Input::Seal);
+        }
+    }
+
+    pub(super) fn verify(&self, grain: GrainId, to: &mut Effects<'_>) {
+        if self.is_active(grain) {
+            to.proposer(grain, proposer::Input::Verify);
         }
     }
 
@@ -235,20 +244,32 @@ impl Activations {
         match said {
             Said::ReadReady(ticket) => confirmed(ticket, true, to),
             Said::ReadRefused(ticket) => confirmed(ticket, false, to),
-            Said::Fenced { .. } | Said::Released => self.ended(grain, to),
             Said::Held { holder, .. } => {
                 if let Some(life) = self.lives.remove(&grain) {
                     life.refused(OpenError::Held(holder), to);
                 }
             }
-            Said::Active { ballot, head, state } => self.active(grain, Opened { ballot, head, state }, here, to),
+            // A speculative activation is open already.
+            Said::Active { .. } if self.is_active(grain) => {}
+            Said::Active { ballot, head, state } => self.active(grain, Opened::new(ballot, head, state), here, to),
+            Said::Speculative(ballot) => {
+                let opened = Opened {
+                    is_speculative: true,
+                    ..Opened::new(ballot, None, None)
+                };
+                self.active(grain, opened, here, to);
+            }
+            Said::Aborted if self.is_active(grain) => {
+                self.tell(grain, ActivationEvent::Aborted, to);
+                self.lives.remove(&grain);
+            }
+            Said::Fenced { .. } | Said::Released | Said::Aborted => self.ended(grain, to),
             Said::Committed(seq) => self.committed(grain, seq, to),
             Said::Rejected => self.tell(grain, ActivationEvent::Rejected, to),
             Said::Isolated => self.tell(grain, ActivationEvent::Isolated, to),
             Said::Reachable => self.tell(grain, ActivationEvent::Reachable, to),
             // Handled before they come here.
             Said::Send { .. } | Said::NeedImage | Said::Behind(_) => {}
-            Said::Speculative(_) | Said::Aborted => {}
         }
     }
 
@@ -259,7 +280,7 @@ impl Activations {
     fn tell(&self, grain: GrainId, event: ActivationEvent, to: &mut Effects<'_>) {
         if let Some(Life {
             token,
-            kind: Kind::Grain,
+            kind: Kind::Grain { .. },
             ..
         }) = self.lives.get(&grain)
         {
@@ -272,8 +293,7 @@ impl Activations {
         match self.lives.get_mut(&grain) {
             Some(life) if life.phase == Phase::Waits => {
                 life.phase = Phase::Preparing;
-                let have = life.had;
-                to.inputs.push_back(protocols::Input::Activate { grain, have });
+                life.activate(grain, to);
             }
             Some(_) => self.lives.remove(&grain).into_iter().for_each(|life| life.end(to)),
             None => {}
@@ -288,7 +308,7 @@ impl Activations {
         (life.phase, life.ballot) = (Phase::Active, Some(opened.ballot));
         let token = life.token;
         match &mut life.kind {
-            Kind::Grain => {
+            Kind::Grain { .. } => {
                 let state = opened.state.filter(|state| !state.deleted);
                 let opened = Ok(Opened { state, ..opened });
                 to.out.push(Output::Opened { token, opened });
@@ -311,7 +331,7 @@ impl Activations {
     fn committed(&mut self, grain: GrainId, seq: Seq, to: &mut Effects<'_>) {
         let Some(life) = self.lives.get_mut(&grain) else { return };
         match &mut life.kind {
-            Kind::Grain => {
+            Kind::Grain { .. } => {
                 let (token, event) = (life.token, ActivationEvent::Committed(seq));
                 to.out.push(Output::Event { token, event });
             }
@@ -326,10 +346,18 @@ impl Activations {
 }
 
 impl Life {
+    fn activate(&self, grain: GrainId, to: &mut Effects<'_>) {
+        to.inputs.push_back(protocols::Input::Activate {
+            grain,
+            have: self.had,
+            may_speculate: matches!(self.kind, Kind::Grain { may_speculate: true }),
+        });
+    }
+
     /// Reports to the driver that the activation is over.
     fn end(self, to: &mut Effects<'_>) {
         match (self.token, &self.kind, self.phase) {
-            (token, Kind::Grain, Phase::Active) => {
+            (token, Kind::Grain { .. }, Phase::Active) => {
                 let event = ActivationEvent::Over;
                 to.out.push(Output::Event { token, event });
             }
@@ -340,7 +368,7 @@ impl Life {
     fn refused(mut self, error: OpenError, to: &mut Effects<'_>) {
         let token = self.token;
         match &self.kind {
-            Kind::Grain => {
+            Kind::Grain { .. } => {
                 let opened = Err(error);
                 to.out.push(Output::Opened { token, opened });
             }
@@ -409,7 +437,7 @@ mod tests {
             out: &mut out,
         };
         for counter in [1, 3] {
-            lives.open(Token(counter), grain, None, false, &mut to);
+            lives.open(Token(counter), grain, None, false, false, &mut to);
             let said = proposer::Output::Active {
                 ballot: ballot(counter),
                 head: None,

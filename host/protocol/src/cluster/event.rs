@@ -133,7 +133,11 @@ pub enum Input {
         token: Token,
         /// The grain to activate.
         name: GrainName,
+        /// Whether the driver expects to commit at once, and can take a [speculative](Opened::is_speculative) activation.
+        may_speculate: bool,
     },
+    /// Have a quorum confirm a speculative activation that has no commit to propose.
+    Verify(GrainId),
     /// Have an activation's next commit accepted. A commit of an activation that is over is dropped.
     Propose {
         /// The activation's grain.
@@ -282,6 +286,21 @@ pub struct Opened {
     pub head: Option<Accepted>,
     /// The state after that commit, when this host's storage doesn't have it. Never the state of a deleted grain.
     pub state: Option<GrainState>,
+    /// Whether only this host's replica has said that the grain is new. Nothing may leave the activation before its first
+    /// [`ActivationEvent::Committed`], which names commit 0 after an [`Input::Verify`].
+    pub is_speculative: bool,
+}
+
+impl Opened {
+    /// An activation that begins with a state which is known to be the latest.
+    pub fn new(ballot: Ballot, head: Option<Accepted>, state: Option<GrainState>) -> Opened {
+        Opened {
+            ballot,
+            head,
+            state,
+            is_speculative: false,
+        }
+    }
 }
 
 /// Why there is no activation here.
@@ -306,6 +325,8 @@ pub enum ActivationEvent {
     Rejected,
     /// Another activation has taken over, or this one has been let go: drop everything.
     Over,
+    /// The same for a speculative activation none of whose commits will ever take effect.
+    Aborted,
 }
 
 /// How an [`Input::Edit`] ended.

@@ -47,6 +47,7 @@ use crate::configuration::event as chain;
 use crate::configuration::event::Share;
 use crate::configuration::settings::{Settings as ChainSettings, Times};
 use crate::directory;
+use crate::format_level::FormatLevel;
 use crate::membership::{MemberChange, MemberStatus};
 use crate::placement::{LoadReport, Reporter};
 use crate::replication::anti_entropy::{self, AntiEntropy};
@@ -233,7 +234,14 @@ impl Protocols {
                 self.replicas.resume(now, &mut said);
                 self.apply_replicas(now, None, &mut said, out);
             }
-            Input::Activate { grain, have } => {
+            Input::Activate {
+                grain,
+                may_speculate: true,
+                ..
+            } if self.is_probably_new(grain) => {
+                self.proposer(now, grain, proposer::Input::Speculate, out);
+            }
+            Input::Activate { grain, have, .. } => {
                 self.activating.insert(grain, have);
                 self.activate(now, grain, have, false, out);
             }
@@ -491,6 +499,17 @@ impl Protocols {
         }
     }
 
+    /// Whether a speculation is likely to succeed. With a replica down, one refusal would leave its commit in doubt.
+    fn is_probably_new(&self, grain: GrainId) -> bool {
+        let slot = Slot::of(grain);
+        let hosts = self.config.as_ref().map_or(&[][..], |config| config.replicas(slot));
+        self.replicas.format_level() >= FormatLevel::SPECULATION
+            && hosts.len() == proposer::SPECULATION_REPLICAS
+            && hosts.contains(&self.me)
+            && hosts.iter().all(|host| self.routing.directory().is_up(*host))
+            && self.replicas.replica(slot).is_some_and(|replica| replica.is_new(grain))
+    }
+
     fn activate(&mut self, now: Time, grain: GrainId, have: Option<CommitHash>, preempts: bool, out: &mut Vec<Output>) {
         self.proposer(now, grain, proposer::Input::Activate { have, preempts }, out);
     }
@@ -534,7 +553,9 @@ impl Protocols {
                     let input = directory::Input::Activated { grain, ballot };
                     self.route(now, routing::Input::Directory(input), out);
                 }
-                proposer::Output::Fenced { .. } | proposer::Output::Released => self.end(now, grain, out),
+                proposer::Output::Fenced { .. } | proposer::Output::Released | proposer::Output::Aborted => {
+                    self.end(now, grain, out)
+                }
                 _ => {}
             }
             out.push(Output::Grain { grain, output });

@@ -56,6 +56,11 @@ impl Replicas {
         self.level = level;
     }
 
+    /// The level that was last set.
+    pub fn format_level(&self) -> FormatLevel {
+        self.level
+    }
+
     /// Sends the requests that have waited for the format level.
     pub fn resume(&mut self, now: Time, out: &mut Vec<(Slot, Output)>) {
         self.send_requests(now, self.transfers.peers(), out);

@@ -84,7 +84,7 @@ impl World {
             deleted: false,
         });
         let state = None;
-        Acquired::Owned(Opened { ballot, head, state }, None)
+        Acquired::Owned(Opened::new(ballot, head, state), None)
     }
 
     fn append(&mut self, append: &Append) -> bool {

@@ -109,6 +109,7 @@ impl CommitPath {
         grain: &GrainName,
         last: Option<LastCommit>,
         kept: Option<&ResidentGrain>,
+        may_speculate: bool,
         listener: Arc<dyn ActivationListener>,
     ) -> Result<Recovered, CallFailure> {
         match (self, kept) {
@@ -132,7 +133,9 @@ impl CommitPath {
                     state: stored,
                 })
             }
-            (CommitPath::Replicated(replicas), _) => replicas.recover(parts, grain, last, listener).await,
+            (CommitPath::Replicated(replicas), _) => {
+                replicas.recover(parts, grain, last, may_speculate, listener).await
+            }
         }
     }
 

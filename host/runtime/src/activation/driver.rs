@@ -230,7 +230,7 @@ impl Driver {
             wall_ms: granary_base::clock::wall_millis(),
             durable: commits.durable(parts),
             target: revisions.revision(),
-            is_speculative: false,
+            is_speculative: self.replicas().is_some_and(|it| it.status().is_speculative),
         }
     }
 
@@ -299,7 +299,7 @@ impl Driver {
                 state.outgoing += 1;
                 after.outgoing.push(outgoing);
             }
-            Output::Verify => {}
+            Output::Verify => self.replicas().into_iter().for_each(Replicas::verify),
             Output::Keep => state.keep_changes(&self.grain),
             Output::Answer { token, reply, horizon } => {
                 if let Err(failure) = &reply.result
@@ -480,6 +480,10 @@ impl Before for Driver {
     fn unsaved(&self) -> Option<Unsaved> {
         self.lock().unsaved()
     }
+
+    fn may_speculate(&self) -> bool {
+        self.lock().machine.may_speculate()
+    }
 }
 
 impl AwaitsDurable for Driver {
@@ -500,6 +504,10 @@ impl ActivationListener for Driver {
             ActivationEvent::Over => {
                 tracing::debug!(grain = %self.name(), "activation ended");
                 drop(self.step(self.lock(), Input::Oust));
+            }
+            ActivationEvent::Aborted => {
+                self.grain.parts.metrics.aborted_speculations.inc();
+                drop(self.step(self.lock(), Input::Abort));
             }
             ActivationEvent::Rejected => self.depart(None),
             ActivationEvent::Isolated | ActivationEvent::Reachable => {}

@@ -46,6 +46,7 @@ pub(super) struct Active {
     pub(super) has_admitted_row: bool,
     pub(super) jobs: usize,
     pub(super) is_isolated: bool,
+    pub(super) is_speculative: bool,
     /// Whether another activation has taken over, or this one has left memory.
     pub(super) has_ended: bool,
     pub(super) migration_target: Option<HostId>,
@@ -99,6 +100,7 @@ impl World {
             has_admitted_row: false,
             jobs: 0,
             is_isolated: false,
+            is_speculative: false,
             has_ended: false,
             migration_target: None,
             waiting: Vec::new(),
@@ -151,7 +153,7 @@ impl World {
             wall_ms: self.wall_ms_of(number),
             durable: Lsn(self.actives[number].committed.0),
             target: self.target(self.actives[number].at),
-            is_speculative: false,
+            is_speculative: self.actives[number].is_speculative,
         };
         self.actives[number].machine.handle(now, input, out);
     }
@@ -190,9 +192,10 @@ impl World {
                 active.journal = memory.account.take_events();
                 active.staged = Some((memory, Vec::new()));
             }
+            Output::Verify => self.whole.step(at, cluster::Input::Verify(name.id())),
             Output::Drop => self.actives[number].instance = None,
             // Clients read topics instead of following them.
-            Output::Publish(_) | Output::Verify => {}
+            Output::Publish(_) => {}
             Output::Keep => unreachable!("no simulated type is volatile"),
         }
     }
@@ -280,7 +283,7 @@ impl World {
         let active = &mut self.actives[number];
         match event {
             ActivationEvent::Committed(seq) => {
-                active.committed = active.committed.max(seq);
+                (active.committed, active.is_speculative) = (active.committed.max(seq), false);
                 active.waiting.drain(..).for_each(Waker::wake);
                 let last = active.in_flight.extract_if(.., |(own, _)| *own <= seq).last();
                 if let Some((_, hash)) = last {
@@ -294,6 +297,11 @@ impl World {
                     self.whole.coverage.count("activation", "ousted");
                 }
                 self.step(number, Input::Oust);
+            }
+            ActivationEvent::Aborted => {
+                self.end(number);
+                self.whole.coverage.count("activation", "aborted");
+                self.step(number, Input::Abort);
             }
             ActivationEvent::Rejected => self.step(number, Input::Depart),
             ActivationEvent::Isolated => active.is_isolated = true,

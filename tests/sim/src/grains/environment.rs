@@ -25,6 +25,7 @@ use granary_grain::rows::finder::RowFinder;
 use granary_grain::transactions::messages::TransactionEvent;
 use granary_grain::transactions::preemption::Preemption;
 use granary_grain::waiting::{Unordered, before};
+use granary_protocol::cluster;
 use granary_schema::description::Contract;
 
 use super::activations::Active;
@@ -153,10 +154,14 @@ impl Commits for Surroundings {
     }
 
     fn settled(&self, seq: Seq, timeout: Duration) -> Pending<'_, Result<(), CallFailure>> {
+        if seq == Seq(0) && self.with(|active| active.is_speculative && !active.has_ended) {
+            let verify = cluster::Input::Verify(self.id());
+            self.host.sim.lock().whole.step(self.host.at, verify);
+        }
         let settled = poll_fn(move |context| {
             self.with(|active| match () {
                 () if active.has_ended => Poll::Ready(Err(CallFailure::moved())),
-                () if active.committed >= seq => Poll::Ready(Ok(())),
+                () if active.committed >= seq && !active.is_speculative => Poll::Ready(Ok(())),
                 () => {
                     active.waiting.push(context.waker().clone());
                     Poll::Pending

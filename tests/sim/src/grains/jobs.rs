@@ -107,7 +107,15 @@ impl LiveHost {
         let floor = self.sim.with(|world| {
             world.actives[number].opening = Some(sender);
             let (token, name) = (Token(number as u64), name.clone());
-            world.whole.step(self.at, cluster::Input::Open { token, name });
+            let may_speculate = world.actives[number].machine.may_speculate();
+            world.whole.step(
+                self.at,
+                cluster::Input::Open {
+                    token,
+                    name,
+                    may_speculate,
+                },
+            );
             world.whole.history.floor(grain)
         });
         let opened = self.sim.until(self.sim.in_ms(PROMISE_MS), opened).await.flatten();
@@ -116,9 +124,13 @@ impl LiveHost {
         let mut world = self.sim.lock();
         let last = world.image(self.at, name, &opened).ok_or_else(CallFailure::moved)?;
         let moment = world.whole.history.moment(grain, last.hash);
-        let knows = world.whole.history.knows(grain, moment, floor);
-        world.check(knows);
-        world.chosen(grain, moment);
+        if opened.is_speculative {
+            world.whole.coverage.count("activation", "speculative");
+        } else {
+            let knows = world.whole.history.knows(grain, moment, floor);
+            world.check(knows);
+            world.chosen(grain, moment);
+        }
         world.whole.coverage.count("activation", "opened");
         world.note(|| format!("host {} activates {name} at commit {}", self.at, last.seq.0));
         let active = &mut world.actives[number];

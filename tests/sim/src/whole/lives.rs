@@ -82,7 +82,14 @@ impl Whole {
         let token = host.token();
         host.opened.insert(token, grain);
         let name = self.grains.name(grain).clone();
-        self.step(at, Input::Open { token, name });
+        self.step(
+            at,
+            Input::Open {
+                token,
+                name,
+                may_speculate: false,
+            },
+        );
     }
 
     /// Runs a request on an active grain.
@@ -239,6 +246,7 @@ impl Whole {
                 self.coverage.count("activation", "rejected");
                 self.close(at, grain, None);
             }
+            ActivationEvent::Aborted => unreachable!("only the grain engine speculates"),
             ActivationEvent::Over => {
                 self.coverage.count("activation", "over");
                 self.hosts[at].opened.remove(&token);

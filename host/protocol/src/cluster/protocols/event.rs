@@ -68,6 +68,8 @@ pub enum Input {
         grain: GrainId,
         /// Hash of the state that is stored here already.
         have: Option<CommitHash>,
+        /// As in [`cluster::Input::Open`](crate::cluster::Input::Open).
+        may_speculate: bool,
     },
     /// Something for an activation's proposer: a commit, an image, a read, its end.
     Grain {

@@ -198,7 +198,14 @@ impl World {
     fn activate(&mut self, at: u8, grain: GrainId) -> Vec<proposer::Output> {
         self.heard(at);
         let have = self.hosts[&host(at)].states.get(&grain).map(|state| state.hash);
-        self.step(host(at), Input::Activate { grain, have });
+        self.step(
+            host(at),
+            Input::Activate {
+                grain,
+                have,
+                may_speculate: false,
+            },
+        );
         self.run(2_000);
         let grains = self.heard(at).into_iter().filter_map(|output| match output {
             Output::Grain { output, .. } => Some(output),

@@ -32,6 +32,10 @@ const SMALL_COMMIT: usize = 256;
 pub(in crate::activation) struct ReplicaStatus {
     /// A quorum has all commits up to this one.
     pub(in crate::activation) committed: Seq,
+    /// No quorum has confirmed yet that the grain is new.
+    pub(in crate::activation) is_speculative: bool,
+    /// The replicas have been asked for an activation before.
+    was_opened: bool,
     /// No quorum has been heard for too long.
     pub(in crate::activation) is_isolated: bool,
     /// Another activation has taken over.
@@ -62,10 +66,12 @@ impl Replicas {
     /// Takes note of what replicas have said.
     pub(in crate::activation) fn on_event(&self, event: ActivationEvent) {
         self.status.send_modify(|status| match event {
-            ActivationEvent::Committed(seq) => status.committed = status.committed.max(seq),
+            ActivationEvent::Committed(seq) => {
+                (status.committed, status.is_speculative) = (status.committed.max(seq), false)
+            }
             ActivationEvent::Isolated => status.is_isolated = true,
             ActivationEvent::Reachable => status.is_isolated = false,
-            ActivationEvent::Over => status.is_over = true,
+            ActivationEvent::Over | ActivationEvent::Aborted => status.is_over = true,
             ActivationEvent::Rejected => {}
         });
     }
@@ -88,6 +94,7 @@ impl Replicas {
         parts: &Parts,
         name: &GrainName,
         last: Option<LastCommit>,
+        may_speculate: bool,
         listener: Arc<dyn ActivationListener>,
     ) -> Result<Recovered, CallFailure> {
         if let Some(LastCommit { ballot, seq, hash }) = last {
@@ -115,7 +122,11 @@ impl Replicas {
         if let Some(discard) = &discard {
             discard.store_placeholder(parts).await?;
         }
-        let open = self.cluster.open(name, listener.clone());
+        // Set in advance, since the verdict may overtake the response. One for an earlier opening must not count.
+        let may_speculate = may_speculate && discard.is_none() && !self.status().was_opened;
+        self.status
+            .send_modify(|status| (status.is_speculative, status.was_opened) = (may_speculate, true));
+        let open = self.cluster.open(name, may_speculate, listener.clone());
         let timeout = discard.as_ref().map_or(PROMISE_PATIENCE, |_| DISCARD_TIMEOUT);
         let opened = match tokio::time::timeout(timeout, open).await {
             Err(_) => {
@@ -132,9 +143,13 @@ impl Replicas {
         };
         let (seq, hash) = opened.head.map_or((Seq(0), [0; 16]), |head| (head.seq, head.hash));
         tracing::debug!(grain = %name, ballot = ?opened.ballot, seq = seq.0, "activation started");
+        parts.metrics.speculations.inc_by(opened.is_speculative.into());
         // Only now: a state that is loaded again after a failed turn may have commits of this activation that no quorum
         // has yet.
-        self.status.send_modify(|status| status.committed = seq);
+        self.status.send_modify(|status| {
+            status.committed = seq;
+            status.is_speculative &= opened.is_speculative;
+        });
         if let Some(discard) = discard {
             return Err(self.discard(Ok(discard), opened.ballot, listener).await);
         }
@@ -228,10 +243,18 @@ impl Replicas {
         Lsn(seq.0)
     }
 
+    /// Has a quorum confirm a speculative activation.
+    pub(in crate::activation) fn verify(&self) {
+        self.cluster.verify(self.grain);
+    }
+
     /// Waits until a quorum has the commit `seq`.
     pub(super) async fn settled(&self, seq: Seq, patience: Duration) -> Result<(), CallFailure> {
         let mut status = self.status.subscribe();
-        let settled = status.wait_for(|status| status.is_over || status.committed >= seq);
+        if seq == Seq(0) && self.status().is_speculative {
+            self.verify();
+        }
+        let settled = status.wait_for(|status| status.is_over || (status.committed >= seq && !status.is_speculative));
         match tokio::time::timeout(patience, settled).await {
             Ok(Ok(status)) if status.is_over => Err(CallFailure::moved()),
             Ok(_) => Ok(()),

@@ -49,10 +49,11 @@ pub(in crate::activation) struct Restored {
 /// Changes of a `volatile` or held grain that no commit holds yet, with the module whose memory they belong to.
 pub(in crate::activation) type Unsaved = (Arc<Deployment>, Delta);
 
-/// The last commit and the unsaved changes of an activation that has lost its instance.
+/// What a load needs to know of its activation, such as the last commit and the unsaved changes if it has lost its instance.
 pub(in crate::activation) trait Before: ActivationListener {
     fn last_commit(&self) -> Option<LastCommit>;
     fn unsaved(&self) -> Option<Unsaved>;
+    fn may_speculate(&self) -> bool;
 }
 
 /// Brings the grain into memory, in the state of its last commit with unsaved changes laid over it, once there is room
@@ -129,7 +130,11 @@ async fn restore<B: Before + 'static>(
     let left = parts.handed_over.take(grain.id).await;
     let kept = left.as_ref().map(|left| &left.grain);
     let (last, listener) = (before.last_commit(), before.clone());
-    let recovered = grain.commits.recover(parts, &grain.name, last, kept, listener).await;
+    let may_speculate = kept.is_none() && grain.commits.replicas().is_some() && before.may_speculate();
+    let recovered = grain
+        .commits
+        .recover(parts, &grain.name, last, kept, may_speculate, listener)
+        .await;
     if let Some(left) = left {
         match &recovered {
             Ok(Recovered { ballot, last, .. }) if last.1 == left.grain.hash => {
