@@ -15,6 +15,7 @@ mod activations;
 mod background;
 mod blobs;
 mod channel;
+mod creations;
 mod environment;
 mod guests;
 mod jobs;

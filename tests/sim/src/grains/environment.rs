@@ -31,6 +31,7 @@ use granary_schema::description::Contract;
 use super::activations::Active;
 use super::blobs::SlowStore;
 use super::live_host::LiveHost;
+use super::mutations::Mutation;
 
 /// The surroundings of one activation.
 #[derive(Clone)]
@@ -158,10 +159,11 @@ impl Commits for Surroundings {
             let verify = cluster::Input::Verify(self.id());
             self.host.sim.lock().whole.step(self.host.at, verify);
         }
+        let is_trusted = self.host.sim.lock().mutation == Some(Mutation::SpeculativeCall);
         let settled = poll_fn(move |context| {
             self.with(|active| match () {
                 () if active.has_ended => Poll::Ready(Err(CallFailure::moved())),
-                () if active.committed >= seq && !active.is_speculative => Poll::Ready(Ok(())),
+                () if active.committed >= seq && (!active.is_speculative || is_trusted) => Poll::Ready(Ok(())),
                 () => {
                     active.waiting.push(context.waker().clone());
                     Poll::Pending

@@ -129,6 +129,10 @@ impl Guest for Instance {
             (_, "shop" | "depot") => self.apply(&args).await,
             (_, "member") => self.member(&host, method, &args).await,
             ("append", "room") => self.append(&args),
+            ("pass_on", "room") => host
+                .call(&grain("room", "hall"), "append", &args)
+                .await
+                .map(|()| Value::Null),
             (_, "room") => self.room(&host, method, &args).await,
             _ => self.payment(&host, method, &args).await,
         };

@@ -16,6 +16,8 @@ pub enum Mutation {
     ForgottenFence,
     /// A grain tells the sweep of its blobs without confirming that no other host has taken over. The driver keeps this rule.
     StaleList,
+    /// A speculative activation calls other grains. The driver keeps this rule.
+    SpeculativeCall,
 }
 
 impl Mutation {
@@ -333,6 +335,7 @@ impl Mutation {
             0,
         ),
         ("follow-commit", Mutation::Grain(Grain::FollowCommit), "pipelines", 0),
+        ("speculative-call", Mutation::SpeculativeCall, "creations", 0),
     ];
 }
 

@@ -43,6 +43,7 @@ impl Scenario {
         "blobs" => blobs,
         "cluster-copies" => cluster_copies,
         "pipelines" => pipelines,
+        "creations" => creations,
     };
 
     /// Fixed sequences of faults.

@@ -84,6 +84,16 @@ impl Sim {
         self.storm(20).await;
     }
 
+    pub(super) async fn creations(&self) {
+        self.begin(Release::Plain).await;
+        self.repeat(8, 120, |sim| Box::pin(sim.visit_recent_room()));
+        self.repeat(1, 300, |sim| {
+            let at = sim.any_host();
+            Box::pin(async move { sim.lock().evict(at) })
+        });
+        self.storm(50).await;
+    }
+
     /// Members compete for the names of an index that is always there.
     pub(super) async fn claims(&self) {
         self.begin(Release::Unique).await;

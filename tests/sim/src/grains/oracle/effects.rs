@@ -94,7 +94,7 @@ impl Event {
 }
 
 impl Ledger {
-    pub(super) fn apply(&mut self, grain: &GrainName, event: &Event) -> Result<(), Broken> {
+    pub(in crate::grains) fn apply(&mut self, grain: &GrainName, event: &Event) -> Result<(), Broken> {
         let (holds, rule) = match event {
             Event::GaveUp(id) if grain.kind.as_str() == "till" => (
                 !self.dead.insert(*id) || self.take(grain, *id),
@@ -142,7 +142,7 @@ impl Ledger {
             Event::Closed(socket) => (self.sockets.remove(socket).is_some(), "a socket's close hook runs once"),
             Event::Appended(pipeline, index) => (
                 self.pipelines.insert(*pipeline, *index) < Some(*index),
-                "pipelined calls take effect at most once, in order",
+                "calls take effect at most once, and those of a pipeline in order",
             ),
             _ => {
                 self.note(grain, event);
