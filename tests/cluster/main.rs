@@ -40,6 +40,7 @@ mod live_reads;
 mod logs;
 mod messages;
 mod migrating;
+mod new_grains;
 mod outgoing;
 mod overload;
 mod pipelining;
