@@ -14,6 +14,8 @@ pub use granary_base::{audit, duration, outlet, spans, telemetry, text_file, tls
 #[doc(hidden)]
 pub use granary_base::{clock, threads};
 pub use granary_http as http;
+#[doc(hidden)]
+pub use granary_runtime::activation::allocations;
 pub use granary_runtime::{calls, modules, restart, type_config};
 pub use granary_schema::description;
 pub use granary_services as services;

@@ -6,6 +6,7 @@
 )]
 
 mod blob_kills;
+mod call_costs;
 mod compiler;
 mod crash;
 mod damage;

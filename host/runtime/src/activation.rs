@@ -69,6 +69,8 @@ pub use jobs::upgrade::limits::upgrade_wait;
 #[doc(hidden)]
 pub use jobs::upgrade::strip::fuzz_strip;
 pub use jobs::upgrade::trial::{Trial, try_upgrade};
+#[doc(hidden)]
+pub use memory::budget::allocations;
 pub use memory::budget::machine_memory;
 pub use memory::budget::{Budget, BudgetLimits, BudgetView, Charge, MemoryUsage, Meter, effective_budget};
 pub use memory::growth::GrowthGate;

@@ -5,6 +5,8 @@
 //! with the fault that `GRANARY_SABOTAGE` names. A program of its own, so that the product has no such switch.
 #![allow(clippy::print_stdout, reason = "whoever started it waits for the line on stdout")]
 
+mod counts;
+
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -23,11 +25,17 @@ const STALLED: &str = "stalled-thread:";
 const HELD_SYNC: &str = "held-sync:";
 /// Prefix to a file's path: the file says by how many seconds the wall clock is wrong.
 const CLOCK: &str = "clock:";
+/// Prefix to a socket's path: no fault, but the host reports its [`counts`] there.
+const COUNTED: &str = "counted:";
 
 fn main() -> ExitCode {
     let result = settings().and_then(|config| {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-        runtime.map_err(|error| error.to_string())?.block_on(serve(config))
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        if let Some(path) = fault().strip_prefix(COUNTED) {
+            counts::serve(path, runtime.handle().clone()).map_err(|error| format!("{path}: {error}"))?;
+        }
+        runtime.block_on(serve(config))
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -36,6 +44,10 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn fault() -> String {
+    std::env::var("GRANARY_SABOTAGE").unwrap_or_default()
 }
 
 fn settings() -> Result<HostConfig, String> {
@@ -79,7 +91,7 @@ fn settings() -> Result<HostConfig, String> {
             _ => return Err(format!("unknown: {flag}")),
         }
     }
-    match std::env::var("GRANARY_SABOTAGE").unwrap_or_default().as_str() {
+    match fault().as_str() {
         "no-replay" => config.storage.sabotage.no_replay = true,
         "report-before-sync" => config.storage.sabotage.report_before_sync = true,
         "no-sync" => config.storage.sabotage.no_sync = true,
@@ -100,6 +112,7 @@ fn settings() -> Result<HostConfig, String> {
         other if other.starts_with(HELD_SYNC) => {
             config.storage.sabotage.held_sync = Some(other[HELD_SYNC.len()..].to_owned().leak());
         }
+        other if other.starts_with(COUNTED) => {}
         other => return Err(format!("GRANARY_SABOTAGE={other} is no fault that there is")),
     }
     Ok(config)

@@ -34,6 +34,7 @@ use self::available::Available;
 pub use self::available::{effective_budget, machine_memory};
 pub use self::charge::Charge;
 pub(crate) use self::heap::Heap;
+pub use self::heap::allocations;
 pub use self::meter::{MemoryUsage, Meter};
 pub(crate) use self::parked::{ParkedBytes, ParkedTotals};
 

@@ -6,6 +6,7 @@
 #![allow(unsafe_code, reason = "the allocator is told and asked by pointers")]
 
 use std::ffi::{CStr, CString};
+use std::io::Write;
 use std::ptr::{from_mut, null_mut};
 
 use tikv_jemalloc_sys::mallctl;
@@ -51,6 +52,29 @@ impl Heap {
             kept: resident.saturating_sub(used),
         }
     }
+}
+
+/// How many allocations the process has made, and their bytes. For tests: the totals lag behind unless the threads' caches are
+/// off (`_RJEM_MALLOC_CONF=tcache:false`).
+pub fn allocations() -> (u64, u64) {
+    // On the stack, so that counting adds nothing to the count.
+    let read_at = |name: std::fmt::Arguments<'_>| {
+        let mut bytes = [0; 64];
+        (&mut bytes[..]).write_fmt(name).ok()?;
+        read(CStr::from_bytes_until_nul(&bytes).ok()?)
+    };
+    let size_classes = |(one, all): (&'static str, &'static str)| {
+        (0..).map_while(move |class| {
+            let size = read_at(format_args!("arenas.{one}.{class}.size"))?;
+            let requests = read_at(format_args!("stats.arenas.4096.{all}.{class}.nrequests"))?;
+            Some((requests, requests * size))
+        })
+    };
+    count();
+    let classes = [("bin", "bins"), ("lextent", "lextents")]
+        .into_iter()
+        .flat_map(size_classes);
+    classes.fold((0, 0), |sum, class| (sum.0 + class.0, sum.1 + class.1))
 }
 
 /// Gives the free pages of all arenas back to the system: some milliseconds, during which allocations may wait. Returns
