@@ -127,6 +127,8 @@ struct LogState {
     /// A buffer of a written group, for the next one.
     buffer: Vec<u8>,
     writer_waits: WriterWaits,
+    /// Threads that wait on [`Shared::progress`]. Notifying takes a system call even if there are none.
+    progress_waiters: usize,
     /// Batches of appends that are under way.
     batches: usize,
     stopping: bool,
@@ -177,6 +179,7 @@ impl CommitLog {
                 writing: None,
                 buffer: Vec::new(),
                 writer_waits: WriterWaits::Not,
+                progress_waiters: 0,
                 batches: 0,
                 stopping: false,
                 dead: false,
@@ -279,7 +282,7 @@ impl CommitLog {
     pub(crate) fn drain(&self) -> bool {
         let mut state = self.shared.lock();
         while !state.dead && self.durable().0 + 1 < state.next_lsn.0 {
-            state = self.shared.progress.wait(state).expect(UNPOISONED);
+            state = self.shared.wait_for_progress(state);
         }
         !state.dead
     }
@@ -288,7 +291,7 @@ impl CommitLog {
     pub(crate) fn wait_for(&self, lsn: Lsn) -> bool {
         let mut state = self.shared.lock();
         while !state.dead && self.durable() < lsn {
-            state = self.shared.progress.wait(state).expect(UNPOISONED);
+            state = self.shared.wait_for_progress(state);
         }
         !state.dead
     }
@@ -321,7 +324,7 @@ impl CommitLog {
             return true;
         };
         while !state.dead && state.is_unwritten(incarnation) {
-            state = self.shared.progress.wait(state).expect(UNPOISONED);
+            state = self.shared.wait_for_progress(state);
         }
         let dead = state.dead;
         drop(state);
@@ -372,6 +375,14 @@ const UNPOISONED: &str = "no thread panics while it holds the log's lock";
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, LogState> {
         self.state.lock().expect(UNPOISONED)
+    }
+
+    /// Waits until another group is durable, or the disk has failed.
+    fn wait_for_progress<'a>(&self, mut state: MutexGuard<'a, LogState>) -> MutexGuard<'a, LogState> {
+        state.progress_waiters += 1;
+        state = self.progress.wait(state).expect(UNPOISONED);
+        state.progress_waiters -= 1;
+        state
     }
 
     /// Calls that are worked on: some of their commits may be on their way to the log.

@@ -77,10 +77,13 @@ fn publish(shared: &Shared, group: Arc<Written>) {
     keep_buffer(&mut state, group);
     // Before the lock is released: waiting threads look at this place under the lock.
     shared.durable.store(upto.0, Ordering::Release);
+    let is_awaited = state.progress_waiters > 0;
     drop(state);
     shared.pending_bytes.fetch_sub(records, Ordering::Relaxed);
     shared.groups.fetch_add(1, Ordering::Relaxed);
-    shared.progress.notify_all();
+    if is_awaited {
+        shared.progress.notify_all();
+    }
     report(shared, upto);
 }
 
