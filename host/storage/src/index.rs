@@ -1,14 +1,15 @@
 //! The index of commits that are in the log only.
 //!
 //! Every append passes through here, so the map is cut into shards by a hash of the grain's name. A shard's lock is
-//! held for one look-up and one push, and two grains seldom share one. Within a shard grains are found by hash. Their
-//! names are also kept in order, as a listing merges them with the ordered snapshot store.
+//! held for one look-up and one push, and two grains seldom share one. Within a shard grains are found by hash. Once a
+//! listing has asked, their names are also kept in order, as it merges them with the ordered snapshot store.
 //!
 //! Each log segment has a list of the grains whose *oldest* indexed commit is in it: a checkpoint writes them before it
 //! frees the segment. A grain may stay on an earlier list, too, and is then written once more than needed.
 //!
 //! **Not here:** bodies of commits: the log has them.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::BuildHasher;
 use std::ops::Bound;
@@ -104,18 +105,26 @@ impl Chain {
 #[derive(Default)]
 struct Shard {
     chains: HashMap<GrainName, Chain, RandomState>,
-    names: BTreeSet<GrainName>,
+    /// Built by the first listing. Keeping it in order is a large part of the cost of a new grain's commit.
+    names: OnceCell<BTreeSet<GrainName>>,
 }
 
 impl Shard {
     fn insert(&mut self, grain: &GrainName, chain: Chain) -> &mut Chain {
-        self.names.insert(grain.clone());
+        if let Some(names) = self.names.get_mut() {
+            names.insert(grain.clone());
+        }
         self.chains.entry(grain.clone()).or_insert(chain)
     }
 
     fn remove(&mut self, grain: &GrainName) {
-        self.names.remove(grain);
+        if let Some(names) = self.names.get_mut() {
+            names.remove(grain);
+        }
         self.chains.remove(grain);
+        if self.chains.is_empty() {
+            self.names.take();
+        }
         if self.chains.len() < self.chains.capacity() / 4 {
             self.chains.shrink_to_fit();
         }
@@ -123,7 +132,8 @@ impl Shard {
 
     /// The grains from `from` on, in order.
     fn range(&self, from: Bound<&GrainName>) -> impl Iterator<Item = (&GrainName, &Chain)> {
-        let names = self.names.range((from, Bound::Unbounded));
+        let names = self.names.get_or_init(|| self.chains.keys().cloned().collect());
+        let names = names.range((from, Bound::Unbounded));
         names.map(|name| (name, &self.chains[name]))
     }
 }
@@ -281,22 +291,19 @@ impl Index {
 
     /// The names of all indexed grains.
     pub(crate) fn names(&self) -> Vec<GrainName> {
-        let shards = self.shards.iter();
-        shards
-            .flat_map(|shard| shard.lock().expect(UNPOISONED).names.clone())
-            .collect()
+        let mut names = Vec::new();
+        for shard in &self.shards {
+            names.extend(shard.lock().expect(UNPOISONED).chains.keys().cloned());
+        }
+        names
     }
 
     /// A type's grains, each with the module of its last commit if it needs that.
     pub(crate) fn modules(&self, kind: &GrainType) -> HashMap<GrainName, Option<ModuleHash>> {
         let mut modules = HashMap::new();
-        let first = GrainKey::new("\0").expect("a key of one byte is one");
-        let first = GrainName::new(kind.clone(), first);
         for shard in &self.shards {
             let shard = shard.lock().expect(UNPOISONED);
-            let grains = shard
-                .range(Bound::Included(&first))
-                .take_while(|(grain, _)| grain.kind == *kind);
+            let grains = shard.chains.iter().filter(|(grain, _)| grain.kind == *kind);
             let module = |chain: &Chain| chain.head().needs_module().then_some(chain.last.module);
             modules.extend(grains.map(|(grain, chain)| (grain.clone(), module(chain))));
         }
@@ -485,6 +492,25 @@ mod tests {
         assert!(index.postpone(&grain("a"), image_bytes));
         assert_eq!([3, 4, 5, 6].map(push), [false, false, false, true]);
         assert!(!index.postpone(&grain("a"), image_bytes));
+    }
+
+    #[test]
+    fn a_listing_shows_what_has_changed_since_the_one_before() {
+        let index = Index::new(100, 1 << 20);
+        let key = |number: usize| format!("k{number:04}");
+        let listed = || {
+            let (found, _) = index.list(&grain("k").kind, Bound::Unbounded, "", usize::MAX);
+            found.iter().map(|found| found.key.to_string()).collect::<Vec<_>>()
+        };
+        let mut before = 0..0;
+        for now in [0..1000, 500..1500, 1500..1500, 1500..1600] {
+            for number in before.end..now.end {
+                index.push(&grain(&key(number)), entry(1, 1), link(1)).unwrap();
+            }
+            (before.start..now.start).for_each(|number| index.drop_upto(&grain(&key(number)), Lsn(1)));
+            assert_eq!(listed(), now.clone().map(key).collect::<Vec<_>>());
+            before = now;
+        }
     }
 
     #[test]
