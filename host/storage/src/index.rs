@@ -218,7 +218,8 @@ impl Index {
                 shard.insert(
                     grain,
                     Chain {
-                        entries: Vec::new(),
+                        // Many grains commit only once between two checkpoints.
+                        entries: Vec::with_capacity(1),
                         last: link.head,
                         agenda: link.agenda,
                         bytes: 0,

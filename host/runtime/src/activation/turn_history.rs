@@ -73,8 +73,11 @@ impl TurnHistory {
         if !asked.may_commit && failure.is_none() && took < SLOW {
             return;
         }
-        if self.0.len() == KEPT {
-            self.0.pop_front();
+        match self.0.len() {
+            // Many grains are written only once.
+            0 => self.0.reserve_exact(1),
+            KEPT => drop(self.0.pop_front()),
+            _ => {}
         }
         self.0.push_back(Turned {
             at: now,

@@ -49,6 +49,10 @@ pub(super) struct Waiters(VecDeque<(Token, Waiter)>);
 
 impl Waiters {
     pub(super) fn insert(&mut self, token: Token, waiter: Waiter) {
+        if self.0.capacity() == 0 {
+            // Most grains never have two, and every grain in memory keeps the room.
+            self.0.reserve_exact(1);
+        }
         let at = self.0.partition_point(|(earlier, _)| *earlier < token);
         self.0.insert(at, (token, waiter));
     }
