@@ -152,7 +152,7 @@ impl Catalog {
             .or_insert_with(|| {
                 self.parts.metrics.activations.inc();
                 let parts = self.parts.clone();
-                Driver::new(grain.clone(), revisions.clone(), Arc::downgrade(self), parts)
+                Driver::new((grain.clone(), id), revisions.clone(), Arc::downgrade(self), parts)
             })
             .clone()
     }

@@ -98,7 +98,7 @@ struct After {
 
 impl Driver {
     pub(super) fn new(
-        name: GrainName,
+        name: (GrainName, GrainId),
         revisions: Arc<TypeRevisions>,
         catalog: Weak<Catalog>,
         parts: Arc<Parts>,

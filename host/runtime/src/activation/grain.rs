@@ -36,7 +36,7 @@ pub(crate) struct Grain {
 
 impl Grain {
     pub(super) fn new(
-        name: GrainName,
+        (name, id): (GrainName, GrainId),
         revisions: Arc<TypeRevisions>,
         parts: Arc<Parts>,
         claimant: Weak<dyn Claimant>,
@@ -45,7 +45,7 @@ impl Grain {
             claimant: Some(claimant),
             has_admitted_row: AtomicBool::new(false),
             wants_page_copies: AtomicBool::new(false),
-            id: name.id(),
+            id,
             revisions,
             commits: CommitPath::new(&parts, &name),
             name,
