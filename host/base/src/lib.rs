@@ -10,6 +10,7 @@ pub mod disk_waits;
 pub mod duration;
 pub mod fair_permits;
 pub mod outlet;
+pub mod random;
 pub mod spans;
 pub mod syncs;
 pub mod telemetry;
