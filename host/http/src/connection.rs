@@ -10,6 +10,7 @@ pub(super) mod per_ip;
 pub(super) mod tls;
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,6 +40,7 @@ use super::config::HttpConfig;
 use super::error::HttpError;
 use super::exchange::answer;
 use super::routes::logs::Endless;
+use super::wakeups::WakeFilter;
 use super::{ReplyBody, Response};
 
 /// The most bytes that are still read from a client after the host's last words.
@@ -137,11 +139,11 @@ async fn serve_http1<S: Stream>(
     let mut since = (activity.phase_and_turn(), Instant::now());
     let mut reading = Reading::default();
     let mut ended = std::pin::pin!(ended(end));
-    let mut closes_at_next_look = false;
+    let (mut filter, mut closes_at_next_look) = (WakeFilter::default(), false);
     loop {
         tokio::select! {
             biased;
-            closed = &mut connection => {
+            closed = poll_fn(|cx| filter.poll(&mut connection, cx)) => {
                 if let Err(error) = closed {
                     explain(api, connection.into_parts()?.io.into_inner(), ends, &error).await;
                 }

@@ -68,6 +68,7 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod waiting;
+mod wakeups;
 
 use std::sync::Arc;
 

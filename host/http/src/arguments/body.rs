@@ -6,13 +6,13 @@ use axum::body::Bytes;
 use axum::http::HeaderMap;
 use granary_base::timeout;
 use granary_core::api::Code;
-use http_body_util::BodyExt;
 use hyper::body::Body;
 use tokio::time::Instant;
 
 use crate::error::HttpError;
 use crate::headers::expects_continue;
 use crate::memory::{Memory, SMALL, Share};
+use crate::wakeups;
 
 /// Slower clients than this, in bytes a second, run out of time, sending or reading.
 pub(crate) const SLOWEST: usize = 32 << 10;
@@ -109,7 +109,7 @@ pub(crate) async fn piece<B: Body<Data = Bytes> + Unpin>(
     mut deadline: impl FnMut() -> Instant,
 ) -> Result<Option<Bytes>, HttpError> {
     loop {
-        match timeout::lazy(|| deadline() - Instant::now(), body.frame()).await {
+        match timeout::lazy(|| deadline() - Instant::now(), wakeups::next_frame(body)).await {
             Err(_) => {
                 return Err(HttpError::new(
                     Code::SlowClient,
