@@ -159,14 +159,19 @@ macro_rules! bytes_id {
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub struct $name(pub [u8; $len]);
 
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                // In one piece: ids are written with every request.
-                let mut digits = [[0; 2]; $len];
-                for (pair, byte) in digits.iter_mut().zip(self.0) {
+        impl $name {
+            /// Writes the id as lower-case hex digits, without allocating.
+            pub fn to_hex(self, digits: &mut [u8; 2 * $len]) -> &str {
+                for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(self.0) {
                     *pair = [HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 15)]];
                 }
-                f.write_str(std::str::from_utf8(digits.as_flattened()).expect("hex digits are ASCII"))
+                std::str::from_utf8(digits).expect("hex digits are ASCII")
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(self.to_hex(&mut [0; 2 * $len]))
             }
         }
 

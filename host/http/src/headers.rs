@@ -218,13 +218,7 @@ fn number(number: u64) -> HeaderValue {
 
 /// A request's id as a header.
 pub(super) fn request_id(id: RequestId) -> HeaderValue {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut hex = [0; 32];
-    for (pair, byte) in hex.chunks_exact_mut(2).zip(id.0) {
-        pair[0] = DIGITS[usize::from(byte >> 4)];
-        pair[1] = DIGITS[usize::from(byte & 15)];
-    }
-    HeaderValue::from_bytes(&hex).expect("hex digits are a header value")
+    HeaderValue::from_str(id.to_hex(&mut [0; 32])).expect("hex digits are a header value")
 }
 
 /// Forbids caches to keep a reply: a GET shows the state of this moment only.

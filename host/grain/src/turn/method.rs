@@ -126,7 +126,8 @@ impl<G: Guest> Turn<'_, G> {
         let (env, contract) = (&**self.env, &*self.running.contract);
         let method = contract.current_name(method);
         let exact = contract.exact_args(method, args);
-        let (id, args) = (request.id.to_string(), exact.as_ref().unwrap_or(args));
+        let mut digits = [0; 32];
+        let (id, args) = (request.id.to_hex(&mut digits), exact.as_ref().unwrap_or(args));
         let key = env.name().key.as_str();
         let transaction = imports.scope.transaction();
         let is_atomic_read = !request.may_commit() && transaction.is_some_and(|it| it.is_atomic);
@@ -136,15 +137,15 @@ impl<G: Guest> Turn<'_, G> {
                 || matches!(plan, Some(Plan::Step(..)))
                 || imports.calls().activates_apart(contract, &request));
         let failed = match activates_apart {
-            true => Box::pin(activate(imports, self.guest, key, &id)).await,
+            true => Box::pin(activate(imports, self.guest, key, id)).await,
             false => None,
         };
         let has_activated = activates_apart && failed.is_none();
         let answer = match (failed, plan) {
             (Some(answer), _) => answer,
-            (None, None) if is_atomic_read => Box::pin(read_only(imports, self.guest, &id, method, args)).await,
-            (None, None) => self.guest.call(imports.clone(), key, &id, method, args).await,
-            (None, Some(plan)) => Box::pin(TaskGuest::new(imports, self.guest, &id).run(plan, method, args)).await,
+            (None, None) if is_atomic_read => Box::pin(read_only(imports, self.guest, id, method, args)).await,
+            (None, None) => self.guest.call(imports.clone(), key, id, method, args).await,
+            (None, Some(plan)) => Box::pin(TaskGuest::new(imports, self.guest, id).run(plan, method, args)).await,
         };
         let (calls, cause) = (imports.calls(), cause(&answer));
         let end = match (&calls.overtaking.interruption, turn_end(answer)) {
