@@ -104,6 +104,7 @@ where
     if let Some(note) = noted {
         note.log(id, &response, code, took.as_micros() as u64);
     }
+    headers::recycle(parts.headers);
     response
 }
 

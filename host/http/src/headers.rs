@@ -1,5 +1,6 @@
 //! The headers that Granary reads and writes.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -49,6 +50,14 @@ pub(super) const OWNER_SOCKET: HeaderName = HeaderName::from_static("granary-own
 /// The length of `tracestate` that the standard asks to keep. Every span of the request carries it.
 const TRACESTATE_LIMIT: usize = 512;
 
+/// The largest map that a thread keeps, in headers. A client must not make it hold on to a large one.
+const SPARE_CAPACITY: usize = 32;
+
+thread_local! {
+    /// The library reads each request into the map of the response before it. This closes the cycle.
+    static SPARE: Cell<Option<HeaderMap>> = const { Cell::new(None) };
+}
+
 /// The caller: a user, a token's name, or the peer's address where no tokens are asked for.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
@@ -66,6 +75,19 @@ impl Client {
             _ => address_scope(self.address),
         }
     }
+}
+
+/// Keeps the allocations of a map for [`empty`].
+pub(super) fn recycle(mut headers: HeaderMap) {
+    if headers.capacity() <= SPARE_CAPACITY {
+        headers.clear();
+        SPARE.set(Some(headers));
+    }
+}
+
+/// An empty map for a response.
+pub(super) fn empty() -> HeaderMap {
+    SPARE.take().unwrap_or_default()
 }
 
 /// Whether the client waits to be asked for its body.

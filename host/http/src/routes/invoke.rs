@@ -205,6 +205,7 @@ async fn respond(memory: &Memory, kind: MethodKind, mut reply: Reply) -> Result<
         return Err(HttpError::of_reply(no_room(kind), reply));
     };
     let mut response = http::Response::new(full(value));
+    *response.headers_mut() = headers::empty();
     headers::json(response.headers_mut());
     headers::stamp(response.headers_mut(), &reply);
     Ok(response)

@@ -36,6 +36,8 @@ const TURNS: &str = "granary::turn";
 /// Calls in flight, and bytes of their arguments, at which the socket's next message waits unread.
 const CALL_LIMIT: usize = 1024;
 const BYTE_LIMIT: usize = 4 << 20;
+/// Room for the fields of a plain result, so that they need not grow.
+const USUAL_FIELDS_BYTES: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Calls {
@@ -298,13 +300,17 @@ async fn answer(
     }
     let number = |name| head.headers.get(name).map_or(&b"0"[..], HeaderValue::as_bytes);
     let (seq, revision) = (number(headers::SEQ), number(headers::REVISION));
-    let mut fields = [br#""op":"result","seq":"#, seq, br#","revision":"#, revision].concat();
+    let mut fields = Vec::with_capacity(USUAL_FIELDS_BYTES);
+    for part in [br#""op":"result","seq":"#, seq, br#","revision":"#, revision] {
+        fields.extend_from_slice(part);
+    }
     if let Some(task) = head.headers.get(headers::TASK) {
         fields.extend([br#","task":""#, task.as_bytes(), b"\""].concat());
     }
     if let Some(host) = head.headers.get(headers::GRAIN_HOST) {
         fields.extend([br#","grain_host":""#, host.as_bytes(), b"\""].concat());
     }
+    headers::recycle(head.headers);
     if head.status == http::StatusCode::ACCEPTED {
         fields.extend(br#","pending":true"#);
         return Ok(Output::new(None, fields));
