@@ -162,7 +162,15 @@ impl Patches {
         }
         let lines = differing_lines(base, after);
         self.bytes.reserve(2 * USUAL + patch.bytes.len()); // For both patches at once.
+        let first = self.bytes.len();
         self.push_lines(index, Over::Previous, (before, after), lines | patched_lines);
+        if patch.is_empty() {
+            // Both patches are the same, apart from their page's index.
+            let mut reader = Reader::new(&self.bytes[first..]);
+            reader.varint::<u32>().expect("just written");
+            let bytes = [&[0], reader.rest()].concat();
+            return Some(Patches { bytes });
+        }
         // Made in the spare room here, so that the copy has its final size: it is kept while the grain is parked.
         let start = self.bytes.len();
         self.push_lines(0, Over::Previous, (base, after), lines);
