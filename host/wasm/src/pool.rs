@@ -127,6 +127,7 @@ impl Pool {
             memory_len: parked.memory_len,
             globals: instance.globals(),
             uses: 0,
+            found: Vec::new(),
         };
         Ok(Vacant {
             instance,
@@ -137,7 +138,7 @@ impl Pool {
 
     /// Puts a grain into an instance that was taken or made for it. Fails if the state is not one of that module's.
     pub fn occupy(&self, vacant: Vacant, parked: Parked) -> Result<(Instance, Occupant), StartError> {
-        let (mut instance, lease) = (vacant.instance, vacant.lease);
+        let (mut instance, mut lease) = (vacant.instance, vacant.lease);
         assert_eq!(lease.memory_len, parked.memory_len, "an instance for this grain");
         let applied = parked.pages.apply(instance.memory_mut());
         applied.map_err(|error| StartError::State(error.to_string()))?;
@@ -147,7 +148,8 @@ impl Pool {
         }
         instance.set_fresh(parked.globals.is_none());
         let base = instance.module().base();
-        let tracker = Tracker::unpark(&self.tracking, base, parked.pages, parked.memory_len as usize);
+        let found = std::mem::take(&mut lease.found);
+        let tracker = Tracker::unpark(&self.tracking, base, parked.pages, parked.memory_len as usize, found);
         let mut occupant = Occupant::new(tracker);
         if parked.is_at_checkpoint {
             let globals = parked.globals.map_or_else(|| lease.globals.clone(), Vec::from);
@@ -166,6 +168,7 @@ impl Pool {
             tracing::error!(%error, "cannot reset an instance; dropping it");
             return;
         }
+        lease.found = touched.found;
         let mut free = self.lock();
         if free.count < VACANT_LIMIT {
             free.count += 1;

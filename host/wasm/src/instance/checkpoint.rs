@@ -18,6 +18,12 @@ pub(crate) struct Checkpoint {
     is_fresh: bool,
 }
 
+impl Checkpoint {
+    pub(crate) fn into_globals(self) -> Vec<u128> {
+        self.globals
+    }
+}
+
 impl Instance {
     /// Whether the memory is a grain's state: its constructors have run, and no turn is running or has failed.
     pub fn has_state(&self) -> bool {

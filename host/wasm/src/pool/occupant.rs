@@ -59,6 +59,8 @@ pub(super) struct Lease {
     pub(super) globals: Vec<u128>,
     /// How many grains have used the instance.
     pub(super) uses: u64,
+    /// See [`Touched::found`].
+    pub(super) found: Vec<u32>,
 }
 
 impl Occupant {
@@ -191,11 +193,14 @@ impl Occupant {
             pages.revert(&base, instance.memory_mut());
         }
         self.touched = Some(touched);
+        let checkpoint = self.checkpoint.take().filter(|it| instance.is_at(it));
+        let is_at_checkpoint = checkpoint.is_some();
+        let globals = checkpoint.map_or_else(|| instance.globals(), Checkpoint::into_globals);
         Ok(Some(Parked {
             pages,
             memory_len: instance.memory_len(),
-            globals: (!instance.is_fresh()).then(|| instance.globals().into()),
-            is_at_checkpoint: self.checkpoint.take().is_some_and(|it| instance.is_at(&it)),
+            globals: (!instance.is_fresh()).then(|| globals.into()),
+            is_at_checkpoint,
         }))
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct Touched {
     pub(crate) count: usize,
     /// Those that may still differ.
     pub(crate) unreverted: Vec<u32>,
+    /// The tracker's buffer for scans, which the instance's next grain reuses.
+    pub(crate) found: Vec<u32>,
 }
 
 /// When a memory is small enough to be parked.
@@ -132,8 +134,14 @@ impl ParkedPages {
 
 impl Tracker {
     /// Follows a memory of `len` bytes to which `pages` were applied after it had been armed. Applying them has made
-    /// them hot.
-    pub(crate) fn unpark(tracking: &Arc<Tracking>, base: &Arc<BaseImage>, pages: ParkedPages, len: usize) -> Tracker {
+    /// them hot. `found` is a buffer for scans.
+    pub(crate) fn unpark(
+        tracking: &Arc<Tracking>,
+        base: &Arc<BaseImage>,
+        pages: ParkedPages,
+        len: usize,
+        found: Vec<u32>,
+    ) -> Tracker {
         let unknown = pages.known.iter().filter(|known| matches!(known.was, Was::Unknown));
         Tracker {
             tracking: Arc::clone(tracking),
@@ -143,7 +151,7 @@ impl Tracker {
             armed: len / PAGE_SIZE,
             copies: 0,
             keeps_cold_copies: false,
-            found: Vec::new(),
+            found,
         }
     }
 
@@ -178,29 +186,33 @@ impl Tracker {
         touched.sort_unstable();
         touched.dedup();
 
-        let (mut uncommitted, mut replacements, mut unreverted) = (Patches::new(), Vec::new(), Vec::new());
-        for &index in &touched {
+        // The unreverted pages are moved to the front of `touched`.
+        let (mut uncommitted, mut replacements, mut unreverted) = (Patches::new(), Vec::new(), 0);
+        let count = touched.len();
+        for next in 0..count {
+            let index = touched[next];
             let at = self.known.binary_search_by_key(&index, |known| known.index).ok();
             let was = at.map_or(&Was::Base, |at| &self.known[at].was);
             let is_live = !is_dead(span, index);
             let is_written = || written.binary_search(&index).is_ok() || self.left.binary_search(&index).is_ok();
             let may_differ = is_live && !is_collected && is_written();
             let now = page(span, index);
-            if !is_live || matches!(was, Was::Unknown) {
-                unreverted.reserve(touched.len().saturating_sub(unreverted.len()));
-                unreverted.push(index);
-            }
+            let mut is_unreverted = !is_live || matches!(was, Was::Unknown);
             if may_differ {
                 let is_changed = match was {
                     Was::Base | Was::Unknown => uncommitted.push_changes(index, self.base.page(index), now),
                     Was::Short(patch) => uncommitted.push_changes(index, &self.patched(index, patch), now),
                     Was::Copy(copy) => uncommitted.push_changes(index, copy, now),
                 };
-                unreverted.extend(is_changed.then_some(index));
+                is_unreverted |= is_changed;
                 pages += usize::from(is_changed && matches!(was, Was::Base));
                 if pages > limits.sparse_pages {
                     return Ok(None);
                 }
+            }
+            if is_unreverted {
+                touched[unreverted] = index;
+                unreverted += 1;
             }
             let committed = match was {
                 Was::Copy(copy) => Some(&**copy),
@@ -218,11 +230,13 @@ impl Tracker {
         }
         uncommitted.shrink_to_fit();
         let known = self.take_known(replacements);
-        let count = touched.len();
-        Ok(Some((
-            ParkedPages { known, uncommitted },
-            Touched { count, unreverted },
-        )))
+        touched.truncate(unreverted);
+        let touched = Touched {
+            count,
+            unreverted: touched,
+            found: written,
+        };
+        Ok(Some((ParkedPages { known, uncommitted }, touched)))
     }
 
     /// The known pages that differ from the base, without spare room. `replacements` has new content by position.
