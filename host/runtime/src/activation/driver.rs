@@ -59,6 +59,8 @@ const KEPT_OUTPUTS: usize = 64;
 thread_local! {
     /// Room for a step's outputs. A call takes three steps, and each would allocate.
     static OUTPUTS: Cell<Vec<Output>> = const { Cell::new(Vec::new()) };
+    /// Likewise for the answers that wait until the lock is free.
+    static ANSWERS: Cell<Vec<(Waiter, Reply, Lsn)>> = const { Cell::new(Vec::new()) };
 }
 
 /// One grain in memory.
@@ -277,7 +279,7 @@ impl Driver {
             after.spawn = true;
         }
         drop(state);
-        self.settle(after)
+        self.settle(&mut after)
     }
 
     fn output(&self, state: &mut DriverState, (now, output): (Now, Output), out: &mut Vec<Output>, after: &mut After) {
@@ -308,6 +310,9 @@ impl Driver {
                     state.last_error = Some(failure.to_string());
                 }
                 if let Some(waiter) = state.waiters.remove(token) {
+                    if after.answers.is_empty() {
+                        after.answers = ANSWERS.take();
+                    }
                     after.answers.push((waiter, reply, horizon));
                 }
             }
@@ -331,14 +336,17 @@ impl Driver {
     }
 
     /// Does the work that has waited until the lock is free.
-    fn settle(self: &Arc<Self>, after: After) -> Option<(Box<Request>, Waiter)> {
+    fn settle(self: &Arc<Self>, after: &mut After) -> Option<(Box<Request>, Waiter)> {
         let Grain { parts, commits, .. } = &*self.grain;
-        for (waiter, reply, horizon) in after.answers {
+        for (waiter, reply, horizon) in after.answers.drain(..) {
             waiter.answer(reply, horizon);
         }
-        drop(after.dropped);
-        after.shipments.into_iter().for_each(|shipment| self.ship(shipment));
-        for outgoing in after.outgoing {
+        if (1..=KEPT_OUTPUTS).contains(&after.answers.capacity()) {
+            ANSWERS.set(std::mem::take(&mut after.answers));
+        }
+        after.dropped = None;
+        after.shipments.drain(..).for_each(|shipment| self.ship(shipment));
+        for outgoing in after.outgoing.drain(..) {
             let driver = self.clone();
             parts.runtime.spawn(async move {
                 let event = outgoing.send(&*driver.grain).await;
@@ -349,11 +357,11 @@ impl Driver {
                 }
             });
         }
-        for release in after.releases {
+        for release in after.releases.drain(..) {
             let Some(router) = parts.call_router() else { break };
             router.release(self.name(), release);
         }
-        for held in after.held {
+        for held in after.held.drain(..) {
             let Some(router) = parts.call_router() else { break };
             router.check_held(self.name(), held);
         }
@@ -381,7 +389,7 @@ impl Driver {
                 tokio::spawn(work);
             }
         }
-        after.returned
+        after.returned.take()
     }
 
     /// Wakes the machine at its deadline.
