@@ -136,25 +136,23 @@ impl Calls {
             Lookup::Found(reply) => return reply,
             Lookup::Ask(miss) => miss,
         };
-        let reply = self.ask_grain(envelope, pipelined).await;
+        // In one function, because each `async fn` on the way copies the envelope twice.
+        let alone = self.stays_alone().await;
+        let reply = if let Some(cluster) = self.parts().cluster() {
+            Box::pin(self.outcome_anywhere(cluster, envelope, pipelined)).await
+        } else {
+            let attempts = Attempts::new(&envelope);
+            let pending = self.deliver(envelope, Caller::Outside);
+            drop(alone);
+            if let Some(pipelined) = pipelined {
+                pipelined.end(Ending::Done).await;
+            }
+            attempts.finish(self.reply_to(pending).await.0)
+        };
         if let Some(miss) = miss {
             miss.keep(&reply);
         }
         reply
-    }
-
-    async fn ask_grain(&self, envelope: Envelope, pipelined: Option<&PipelinedCall>) -> Reply {
-        let alone = self.stays_alone().await;
-        if let Some(cluster) = self.parts().cluster() {
-            return Box::pin(self.outcome_anywhere(cluster, envelope, pipelined)).await;
-        }
-        let attempts = Attempts::new(&envelope);
-        let pending = self.deliver(envelope, Caller::Outside);
-        drop(alone);
-        if let Some(pipelined) = pipelined {
-            pipelined.end(Ending::Done).await;
-        }
-        attempts.finish(self.reply_to(pending).await.0)
     }
 
     async fn reply_to(&self, pending: Result<Pending, CallFailure>) -> (Reply, Lsn) {

@@ -447,21 +447,24 @@ impl Instance {
         Ok(())
     }
 
-    /// Runs one entry function to its end.
-    async fn enter<P: WasmParams + Sync>(
+    /// Runs one entry function to its end. No `async fn`, whose future would hold two copies of the turn.
+    fn enter<P: WasmParams + Sync>(
         &mut self,
         turn: Turn,
         entry: &TypedFunc<P, ()>,
         params: P,
-    ) -> Result<Answer, TurnFailure> {
+    ) -> impl Future<Output = Result<Answer, TurnFailure>> {
         assert!(!self.spent, "an instance whose turn failed must be dropped");
         self.spent = true;
         self.entries += 1;
         self.values.clear();
-        let kind = turn.kind;
         let state = self.store.data_mut();
         state.turn = Some(turn);
         state.cpu = std::time::Duration::ZERO;
+        self.run(entry, params)
+    }
+
+    async fn run<P: WasmParams + Sync>(&mut self, entry: &TypedFunc<P, ()>, params: P) -> Result<Answer, TurnFailure> {
         self.store.set_epoch_deadline(1);
         let ended = {
             let mut call = pin!(entry.call_async(&mut self.store, params));
@@ -479,7 +482,7 @@ impl Instance {
             self.has_trapped = matches!(failure, TurnFailure::Trap { .. }) && error.is::<wasmtime::Trap>();
             return Err(failure);
         }
-        let outcome = match (turn.outcome, kind) {
+        let outcome = match (turn.outcome, turn.kind) {
             (Some(outcome), _) => outcome,
             (None, TurnKind::Construct) => Ok(Vec::new()),
             (None, _) => return Err(TurnFailure::Abi("the turn ended without a result".to_owned())),

@@ -50,6 +50,7 @@ use super::jobs::turn;
 use super::release::AwaitsDurable;
 use super::resident_instance::ResidentInstance;
 use super::turn_history::Asked;
+use super::work_meter::TurnTime;
 use super::{Catalog, Parts, Waiter, cohort, work_meter};
 use crate::modules::TypeRevisions;
 
@@ -413,7 +414,7 @@ impl Driver {
             match self.next_job().await {
                 None => return,
                 // Boxed: nearly every turn has a task of its own, which would have room for these.
-                Some(Job::Load) => Box::pin(self.load()).await,
+                Some(Job::Load) => boxed_in_place(|| self.load()).await,
                 Some(Job::Upgrade) => Box::pin(self.upgrade()).await,
                 Some(Job::Run(request)) if request.is_for_memory() => Box::pin(self.memory_work(request)).await,
                 Some(Job::Run(request)) => self.turn(request).await,
@@ -464,8 +465,11 @@ impl Driver {
         };
         let mut resident = resident.expect("a turn runs on an instance that was loaded");
         let asked = Asked::of(&request);
-        let ((ended, changes), time) =
-            work_meter::measure(pin!(turn::run(&self.grain, &mut resident, start, request))).await;
+        let (mut changes, mut time) = (None, TurnTime::default());
+        let ended = {
+            let turn = pin!(turn::run(&self.grain, &mut resident, start, request, &mut changes));
+            work_meter::measure(turn, &mut time).await
+        };
         let now = self.grain.parts.clock.time();
         let mut state = self.lock();
         state.work.count(now, time.running_nanos);

@@ -173,7 +173,7 @@ impl ParkedInstance {
         self,
         parts: &Parts,
         grain: &GrainName,
-    ) -> Result<ResidentInstance, (CallFailure, Option<ParkedInstance>)> {
+    ) -> Result<Box<ResidentInstance>, (CallFailure, Option<ParkedInstance>)> {
         let vacant = match parts.pool.take(self.deployment.code(), &self.state) {
             Some(vacant) => vacant,
             // Boxed: nearly every turn has a task of its own, which would have room for this.
@@ -183,7 +183,7 @@ impl ParkedInstance {
             },
         };
         match parts.pool.occupy(vacant, self.state) {
-            Ok(started) => Ok(ResidentInstance::of(started, self.deployment)),
+            Ok(started) => Ok(Box::new(ResidentInstance::of(started, self.deployment))),
             Err(error) => Err((start_failure(grain, &error), None)),
         }
     }

@@ -50,10 +50,10 @@ impl Reading {
     }
 }
 
-/// Runs a turn and measures it. The caller pins it, because an `async fn` that pins its argument has room for it twice.
-pub(super) async fn measure<T>(mut turn: Pin<&mut impl Future<Output = T>>) -> (T, TurnTime) {
-    let (mut first, mut time) = (None, TurnTime::default());
-    let ended = std::future::poll_fn(|cx| {
+/// Runs a turn and adds its measurements to `time`. No `async fn`, which would copy the turn and its large result.
+pub(super) fn measure<F: Future>(mut turn: Pin<&mut F>, time: &mut TurnTime) -> impl Future<Output = F::Output> {
+    let mut first = None;
+    std::future::poll_fn(move |cx| {
         let began = Instant::now();
         let before = Reading::recent(began);
         let poll = turn.as_mut().poll(cx);
@@ -62,8 +62,7 @@ pub(super) async fn measure<T>(mut turn: Pin<&mut impl Future<Output = T>>) -> (
         time.running_nanos += (now - began).saturating_sub(paused).as_nanos() as u64;
         time.whole = now - *first.get_or_insert(began);
         poll
-    });
-    (ended.await, time)
+    })
 }
 
 #[cfg(test)]
@@ -84,7 +83,8 @@ mod tests {
             while cpu() < until {}
             std::thread::sleep(PAUSE);
         };
-        let ((), time) = measure(pin!(turn)).await;
+        let mut time = TurnTime::default();
+        measure(pin!(turn), &mut time).await;
         let charged = Duration::from_nanos(time.running_nanos);
         assert!(
             time.whole >= WORK + PAUSE && charged >= WORK && charged <= cpu() - began,

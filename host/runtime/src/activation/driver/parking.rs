@@ -102,7 +102,7 @@ impl Driver {
             let Some(parked) = parked else { return Some(job) };
             match parked.unpark(&self.grain.parts, &self.grain.name).await {
                 Ok(resident) => {
-                    self.lock().put_back(Box::new(resident));
+                    self.lock().put_back(resident);
                     return Some(job);
                 }
                 Err((failure, parked)) => self.refuse(&job, failure, parked),

@@ -24,25 +24,26 @@ use crate::activation::grain::Grain;
 use crate::activation::memory::near_limit;
 use crate::activation::resident_instance::ResidentInstance;
 
-/// Also returns the turn's changes, if they are to be committed.
+/// Leaves the turn's changes in `changes`, if they are to be committed.
 pub(in crate::activation) async fn run(
     grain: &Arc<Grain>,
     resident: &mut ResidentInstance,
     start: Start,
     mut request: Box<Request>,
-) -> (Ended, Option<Delta>) {
+    changes: &mut Option<Delta>,
+) -> Ended {
     resident.is_resting = false;
     grain.parts.metrics.turns.inc();
     let _span = begin_span(grain, &mut request);
     if let Err(failure) = admit_soon(grain, &request).await {
-        return (start.end(TurnEnd::Refused(failure)), None);
+        return start.end(TurnEnd::Refused(failure));
     }
     let (env, running): (Arc<dyn Environment>, _) = (grain.clone(), resident.deployment.deployed().clone());
     let mut guest = Tracked {
         grain,
         memory_before: resident.memory_bytes(),
         resident,
-        changes: None,
+        changes,
         has_captured: false,
         undone_in_place: None,
     };
@@ -53,7 +54,7 @@ pub(in crate::activation) async fn run(
         (Some(false), _) | (None, TurnEnd::Failed(_)) => undone.reloaded.inc(),
         (None, _) => {}
     }
-    (ended, guest.changes)
+    ended
 }
 
 /// A grain's own instance, whose changes are tracked.
@@ -61,7 +62,7 @@ struct Tracked<'a> {
     grain: &'a Arc<Grain>,
     resident: &'a mut ResidentInstance,
     memory_before: u64,
-    changes: Option<Delta>,
+    changes: &'a mut Option<Delta>,
     /// Once changes are captured, the tracker no longer has the earlier content of their pages.
     has_captured: bool,
     /// Set once an undo has been tried.
@@ -91,7 +92,7 @@ impl Guest for Tracked<'_> {
     fn keep_changes(&mut self, may_commit: bool) -> Result<(), CallFailure> {
         near_limit::note_growth(self.grain, self.memory_before, self.resident.memory_bytes());
         self.has_captured |= may_commit;
-        self.changes = may_commit
+        *self.changes = may_commit
             .then(|| self.resident.take_delta())
             .transpose()
             .map_err(|error| {
