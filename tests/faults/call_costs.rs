@@ -33,10 +33,10 @@ enum Case {
 /// The most allocations, allocated bytes and spawned tasks per call. They leave two allocations and 1,000 bytes for
 /// background work on a slow machine.
 const CEILINGS: [(Case, [f64; 3]); 4] = [
-    (Case::Idle, [34.0, 14_500.0, 1.5]),
-    (Case::Hot, [34.0, 14_500.0, 1.5]),
-    (Case::New, [49.5, 23_600.0, 1.5]),
-    (Case::Socket, [47.0, 17_400.0, 1.5]),
+    (Case::Idle, [27.0, 11_400.0, 1.5]),
+    (Case::Hot, [27.0, 11_400.0, 1.5]),
+    (Case::New, [42.5, 19_700.0, 1.5]),
+    (Case::Socket, [39.0, 14_200.0, 1.5]),
 ];
 
 /// The most system calls per call, apart from those that depend on timing: waits, wake-ups and the CPU clock.
