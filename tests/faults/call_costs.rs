@@ -40,7 +40,7 @@ const CEILINGS: [(Case, [f64; 3]); 4] = [
 ];
 
 /// The most system calls per call, apart from those that depend on timing: waits, wake-ups and the CPU clock.
-const SYSTEM_CALLS: [(Case, usize); 3] = [(Case::Idle, 5), (Case::Hot, 5), (Case::New, 7)];
+const SYSTEM_CALLS: [(Case, usize); 3] = [(Case::Idle, 5), (Case::Hot, 5), (Case::New, 5)];
 
 struct Caller {
     client: Client,

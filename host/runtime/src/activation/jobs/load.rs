@@ -12,6 +12,7 @@
 
 use std::sync::Arc;
 
+use granary_base::random;
 use granary_cluster::ActivationListener;
 use granary_core::api::CallFailure;
 use granary_core::commit::Delta;
@@ -203,7 +204,7 @@ fn nonce(grain: &Grain) -> u64 {
 }
 
 fn seed() -> u64 {
-    getrandom::u64().expect("the kernel's random numbers are there once the system has started")
+    u64::from_ne_bytes(random::bytes())
 }
 
 /// The clock of the grain's stored replies, if this host has kept it.
