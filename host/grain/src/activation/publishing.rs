@@ -45,7 +45,7 @@ impl Activation {
             self.queue_publication(now, None);
         }
         let Some(active) = &mut self.effects else { return };
-        let is_due = |place: Lsn| place <= now.durable || !Rule::Gate.holds();
+        let is_due = |place: Lsn| (place <= now.durable && !now.is_speculative) || !Rule::Gate.holds();
         while let Some((_, publication)) = active.publications.pop_front_if(|(place, _)| is_due(*place)) {
             out.push(Output::Publish(publication));
         }

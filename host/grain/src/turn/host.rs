@@ -19,7 +19,7 @@ use super::scope::{Scope, not_allowed};
 use crate::deployed::Deployed;
 use crate::live::recorder;
 use crate::staged::TurnEffects;
-use crate::transactions::context::Role;
+use crate::transactions::context::{Context, Role};
 use crate::{events, messages, released, requests, schedules};
 
 mod functions;
@@ -87,7 +87,7 @@ impl Imports {
         let may_call = match self.scope.transaction() {
             // Whatever a callee makes of this grain's state commits only after it.
             Some(transaction) if calls.iter().all(|call| call.kind != released::calls::ROWS_TYPE) => {
-                transaction.check()
+                self.may_call_within(transaction).await
             }
             _ => self.may_call().await,
         };
@@ -180,6 +180,15 @@ impl Imports {
             None => self.scope.env.settled(self.seq, self.scope.time_left()).await,
         };
         may_call.map_err(|failure| self.calls().unsent(failure))
+    }
+
+    /// A transaction's calls wait for no earlier commit. But a speculative turn may have a state that has never existed.
+    async fn may_call_within(&self, transaction: &Context) -> Result<(), CallFailure> {
+        transaction.check()?;
+        match self.seq {
+            Seq(0) => self.scope.env.settled(Seq(0), self.scope.time_left()).await,
+            _ => Ok(()),
+        }
     }
 
     /// The results of concurrent calls, as the guest gets them.

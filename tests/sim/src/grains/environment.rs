@@ -57,6 +57,10 @@ impl Environment for Surroundings {
     }
 
     fn call_all(&self, calls: Vec<Envelope>) -> Pending<'_, Vec<(Reply, Lsn)>> {
+        // That mutation is to be found by what the call does.
+        let is_checked = self.host.sim.lock().mutation != Some(Mutation::SpeculativeCall);
+        let is_early = is_checked && self.with(|active| active.is_speculative);
+        self.host.sim.expect(!is_early, "a speculative activation calls nobody");
         Box::pin(async move {
             let mut calls = Unordered::from_iter(calls.into_iter().map(|call| Box::pin(self.host.serve_nested(call))));
             let mut replies = BTreeMap::new();

@@ -142,7 +142,6 @@ impl tokens::Host for Imports {
                 let detail = "a read method cannot revoke tokens";
                 return Err(CallFailure::before(Code::EffectNotAllowed, detail));
             }
-            self.scope.env.settled(self.seq, self.scope.time_left()).await?;
             self.scope.config().revoke_tokens(revocation).await
         };
         Box::pin(async { self.called(self.wait(revoke).await) })
