@@ -43,7 +43,7 @@ fn first_calls_run_speculatively_and_once() {
             result
         );
     }
-    assert!(total(&cluster, ABORTED) > 1);
+    assert!(total(&cluster, ABORTED) > 0);
     let sink = client.fetch("/v1/grains/counter/sink/get");
     let commits: usize = sink.expect(200).header("granary-seq").unwrap().parse().unwrap();
     assert_eq!(commits, 1 + KEYS / 2, "an aborted turn calls nobody");

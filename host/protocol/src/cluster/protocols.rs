@@ -499,11 +499,14 @@ impl Protocols {
         }
     }
 
-    /// Whether a speculation is likely to succeed. With a replica down, one refusal would leave its commit in doubt.
+    /// Whether a speculation is likely to succeed. With a replica down or moving, one refusal could leave its commit in doubt.
     fn is_probably_new(&self, grain: GrainId) -> bool {
-        let slot = Slot::of(grain);
-        let hosts = self.config.as_ref().map_or(&[][..], |config| config.replicas(slot));
+        let (slot, Some(config)) = (Slot::of(grain), &self.config) else {
+            return false;
+        };
+        let hosts = config.replicas(slot);
         self.replicas.format_level() >= FormatLevel::SPECULATION
+            && config.slot(slot).is_settled()
             && hosts.len() == proposer::SPECULATION_REPLICAS
             && hosts.contains(&self.me)
             && hosts.iter().all(|host| self.routing.directory().is_up(*host))

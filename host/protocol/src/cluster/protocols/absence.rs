@@ -70,6 +70,8 @@ impl Protocols {
             None => {
                 out.extend(self.absence.waiting.is_empty().then_some(Output::NeedTableVersion));
                 self.absence.waiting.insert(grain);
+                // A speculation would take long to repeat the commit.
+                self.proposer(now, grain, proposer::Input::Verify, out);
             }
         }
     }

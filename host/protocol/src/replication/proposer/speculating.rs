@@ -144,15 +144,19 @@ impl Proposer {
         let Phase::Speculating(speculating) = &mut self.phase else {
             return;
         };
+        let is_late = now >= Time(speculating.stamp).plus_nanos(self.limits.lease_nanos);
+        let is_stuck = speculating.refused.is_some() || speculating.next_set.is_some();
+        let is_in_transit = self.set.hosts.iter().any(|host| self.window.is_receiving(*host, now));
         match speculating.sent {
             Sent::Nothing => self.verify(now, out),
-            Sent::Prepare if now >= Time(speculating.stamp).plus_nanos(self.limits.lease_nanos) => self.abort(out),
+            Sent::Prepare if is_late => self.abort(out),
             Sent::Prepare => {
                 self.attempts += 1;
                 self.ask_others(now, out);
             }
+            _ if is_in_transit => self.await_responses(now),
             // The silent replica may be gone for good, and the next activation can do without it.
-            _ if speculating.refused.is_some() || speculating.next_set.is_some() => self.give_up(out),
+            _ if is_late && is_stuck => self.give_up(out),
             Sent::FirstCommit | Sent::Repeats => {
                 speculating.sent = Sent::Repeats;
                 self.offer_first_commit(now, out);
@@ -198,7 +202,11 @@ impl Proposer {
                 self.send_accept(now, to, first.clone(), out);
             }
         }
-        // Far longer than other retries, because a repeat turns a refusal into an unknown outcome.
+        self.await_responses(now);
+    }
+
+    /// Waits far longer than for other retries, because a repeat turns a refusal into an unknown outcome.
+    fn await_responses(&mut self, now: Time) {
         self.retry_at = now.plus_nanos(self.limits.renewal_nanos);
     }
 

@@ -16,6 +16,7 @@ fn speculating() -> World {
 fn offered() -> World {
     let mut world = speculating();
     world.handle(Input::Propose(proposal(1, 0, 1)), &[]);
+    world.later();
     world.promise(1, None, &TO_OTHERS);
     world
 }
@@ -58,6 +59,9 @@ fn a_replica_that_has_the_commit_has_not_refused_it() {
     let mut world = offered();
     world.nack(2, NackReason::Full, &[]);
     world.need_snap(3, Some(accepted(1, 1, 1)), &[]);
+    // That replica gets as long as a lease to respond.
+    world.wake(&TO_OTHERS);
+    world.wake(&TO_OTHERS);
     world.wake(&IN_DOUBT);
 }
 
