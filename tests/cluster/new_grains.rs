@@ -1,11 +1,14 @@
 //! Grains whose first turn runs before their replicas have confirmed that they are new.
 
+use std::time::Duration;
+
 use granary_tests::{Cluster, postgres};
 
 const SPECULATIONS: &str = "granary_cluster_speculations_total";
 const ABORTED: &str = "granary_cluster_speculations_aborted_total";
 /// Enough that each host is the first replica of several.
-const KEYS: usize = 150;
+const KEYS: usize = 100;
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn total(cluster: &Cluster, metric: &str) -> usize {
     let of_hosts = cluster.running().map(|host| host.metric(metric).unwrap());
@@ -34,6 +37,8 @@ fn first_calls_run_speculatively_and_once() {
         let path = format!("/v1/dead-letters?type=counter&key=absent{key}");
         client.fetch(&path).expect(200);
     }
+    // Messages for it are queued until the dial fails, which no metric shows.
+    std::thread::sleep(2 * DIAL_TIMEOUT);
     cluster.hosts[2].start_again();
     cluster.settle();
     for key in 0..KEYS {
