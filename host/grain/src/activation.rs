@@ -429,13 +429,15 @@ impl Activation {
         self.phase = Phase::Cold;
     }
 
+    /// Whether another turn may begin before the earlier ones are durable.
+    fn may_run_ahead(&self, now: Now) -> bool {
+        !self.pipeline.is_full(&self.limits) && !self.awaits_verdict(now)
+    }
+
     /// Starts the next turn, or loads the instance for it.
     fn start_next(&mut self, now: Now, out: &mut Vec<Output>) {
         let ignores_holder = !Rule::ReadsWait.holds() && self.mailbox.has_only_reads();
-        while !self.pipeline.is_full(&self.limits)
-            && !self.awaits_verdict(now)
-            && (!self.is_prepared() || ignores_holder)
-        {
+        while self.may_run_ahead(now) && (!self.is_prepared() || ignores_holder) {
             if self.holder().is_none() && self.commit_acknowledged(now, out) {
                 return;
             }

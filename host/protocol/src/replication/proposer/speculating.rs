@@ -116,16 +116,18 @@ impl Proposer {
                 None => self.promised_nothing(now, from, out),
                 Some(_) => self.refuted(from, out),
             },
-            ReplicaResponse::Acked { ballot, seq, hash, .. } if ballot == self.ballot => {
-                if self.window.ack(from, seq, hash).is_some() {
-                    self.end_speculation(now, from, out);
-                }
+            ReplicaResponse::Acked { ballot, seq, hash, .. }
+                if ballot == self.ballot && self.window.ack(from, seq, hash).is_some() =>
+            {
+                self.end_speculation(now, from, out);
             }
             // Anti-entropy also sends this unasked, from replicas that may have accepted the commit.
-            ReplicaResponse::NeedSnap { ballot, accepted, .. } if ballot == self.ballot => {
-                if accepted.is_some_and(|last| last.ballot < ballot && !last.is_provisional()) {
-                    self.refuted(from, out);
-                }
+            ReplicaResponse::NeedSnap {
+                ballot,
+                accepted: Some(last),
+                ..
+            } if ballot == self.ballot && last.ballot < ballot && !last.is_provisional() => {
+                self.refuted(from, out);
             }
             ReplicaResponse::Busy { ballot, .. } if ballot == self.ballot => self.refuted(from, out),
             ReplicaResponse::Nack { ballot, refusal, .. } if ballot == self.ballot => {
