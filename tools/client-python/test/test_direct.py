@@ -103,6 +103,16 @@ class Blocking(unittest.TestCase):
                 with mock.patch.object(_routes, "time", monotonic=lambda: time.monotonic() + 60):
                     self.assertEqual([self.call(), self.call()], ["front", "b"])
 
+    def test_an_address_is_used_only_while_the_configured_url_confirms_it(self):
+        self.connect()
+        self.assertEqual([self.call(), self.call()], ["front", "b"])
+        with mock.patch.object(_routes, "time", monotonic=lambda: time.monotonic() + 10):
+            self.assertEqual([self.call(), self.call(), self.asked()], ["front", "b", 2])
+        # Another cluster now stands behind the URL.
+        self.front.published["b"] = (404, {})
+        with mock.patch.object(_routes, "time", monotonic=lambda: time.monotonic() + 20):
+            self.assertEqual([self.call(), self.call()], ["front", "front"])
+
     def test_an_unusable_address_never_gets_the_token_and_is_logged_once(self):
         other = self.serve("other")
         for url in [other.url, f"{self.b.url}/path", "b", 1]:

@@ -24,6 +24,8 @@ const MAX_HOSTS: usize = 1024;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Keeps a client that cannot use an address from asking for it after every call.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(60);
+/// The configured URL may come to lead to another cluster, and the old one must then stop getting calls.
+const ADDRESS_LIFETIME: Duration = Duration::from_secs(10);
 
 pub(crate) struct Direct {
     /// The PEM files that the client trusts.
@@ -41,6 +43,8 @@ struct State {
 
 struct Host {
     address: Option<Arc<Address>>,
+    /// An expired address is kept for its connections, in case the next lookup confirms it.
+    expires: Instant,
     /// Set when a lookup begins, so that one which ends with its runtime needs no cleanup.
     next_lookup: Instant,
     has_warned: bool,
@@ -66,7 +70,8 @@ impl Direct {
         if let Some((grain, host)) = state.older_routes.remove_entry(grain) {
             state.remember(grain, host);
         }
-        state.hosts.get(state.routes.get(grain)?)?.address.clone()
+        let host = state.hosts.get(state.routes.get(grain)?)?;
+        host.address.clone().filter(|_| Instant::now() < host.expires)
     }
 
     /// Takes the host that a forwarded call's reply has named, and looks up its address in the background.
@@ -122,7 +127,12 @@ impl Direct {
         let Some(host) = state.hosts.get_mut(id) else { return };
         let has_warned = std::mem::replace(&mut host.has_warned, outcome.is_err());
         host.address = outcome.clone().ok();
-        host.next_lookup = Instant::now() + LOOKUP_INTERVAL;
+        host.expires = Instant::now() + ADDRESS_LIFETIME;
+        host.next_lookup = if outcome.is_ok() {
+            host.expires
+        } else {
+            Instant::now() + LOOKUP_INTERVAL
+        };
         drop(state);
         match outcome {
             Err(cause) if has_warned => tracing::debug!(host = id, cause, "no direct calls to a host"),
@@ -139,20 +149,27 @@ impl Direct {
         if needs_tls && !url.starts_with("https:") {
             return Err(format!("its address {url} is not https, unlike the client's URL"));
         }
+        let known = lock(&self.state).hosts.get(host).and_then(|it| it.address.clone());
+        let address = match known.filter(|known| known.url() == url.trim_end_matches('/')) {
+            Some(known) => known,
+            None => self.new_address(host, url).await?,
+        };
+        match address.transport.host_id(address.url(), LOOKUP_TIMEOUT).await? {
+            id if id == **host => Ok(address),
+            id => Err(format!("its address {} leads to the host {id}", address.url())),
+        }
+    }
+
+    async fn new_address(&self, host: &Arc<str>, url: String) -> Result<Arc<Address>, String> {
         let roots = self.roots.clone();
         // Reading the system's certificates would hold up the runtime's calls.
         let transport = tokio::task::spawn_blocking(move || Transport::new(&[url], Token::default(), &roots));
         let transport = transport.await.map_err(|error| error.to_string())?;
-        let address = Address {
+        Ok(Arc::new(Address {
             host: Arc::clone(host),
             transport: transport.map_err(|problem| problem.detail)?,
             silent_since: Mutex::default(),
-        };
-        let url = address.url();
-        match address.transport.host_id(url, LOOKUP_TIMEOUT).await? {
-            id if id == **host => Ok(Arc::new(address)),
-            id => Err(format!("its address {url} leads to the host {id}")),
-        }
+        }))
     }
 }
 
@@ -188,10 +205,11 @@ impl State {
         }
         let host = self.hosts.entry(Arc::clone(id)).or_insert(Host {
             address: None,
+            expires: now,
             next_lookup: now,
             has_warned: false,
         });
-        let is_due = host.address.is_none() && now >= host.next_lookup;
+        let is_due = now >= host.next_lookup;
         if is_due {
             host.next_lookup = now + LOOKUP_INTERVAL;
         }

@@ -9,10 +9,15 @@ const MAX_HOSTS = 1024;
 const LOOKUP_TIMEOUT_MS = 5000;
 /** Keeps a client that cannot use an address from asking for it after every call. */
 const LOOKUP_INTERVAL_MS = 60_000;
+/** The configured URL may come to lead to another cluster, and the old one must then stop getting calls. */
+const ADDRESS_LIFETIME_MS = 10_000;
 
 interface Host {
   connection?: Connection;
-  /** `Infinity` during a lookup, and while there is a connection. */
+  /** The connection's address, which gets no calls once it has expired. */
+  url?: string;
+  expiresAt: number;
+  /** `Infinity` during a lookup. */
   nextLookupAt: number;
   hasWarned?: boolean;
 }
@@ -28,8 +33,8 @@ export class Addresses {
   }
 
   connectionTo(id: string): Connection | undefined {
-    const connection = this.#hosts.get(id)?.connection;
-    return connection?.status === 'open' ? connection : undefined;
+    const host = this.#hosts.get(id);
+    return host?.connection?.status === 'open' && Date.now() < host.expiresAt ? host.connection : undefined;
   }
 
   /** Begins to connect to a host that a reply has named, unless that was tried recently. */
@@ -45,9 +50,11 @@ export class Addresses {
 
   #add(id: string): Host | undefined {
     if (this.#hosts.size >= MAX_HOSTS) {
-      for (const [other, { nextLookupAt }] of this.#hosts) if (Date.now() >= nextLookupAt) this.#hosts.delete(other);
+      for (const [other, { connection, nextLookupAt }] of this.#hosts) {
+        if (!connection && Date.now() >= nextLookupAt) this.#hosts.delete(other);
+      }
     }
-    if (this.#hosts.size < MAX_HOSTS) this.#hosts.set(id, { nextLookupAt: 0 });
+    if (this.#hosts.size < MAX_HOSTS) this.#hosts.set(id, { expiresAt: 0, nextLookupAt: 0 });
     return this.#hosts.get(id);
   }
 
@@ -95,22 +102,33 @@ export class Addresses {
   /** The connection is never reopened, because the host may have left the cluster and another taken its address. */
   #connect(id: string, host: Host, url: string): void {
     if (this.#main.status === 'closed') return;
+    if (host.connection && host.url !== url) {
+      this.#giveUp(id, host, `its address has changed to ${url}`);
+      return;
+    }
+    host.expiresAt = host.nextLookupAt = Date.now() + ADDRESS_LIFETIME_MS;
+    if (host.connection) return;
+    host.url = url;
     const connection: Connection = new Connection(this.#options, {
       url,
       main: this.#main,
       onStatus: (status, cause) => {
         if (status === 'closed') return;
-        if (status === 'open' && connection.hostId === id) host.hasWarned = false;
-        else this.#giveUp(id, host, cause?.message ?? `its address ${url} leads to another server`);
+        if (status === 'open' && connection.hostId === id) {
+          host.hasWarned = false;
+          return;
+        }
+        connection.close();
+        host.connection = undefined;
+        this.#giveUp(id, host, cause?.message ?? `its address ${url} leads to another server`);
       },
     });
     host.connection = connection;
     connection.use();
   }
 
+  /** An expired connection stays open, because calls may still be in flight on it. */
   #giveUp(id: string, host: Host, cause?: string): void {
-    host.connection?.close();
-    host.connection = undefined;
     host.nextLookupAt = Date.now() + LOOKUP_INTERVAL_MS;
     if (cause === undefined || host.hasWarned || this.#main.status === 'closed') return;
     host.hasWarned = true;

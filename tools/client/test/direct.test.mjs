@@ -141,6 +141,19 @@ for (const [name, address, warnings, url = 'http://a.test'] of [
   });
 }
 
+test('an address is used only while the configured URL confirms it', async () => {
+  const { say, call } = connect();
+  assert.deepEqual([await call('b'), await call('b')], ['a', 'b']);
+  await pass(10);
+  assert.deepEqual([await call('b'), await call('b'), sockets.length], ['a', 'b', 2]);
+  // Another cluster now stands behind the URL.
+  published.b = 404;
+  const slow = say({});
+  await pass(10);
+  sockets[1].answer();
+  assert.deepEqual([await slow, await call('b'), await call('b')], ['b', 'a', 'a']);
+});
+
 test('the calls to a host that dies fall back in order and under their keys, and it is not reconnected', async () => {
   const { say, call } = connect();
   await call('b');

@@ -15,6 +15,8 @@ MAX_HOSTS = 1024
 """Bounds what the hosts that have left the cluster leave behind."""
 LOOKUP_INTERVAL = 60.0
 """Keeps a client that cannot use an address from asking for it after every call."""
+ADDRESS_LIFETIME = 10.0
+"""The configured URL may come to lead to another cluster, and the old one must then stop getting calls."""
 
 
 @dataclass
@@ -22,6 +24,7 @@ class Host:
     id: str
     url: str | None = None
     """An address at which this host has answered."""
+    expires: float = 0
     next_lookup: float = 0
     """Set when a lookup begins, so that one which ends with its event loop needs no cleanup."""
     has_warned: bool = False
@@ -30,6 +33,7 @@ class Host:
 
     def accept(self, url: str) -> None:
         self.url, self.has_warned, self.silent_since = url, False, None
+        self.expires = self.next_lookup = time.monotonic() + ADDRESS_LIFETIME
 
     def give_up(self, cause: str) -> None:
         level = logging.DEBUG if self.has_warned else logging.WARNING
@@ -53,7 +57,8 @@ class Routes:
     def host_of(self, grain: str) -> Host | None:
         if (older := self._older_routes.get(grain)) is not None:
             self._remember(grain, older)
-        return self._hosts.get(self._routes.get(grain, ""))
+        host = self._hosts.get(self._routes.get(grain, ""))
+        return host if host and time.monotonic() < host.expires else None
 
     def learn(self, grain: str, id: str) -> Host | None:
         """Takes the host that a forwarded call's reply has named. Returns it if its address is to be looked up now."""
@@ -64,7 +69,7 @@ class Routes:
             if len(self._hosts) >= MAX_HOSTS:
                 return None
         host = self._hosts.setdefault(id, Host(id))
-        if host.url is not None or now < host.next_lookup:
+        if now < host.next_lookup:
             return None
         host.next_lookup = now + LOOKUP_INTERVAL
         return host

@@ -128,8 +128,23 @@ fn cluster() -> (Mock, Mock) {
 
 fn pass_a_minute(client: &Client) {
     for host in lock(&client.0.direct.as_ref().unwrap().state).hosts.values_mut() {
-        host.next_lookup = Instant::now();
+        (host.expires, host.next_lookup) = (Instant::now(), Instant::now());
     }
+}
+
+#[test]
+fn an_address_is_used_only_while_the_configured_url_confirms_it() {
+    let (front, _b) = cluster();
+    let client = client_of(&front);
+    run(async {
+        assert_eq!([call(&client).await, call(&client).await], ["front", "b"]);
+        pass_a_minute(&client);
+        assert_eq!([call(&client).await, call(&client).await], ["front", "b"]);
+        // Another cluster now stands behind the URL.
+        front.script().published.insert("b", (404, "{}".to_owned()));
+        pass_a_minute(&client);
+        assert_eq!([call(&client).await, call(&client).await], ["front", "front"]);
+    });
 }
 
 #[test]
