@@ -234,7 +234,7 @@ impl Routing {
         if knows_better {
             return None;
         }
-        let ballot = self.cache.find(now, grain)?;
+        let ballot = self.cached_host(now, grain)?;
         self.counts.forwarded += 1;
         let forward_state = ForwardState {
             hops: 1,
@@ -297,7 +297,7 @@ impl Routing {
             self.activate(now, &request, above, out);
             return;
         }
-        let hint = handed.or_else(|| self.cache.find(now, grain));
+        let hint = handed.or_else(|| self.cached_host(now, grain));
         // The request goes back neither to its sender nor to a host that its caller found dead.
         let hint = hint.filter(|hint| Some(hint.host) != request.from && Some(hint.host) != forward_state.tried);
         if let Some(from) = request.from {
@@ -323,6 +323,13 @@ impl Routing {
             Some(ballot) => self.forward(&request, Located::At(ballot), out),
             None => self.ask(now, request, out),
         }
+    }
+
+    /// A death clears the cache, but a host that hears of it later may still name the dead one. A host that only passes
+    /// requests on never retries, so it would keep that entry.
+    fn cached_host(&mut self, now: Time, grain: GrainId) -> Option<Ballot> {
+        let ballot = self.cache.find(now, grain)?;
+        (!self.directory.has_gone(ballot.host)).then_some(ballot)
     }
 
     /// Has the request wait for the directory.

@@ -1,5 +1,7 @@
 //! Tests of routing, with hosts whose messages arrive in order, and with hosts whose messages don't.
 
+mod deaths;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -564,36 +566,4 @@ fn the_cache_alone_forwards_until_it_is_known_to_be_wrong() {
         world.input(1, news.clone());
         assert_eq!(to(&mut world), None, "{news:?}");
     }
-}
-
-#[test]
-fn a_grain_comes_back_at_once_when_the_host_that_it_was_handed_to_dies() {
-    let mut routing = Routing::new(host(1), Settings::default(), 7);
-    let (grain, token, mut out) = (grain(1), Token(1), Vec::new());
-    let to = Ballot {
-        counter: 2,
-        host: host(2),
-        incarnation: 1,
-    };
-    let death = directory::Input::Seen(seen(2, Some(MemberStatus::Alive), MemberStatus::Down));
-    let request = RouteRequest {
-        token,
-        grain,
-        policy: Policy::Primary,
-        from: Some(host(3)),
-        forward_state: ForwardState {
-            hops: 1,
-            granted: Some(2),
-            tried: None,
-        },
-    };
-    for input in [
-        Input::Handed { grain, to },
-        Input::Directory(death),
-        Input::Request(request),
-    ] {
-        routing.handle(Time(0), input, &mut out);
-    }
-    let activate = Some(2);
-    assert_eq!(out, [Output::Serve { token, activate }]);
 }
