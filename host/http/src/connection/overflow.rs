@@ -11,7 +11,7 @@ use std::time::Duration;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -49,8 +49,8 @@ const STATUS: [&str; 7] = [
 #[derive(Default)]
 pub(crate) struct Overflow {
     pub(crate) tasks: JoinSet<()>,
-    /// Dropping one tells its connection to give way. Oldest first.
-    waiting: VecDeque<oneshot::Sender<()>>,
+    /// A message tells a connection to give way. Its channel closes once it has, or is an operator's. Oldest first.
+    waiting: VecDeque<mpsc::Sender<()>>,
 }
 
 /// One such connection, without its stream.
@@ -59,7 +59,7 @@ struct Excess {
     routes: axum::Router,
     ends: Ends,
     refusal: HttpError,
-    displaced: oneshot::Receiver<()>,
+    displaced: mpsc::Receiver<()>,
 }
 
 impl Overflow {
@@ -70,10 +70,12 @@ impl Overflow {
         refusal: HttpError,
     ) {
         self.waiting.retain(|waiting| !waiting.is_closed());
-        if self.waiting.len() >= WAITING_LIMIT {
-            self.waiting.pop_front();
-            // The listener would otherwise accept a whole burst before any of these tasks has run.
-            tokio::task::yield_now().await;
+        if self.waiting.len() >= WAITING_LIMIT
+            && let Some(oldest) = self.waiting.pop_front()
+            && oldest.try_send(()).is_ok()
+        {
+            // A burst would otherwise fill `OPEN_LIMIT` with displaced tasks that have yet to run.
+            oldest.closed().await;
         }
         while self.tasks.try_join_next().is_some() {}
         if self.tasks.len() >= OPEN_LIMIT {
@@ -83,7 +85,7 @@ impl Overflow {
             }
             return;
         }
-        let (waiting, displaced) = oneshot::channel();
+        let (waiting, displaced) = mpsc::channel(1);
         self.waiting.push_back(waiting);
         let (api, routes) = (api.clone(), routes.clone());
         let connection = Excess {
@@ -135,7 +137,7 @@ impl Excess {
         tokio::select! {
             biased;
             () = last_words(stream, self.refusal, &api.host) => {}
-            _ = self.displaced => {}
+            _ = self.displaced.recv() => {}
         }
     }
 
@@ -143,7 +145,7 @@ impl Excess {
         tokio::select! {
             biased;
             done = work => Some(done),
-            _ = &mut self.displaced => None,
+            _ = self.displaced.recv() => None,
         }
     }
 }
