@@ -78,9 +78,17 @@ impl CommitPath {
 
     /// The place up to which commits hold.
     pub(super) fn durable(&self, parts: &Parts) -> Lsn {
+        self.progress(parts).0
+    }
+
+    /// The [durable](Self::durable) place, and whether the activation is still speculative.
+    pub(super) fn progress(&self, parts: &Parts) -> (Lsn, bool) {
         match self {
-            CommitPath::Log => parts.release.durable(),
-            CommitPath::Replicated(replicas) => Lsn(replicas.status().committed.0),
+            CommitPath::Log => (parts.release.durable(), false),
+            CommitPath::Replicated(replicas) => {
+                let status = replicas.status();
+                (Lsn(status.committed.0), status.is_speculative)
+            }
         }
     }
 

@@ -228,12 +228,13 @@ impl Driver {
             revisions,
             ..
         } = &*self.grain;
+        let (durable, is_speculative) = commits.progress(parts);
         Now {
             time: parts.clock.time(),
             wall_ms: granary_base::clock::wall_millis(),
-            durable: commits.durable(parts),
+            durable,
             target: revisions.revision(),
-            is_speculative: self.replicas().is_some_and(|it| it.status().is_speculative),
+            is_speculative,
         }
     }
 
