@@ -1,7 +1,6 @@
 //! What one durable write of the example counter costs a standalone host, in counts that do not depend on the machine.
 //!
-//! Allocated bytes stand for copied bytes: they include every boxed future and every buffer that a call fills. Calls are
-//! sequential, so nothing is shared among them. Lower a ceiling when a change lowers its count.
+//! Calls are sequential, so nothing is shared among them. Lower a ceiling when a change lowers its count.
 
 use std::io::Read;
 use std::os::unix::net::UnixStream;
@@ -30,13 +29,14 @@ enum Case {
     Socket,
 }
 
-/// The most allocations, allocated bytes and spawned tasks per call. They leave two allocations and 1,000 bytes for
-/// background work on a slow machine.
-const CEILINGS: [(Case, [f64; 3]); 4] = [
-    (Case::Idle, [27.0, 11_400.0, 1.5]),
-    (Case::Hot, [27.0, 11_400.0, 1.5]),
-    (Case::New, [42.5, 19_700.0, 1.5]),
-    (Case::Socket, [39.0, 14_200.0, 1.5]),
+/// The most allocations, allocated bytes, copied bytes and spawned tasks per call. They leave two allocations and 1,000
+/// allocated bytes for background work on a slow machine, and a tenth more copies for another compiler. The copies are
+/// those of the `dev` profile; `dist` optimizes five sixths of them away.
+const CEILINGS: [(Case, [f64; 4]); 4] = [
+    (Case::Idle, [27.0, 11_400.0, 306_000.0, 1.5]),
+    (Case::Hot, [27.0, 11_400.0, 306_000.0, 1.5]),
+    (Case::New, [42.5, 19_700.0, 400_000.0, 1.5]),
+    (Case::Socket, [39.0, 14_200.0, 217_000.0, 1.5]),
 ];
 
 /// The most system calls per call, apart from those that depend on timing: waits, wake-ups and the CPU clock.
@@ -77,7 +77,7 @@ impl Caller {
     }
 }
 
-fn totals(socket: &Path) -> [f64; 3] {
+fn totals(socket: &Path) -> [f64; 4] {
     let mut line = String::new();
     UnixStream::connect(socket).unwrap().read_to_string(&mut line).unwrap();
     let numbers: Vec<f64> = line.split_whitespace().map(|it| it.parse().unwrap()).collect();
@@ -85,7 +85,7 @@ fn totals(socket: &Path) -> [f64; 3] {
 }
 
 #[test]
-fn a_call_stays_within_its_allocations_and_tasks() {
+fn a_call_stays_within_its_allocations_copies_and_tasks() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("counts");
     let mut host = Host::prepared(&[]).sabotaged(Some(format!("counted:{}", socket.display()).leak()));
@@ -94,19 +94,20 @@ fn a_call_stays_within_its_allocations_and_tasks() {
     let mut caller = Caller::new(&host);
     let mut exceeded = Vec::new();
     for (case, ceilings) in CEILINGS {
-        let mut least = [f64::MAX; 3];
+        let mut least = [f64::MAX; 4];
         for _ in 0..ROUNDS {
             let before = totals(&socket);
             caller.round(case);
             let after = totals(&socket);
             least = std::array::from_fn(|at| least[at].min((after[at] - before[at]) / CALLS as f64));
         }
-        let [allocations, bytes, tasks] = least;
-        println!("{case:?}: {allocations:.1} allocations, {bytes:.0} bytes, {tasks:.1} tasks");
+        let [allocations, bytes, copied, tasks] = least;
+        println!("{case:?}: {allocations:.1} allocations, {bytes:.0} bytes, {copied:.0} copied, {tasks:.1} tasks");
         assert!(
             allocations >= 1.0 && bytes > allocations,
             "the allocator has not counted"
         );
+        assert!(copied >= 1.0, "the linker has not wrapped memcpy");
         if least.iter().zip(ceilings).any(|(count, ceiling)| *count > ceiling) {
             exceeded.push((case, least, ceilings));
         }

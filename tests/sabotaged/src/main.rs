@@ -5,6 +5,7 @@
 //! with the fault that `GRANARY_SABOTAGE` names. A program of its own, so that the product has no such switch.
 #![allow(clippy::print_stdout, reason = "whoever started it waits for the line on stdout")]
 
+mod copies;
 mod counts;
 
 use std::net::SocketAddr;

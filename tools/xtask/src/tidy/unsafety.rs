@@ -35,6 +35,10 @@ const ALLOWED: &[(&str, &str)] = &[
         "guest-sdk/src/testing/fiber",
         "a guest's context cannot borrow the yielder of its coroutine",
     ),
+    (
+        "tests/sabotaged/src/copies",
+        "defines the symbols that count copied bytes",
+    ),
 ];
 
 pub(super) fn check(sources: &[Source]) -> Vec<Finding> {
