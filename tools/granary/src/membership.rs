@@ -117,6 +117,8 @@ impl Membership {
         let seeds = if self.seed.is_empty() { file.seed } else { self.seed };
         let (secret_file, size) = (self.secret_file.or(file.secret_file), self.size.or(file.size));
         let enters = join.is_some() || !seeds.is_empty() || secret_file.is_some() || size.is_some();
+        let published = self.direct_url.or(file.direct_url);
+        let published = published.as_deref().map(direct_url).transpose()?;
         let says_something = listen.is_some() || advertise.is_some() || enters;
         if self.alone || file.alone {
             let mistake = "--alone cannot be combined with --cluster-listen, --cluster-advertise, --join, --seed, \
@@ -137,12 +139,7 @@ impl Membership {
             Some(address) => Some(resolve("--cluster-advertise", &address)?),
             None => None,
         };
-        config.direct_url = self
-            .direct_url
-            .or(file.direct_url)
-            .as_deref()
-            .map(direct_url)
-            .transpose()?;
+        config.direct_url = published;
         config.join = join;
         let seeds = seeds.iter().map(|seed| seed.trim()).filter(|seed| !seed.is_empty());
         config.seeds = seeds.map(|seed| with_port(seed, listen.port())).collect();
@@ -223,7 +220,13 @@ mod tests {
     fn a_direct_url_is_an_origin() {
         assert_eq!(direct_url("HTTPS://A.example:7777/").unwrap(), "https://a.example:7777");
         for wrong in ["a.example:7777", "https://a.example/v1", "https://me:secret@a.example"] {
-            let error = direct_url(wrong).unwrap_err();
+            let flags = Membership {
+                alone: true,
+                direct_url: Some(wrong.to_owned()),
+                ..Membership::default()
+            };
+            let http = "10.0.0.1:7777".parse().unwrap();
+            let error = flags.settings(Membership::default(), http, false).unwrap_err();
             assert!(
                 error.starts_with("invalid --direct-url") && !error.contains("secret@"),
                 "{error}"
