@@ -38,5 +38,7 @@ pub(crate) fn check(testbed: &Testbed<'_>, clients: &Clients, probes: &[Probe], 
 fn claims_all(host: usize) -> Option<bool> {
     let mut client = Client::new(address(host)).with_timeout(Duration::from_secs(1));
     let view: Value = client.try_send(&Request::new("GET", "/v1/cluster")).ok()?.json();
-    Some(view["cluster"]["slots_without_quorum"] == 0 && view["database"]["available"] != false)
+    // A host that has withdrawn says only that: it hears nobody, so it cannot count the slots without a quorum.
+    let is_connected = view["withdrawn"] != true && view["database"]["available"] != false;
+    Some(is_connected && view["cluster"]["slots_without_quorum"] == 0)
 }
