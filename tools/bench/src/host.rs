@@ -43,11 +43,16 @@ impl Server {
 
     /// Starts a host that has the first processor only, with the counter. The caller chooses the generator's processor.
     pub(crate) fn on_first_processor(flags: &[&str]) -> Outcome<Server> {
-        let mut command = Command::new("taskset");
-        command.args(["--cpu-list", "0"]).arg(binary()?);
-        let server = Server::started_by(command, flags)?;
+        let server = Server::pinned(&binary()?, flags)?;
         server.deploy("counter")?;
         Ok(server)
+    }
+
+    /// Like [`Server::of_binary`], on the first processor only.
+    pub(crate) fn pinned(binary: &Path, flags: &[&str]) -> Outcome<Server> {
+        let mut command = Command::new("taskset");
+        command.args(["--cpu-list", "0"]).arg(binary);
+        Server::started_by(command, flags)
     }
 
     /// Starts a host in a group of processes with a limit of its own, without any guest.

@@ -17,6 +17,7 @@ mod density;
 mod failover;
 mod footprint;
 mod gate;
+mod half_load;
 mod host;
 mod idle;
 mod indexes;
@@ -61,6 +62,7 @@ const DETAILS: &[Detail] = &[
     ("join", join::measure),
     ("profile", profile::measure),
     ("curve", curve::measure),
+    ("half-load", half_load::measure),
     ("restart", restart::measure),
     ("balance", balance::measure),
     ("relief", relief::measure),
