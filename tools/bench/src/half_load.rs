@@ -15,7 +15,7 @@ use crate::open::{self, Keys, Offer};
 use crate::scale::{KEYS, load_all, random_calls};
 use crate::table::{median, thousands};
 
-const ROUNDS: usize = 7;
+const ROUNDS: usize = 8;
 const RUN: Duration = Duration::from_secs(2);
 const CONNECTIONS: usize = 500;
 
@@ -37,7 +37,15 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
         let systems = binaries.iter().map(|(_, binary)| start(binary, count, &call));
         let systems = systems.collect::<Outcome<Vec<_>>>()?;
         let _generator = Bound::to("1")?;
-        let round = |_| -> Outcome<Vec<Run>> { systems.iter().map(|hosts| run(hosts, &call, time)).collect() };
+        // A host's checkpoint can last into the next run, on the same core, so the binaries take turns at going first.
+        let round = |round: usize| -> Outcome<Vec<Run>> {
+            let first = round % systems.len();
+            let order = systems[first..].iter().chain(&systems[..first]);
+            let runs = order.map(|hosts| run(hosts, &call, time));
+            let mut runs = runs.collect::<Outcome<Vec<_>>>()?;
+            runs.rotate_right(first);
+            Ok(runs)
+        };
         let rounds = (0..rounds).map(round).collect::<Outcome<Vec<_>>>()?;
         let of = |figure: &dyn Fn(&[Run]) -> f64| median(rounds.iter().map(|runs| figure(runs)).collect());
         for (at, (name, _)) in binaries.iter().enumerate() {
