@@ -32,9 +32,9 @@ fn a_copy_beside_its_host_ends_and_an_older_one_is_refused_for_good() {
     for host in &mut cluster.hosts {
         assert!(!host.has_ended(), "the copy stops nobody else");
     }
-    for at in 0..3 {
+    for host in &cluster.hosts[..3] {
         sum += 1;
-        assert_eq!(add(&cluster.hosts[at]), sum);
+        assert_eq!(add(host), sum);
     }
 
     // The copy instead of its host, without the host's newest commits. While the second host is frozen, each commit

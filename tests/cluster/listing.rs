@@ -52,8 +52,8 @@ fn a_list_is_complete_without_one_of_three_hosts_and_refused_without_two() {
         });
         all.insert(key(number));
     }
-    for at in 0..2 {
-        assert!(pages(&mut cluster.hosts[at].client()).iter().eq(&all), "host {at}");
+    for (at, host) in cluster.hosts[..2].iter().enumerate() {
+        assert!(pages(&mut host.client()).iter().eq(&all), "host {at}");
     }
     cluster.hosts[2].start_again();
     cluster.settle();

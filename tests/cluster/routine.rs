@@ -25,9 +25,9 @@ fn a_rolling_update_leaves_no_gap_in_the_archive() {
     });
     next_point(&cluster.hosts[0]);
     let gaps = archive(&cluster.hosts[0])["gaps"].take();
-    for at in 0..3 {
-        restart(&mut cluster.hosts[at]);
-        cluster.hosts[at].client().call("counter/a/add", "[1]").expect(200);
+    for host in &mut cluster.hosts[..3] {
+        restart(host);
+        host.client().call("counter/a/add", "[1]").expect(200);
     }
     next_point(&cluster.hosts[0]);
     assert_eq!(archive(&cluster.hosts[0])["gaps"], gaps);

@@ -224,8 +224,8 @@ fn whichever_host_of_three_is_killed_at_whatever_step_a_repeat_finds_one_effect(
                 kind.check_reply(reply);
             }
             killer.revive(&mut cluster.hosts[killed]);
-            for at in 0..3 {
-                let client = &mut cluster.hosts[at].client();
+            for host in &cluster.hosts[..3] {
+                let client = &mut host.client();
                 let request = kind.request(&key);
                 kind.check_reply(answered(client, &request));
                 assert_eq!(value(client, &key), kind.after(), "{key}");

@@ -368,7 +368,7 @@ fn role(function: &ImplItemFn, marks: &Marks) -> Role {
 }
 
 fn self_type(block: &ItemImpl) -> Result<Ident> {
-    if let Some((_, path, _)) = &block.trait_ {
+    if let Some((path, _)) = &block.trait_ {
         return Err(Error::new_spanned(
             path,
             "`#[grain]` must be on an inherent `impl` block, not a trait implementation",

@@ -11,7 +11,7 @@ use crate::client;
 use crate::effects::Access;
 use crate::options::Options;
 use crate::parse::GrainBlock;
-use crate::signature::{Method, plain};
+use crate::signature::{Method, plain, type_of};
 use crate::types::{bare, is_named};
 pub(crate) use declaration::Index;
 use declaration::{Field, UserRule};
@@ -20,7 +20,7 @@ use declaration::{Field, UserRule};
 pub(crate) fn check_receiver(function: &ImplItemFn) -> Result<()> {
     let is_shared = |ty: &Type| matches!(bare(ty), Type::Reference(reference) if reference.mutability.is_none());
     match function.sig.receiver() {
-        Some(receiver) if is_shared(&receiver.ty) => Ok(()),
+        Some(receiver) if is_shared(&type_of(receiver)) => Ok(()),
         _ => Err(Error::new_spanned(
             &function.sig.ident,
             "a `#[row]` method must take `&self`: it only reads the state",

@@ -1,7 +1,8 @@
 //! Reads one function of a `#[grain]` block: what it takes and gives, as far as callers see it.
 
 use syn::{
-    Attribute, Error, FnArg, Ident, ImplItemFn, Pat, Receiver, Result, ReturnType, Signature, Type, parse_quote,
+    Attribute, Error, FnArg, Ident, ImplItemFn, Pat, Receiver, ReceiverKind, Result, ReturnType, Safety, Signature,
+    Type, parse_quote,
 };
 
 use crate::docs;
@@ -163,7 +164,7 @@ fn concrete_and_safe(signature: &Signature) -> Result<()> {
             "a grain method cannot have type or lifetime parameters: its arguments are deserialized from JSON",
         ));
     }
-    if let Some(keyword) = &signature.unsafety {
+    if let Safety::Unsafe(keyword) = &signature.safety {
         return Err(Error::new_spanned(
             keyword,
             "a grain method cannot be `unsafe`: any client can call it",
@@ -190,9 +191,18 @@ fn unconditional(signature: &Signature) -> Result<()> {
     Ok(())
 }
 
+/// The receiver's type, so that `&mut self` and `self: &mut Self` are treated alike.
+pub(crate) fn type_of(receiver: &Receiver) -> Type {
+    match &receiver.kind {
+        ReceiverKind::Reference(and, lifetime, mutability) => parse_quote!(#and #lifetime #mutability Self),
+        ReceiverKind::Typed(_, ty) => (**ty).clone(),
+        _ => parse_quote!(Self),
+    }
+}
+
 fn check_receiver(receiver: &Receiver, read: bool) -> Result<()> {
-    // `self: &mut Self` is `&mut self`.
-    let reference = match bare(&receiver.ty) {
+    let ty = type_of(receiver);
+    let reference = match bare(&ty) {
         Type::Reference(reference) if is_named(&reference.elem, "Self") && reference.lifetime.is_none() => reference,
         _ => {
             return Err(Error::new_spanned(
@@ -301,7 +311,7 @@ pub(crate) fn parse_check(function: &ImplItemFn) -> Result<Ident> {
     let signature = &function.sig;
     plain_function(signature)?;
     let reads_self = signature.receiver().is_some_and(
-        |receiver| matches!(bare(&receiver.ty), Type::Reference(reference) if reference.mutability.is_none() && is_named(&reference.elem, "Self")),
+        |receiver| matches!(bare(&type_of(receiver)), Type::Reference(reference) if reference.mutability.is_none() && is_named(&reference.elem, "Self")),
     );
     let is_unit = |ty: &Type| matches!(bare(ty), Type::Tuple(tuple) if tuple.elems.is_empty());
     let fallible = matches!(&signature.output, ReturnType::Type(_, ty)

@@ -102,5 +102,5 @@ impl RevisionRecord {
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("the archive's types have no failing serializers")
+    postcard::to_vec(value).expect("the archive's types have no failing serializers")
 }

@@ -156,7 +156,7 @@ impl<'a> RunWriter<'a> {
 
     pub(crate) async fn push(&mut self, grain: &GrainName, record: &Record) -> Result<(), ArchiveError> {
         self.first.get_or_insert_with(|| (grain.clone(), record.point));
-        self.block = postcard::to_extend(record, std::mem::take(&mut self.block)).expect("a vector has room");
+        postcard::to_extend(record, &mut self.block).expect("a vector has room");
         if self.block.len() >= BLOCK_BYTES {
             self.end_block();
             if self.object.len() >= OBJECT_BYTES {

@@ -131,11 +131,10 @@ impl Side {
             status,
             since: granary_core::time::Time(0),
         };
-        let was = Some(Seen {
+        let was = (!status.is_active()).then_some(Seen {
             status: MemberStatus::Alive,
             ..now
-        })
-        .filter(|_| !status.is_active());
+        });
         self.handle.seen(Sight { was, now });
     }
 }

@@ -23,7 +23,7 @@ const SHORT: usize = 512;
 /// Encodes a value in postcard's form.
 pub fn encode<T: Serialize>(value: &T) -> Bytes {
     // Encoding fails only for lack of memory.
-    postcard::to_extend(value, Vec::with_capacity(SHORT)).map_or_else(|_| Bytes::new(), Bytes::from)
+    postcard::serialize_with_flavor(value, Vec::with_capacity(SHORT)).map_or_else(|_| Bytes::new(), Bytes::from)
 }
 
 /// Decodes a value that takes all of the bytes.
@@ -33,8 +33,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 
 /// Like [`decode`], for a value that refers to the bytes.
 pub(crate) fn decode_borrowed<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
-    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
-    rest.is_empty().then_some(value)
+    postcard::from_bytes_exact(bytes).ok()
 }
 
 /// Topic of a question, sent as its first byte.

@@ -179,9 +179,8 @@ impl Rule {
     /// Always true outside of tests.
     pub(crate) fn holds(self) -> bool {
         #[cfg(any(test, feature = "mutations"))]
-        if BROKEN.get() == Some(self) {
-            return false;
-        }
+        return BROKEN.get() != Some(self);
+        #[cfg(not(any(test, feature = "mutations")))]
         true
     }
 }

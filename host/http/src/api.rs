@@ -191,7 +191,7 @@ impl Api {
     pub(super) fn place(&self) -> Result<Place<'_>, HttpError> {
         let limit = self.config.call_limit;
         let next = |count: usize| (count < limit).then_some(count + 1);
-        match self.calls.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next) {
+        match self.calls.try_update(Ordering::Relaxed, Ordering::Relaxed, next) {
             Ok(_) => Ok(Place(&self.calls)),
             Err(_) => {
                 self.metrics.calls_refused.inc();

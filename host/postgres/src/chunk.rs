@@ -37,7 +37,7 @@ pub(crate) fn encode<'a>(commits: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8>
     chunk.push(PLAIN);
     commits.into_iter().for_each(|commit| put_bytes(&mut chunk, commit));
     if chunk.len() > COMPRESS_FROM {
-        let compressed = lz4_flex::compress_prepend_size(&chunk[1..]);
+        let compressed = lz4_flex::block::compress_prepend_size(&chunk[1..]);
         if compressed.len() < chunk.len() {
             chunk = [&[COMPRESSED][..], &compressed].concat();
         }
@@ -124,7 +124,7 @@ fn payload(chunk: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, String> {
         [PLAIN, payload @ ..] => Ok(payload.into()),
         [COMPRESSED, a, b, c, d, compressed @ ..] => {
             let length = u32::from_le_bytes([*a, *b, *c, *d]) as usize;
-            let payload = lz4_flex::decompress(compressed, length.min(compressed.len() * EXPANSION_LIMIT));
+            let payload = lz4_flex::block::decompress(compressed, length.min(compressed.len() * EXPANSION_LIMIT));
             payload.map(Into::into).map_err(|error| error.to_string())
         }
         _ => Err("a chunk has an unknown format".to_owned()),

@@ -63,7 +63,7 @@ impl Heads {
         self.dues.push(due_ms.map(|due| i64::try_from(due).unwrap_or(i64::MAX)));
         self.dead_letters.push(agenda.has_dead_letters);
         self.rests
-            .push(postcard::to_allocvec(&rest).expect("numbers can be serialized"));
+            .push(postcard::to_vec(&rest).expect("numbers can be serialized"));
         self.chunks.push(chunk);
     }
 

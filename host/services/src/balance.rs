@@ -111,7 +111,7 @@ impl BalanceService {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut leaving = JoinSet::new();
-        for tick in 1.. {
+        for tick in 1..=u64::MAX {
             ticks.tick().await;
             while leaving.try_join_next().is_some() {}
             let Some(cluster) = self.host.cluster() else { continue };

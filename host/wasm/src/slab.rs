@@ -27,7 +27,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use granary_core::page::PAGE_SIZE;
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, fstat, ftruncate, memfd_create};
-use wasmtime::{LinearMemory, MemoryCreator, MemoryType};
+use wasmtime::{LinearMemory, MemoryCreator, MemoryRequest};
 
 /// The address range that one page table maps: 512 entries.
 const PAGE_TABLE_SPAN: usize = 512 * PAGE_SIZE;
@@ -350,28 +350,26 @@ pub(super) struct SlabMemories;
 // SAFETY: each memory returned is page-aligned, zeroed when the slot was taken, and accessible for `byte_capacity`
 // bytes at an address that never changes. No guard is promised: the engine is configured with none and says so here.
 unsafe impl MemoryCreator for SlabMemories {
-    fn new_memory(
-        &self,
-        _ty: MemoryType,
-        minimum: usize,
-        _maximum: Option<usize>,
-        reserved: Option<usize>,
-        guard: usize,
-    ) -> Result<Box<dyn LinearMemory>, String> {
+    fn new_memory(&self, request: &MemoryRequest<'_>) -> wasmtime::Result<Box<dyn LinearMemory>> {
         // With any of these the compiled code would trust accesses that it must check.
         assert!(
-            reserved.unwrap_or(0) == 0 && guard == 0,
+            request.reserved_size_in_bytes() == 0 && request.guard_size_in_bytes() == 0,
             "the engine expects reserved or guarded memory"
         );
-        let (mut slot, len) = BIRTH.take().ok_or("memory was requested outside Instance::start")?;
-        if len < minimum {
-            return Err(format!(
-                "the image is {len} bytes, but the module requires at least {minimum}"
-            ));
-        }
-        slot.used = len;
-        Ok(Box::new(SlotMemory { slot, len }))
+        lent_memory(request.minimum()).map_err(wasmtime::Error::msg)
     }
+}
+
+/// Makes a memory of the slot that this thread is lending.
+fn lent_memory(minimum: usize) -> Result<Box<dyn LinearMemory>, String> {
+    let (mut slot, len) = BIRTH.take().ok_or("memory was requested outside Instance::start")?;
+    if len < minimum {
+        return Err(format!(
+            "the image is {len} bytes, but the module requires at least {minimum}"
+        ));
+    }
+    slot.used = len;
+    Ok(Box::new(SlotMemory { slot, len }))
 }
 
 /// A linear memory in its slot.
@@ -419,10 +417,7 @@ mod tests {
     const STRIDE: usize = 1 << 20;
 
     fn memory(slab: &Arc<Slab>, len: usize) -> Box<dyn LinearMemory> {
-        let ty = MemoryType::new(1, None);
-        slab.take()
-            .unwrap()
-            .lend(len, || SlabMemories.new_memory(ty, 65536, None, Some(0), 0).unwrap())
+        slab.take().unwrap().lend(len, || lent_memory(65536).unwrap())
     }
 
     fn bytes(memory: &mut dyn LinearMemory) -> &mut [u8] {
@@ -485,11 +480,7 @@ mod tests {
         assert!(Slab::take_over(file(), 3 * STRIDE, &[]).is_err());
         let (next, kept) = Slab::take_over(file(), STRIDE, &[(1, STRIDE), (4, STRIDE)]).unwrap();
         assert_eq!((next.slots(), next.taken()), (8, 2));
-        let new = |slot: Slot| {
-            slot.lend(STRIDE, || {
-                SlabMemories.new_memory(MemoryType::new(1, None), 65536, None, Some(0), 0)
-            })
-        };
+        let new = |slot: Slot| slot.lend(STRIDE, || lent_memory(65536));
         let mut kept: Vec<_> = kept.into_iter().map(|kept| new(kept.0).unwrap()).collect();
         let mut others: Vec<_> = (0..6).map(|_| memory(&next, STRIDE)).collect();
         assert!(next.take().is_err());
@@ -507,10 +498,7 @@ mod tests {
         bytes(first.as_mut()).fill(7);
         let kept = slab.keep(0, STRIDE, || drop(first));
         assert_eq!((slab.taken(), kept.0.used()), (1, STRIDE));
-        let ty = MemoryType::new(1, None);
-        let again = kept
-            .0
-            .lend(STRIDE, || SlabMemories.new_memory(ty, 65536, None, Some(0), 0));
+        let again = kept.0.lend(STRIDE, || lent_memory(65536));
         let mut again = again.unwrap();
         assert!(bytes(again.as_mut()).iter().all(|byte| *byte == 7));
         drop(again);
@@ -558,11 +546,7 @@ mod tests {
         let slab = Slab::new(STRIDE, 1).unwrap();
         slab.take().unwrap().lend(65536, || ());
         assert_eq!(slab.taken(), 0);
-        assert!(
-            SlabMemories
-                .new_memory(MemoryType::new(1, None), 65536, None, None, 0)
-                .is_err()
-        );
+        assert!(lent_memory(65536).is_err());
     }
 
     #[test]
@@ -574,11 +558,7 @@ mod tests {
             index: 99_999,
             used: 0,
         };
-        let mut last = last.lend(65536, || {
-            SlabMemories
-                .new_memory(MemoryType::new(1, None), 65536, None, None, 0)
-                .unwrap()
-        });
+        let mut last = last.lend(65536, || lent_memory(65536).unwrap());
         last.grow_to(64 << 20).unwrap();
         *bytes(last.as_mut()).last_mut().unwrap() = 7;
         // The slot was never taken from the list, so it must not come back to it.

@@ -19,7 +19,7 @@ use std::time::Duration;
 use granary_base::threads;
 use granary_core::guest::TurnFailure;
 use rustix::time::{ClockId, clock_gettime};
-use wasmtime::{StoreContextMut, UpdateDeadline};
+use wasmtime::{StoreHookState, UpdateDeadline};
 
 use super::failure::raise;
 use super::imports::GuestState;
@@ -164,7 +164,7 @@ impl Shared {
 pub(super) struct Ticks(Arc<Shared>);
 
 /// Decides whether a guest that has seen a tick may go on.
-pub(super) fn on_tick(mut store: StoreContextMut<'_, GuestState>, ticks: &Ticks) -> wasmtime::Result<UpdateDeadline> {
+pub(super) fn on_tick(mut store: StoreHookState<'_, GuestState>, ticks: &Ticks) -> wasmtime::Result<UpdateDeadline> {
     let mut slice = SLICE.get();
     let tick = ticks.0.ticks.load(Ordering::Relaxed);
     if tick == slice.tick {
@@ -194,7 +194,7 @@ pub(super) fn on_tick(mut store: StoreContextMut<'_, GuestState>, ticks: &Ticks)
 }
 
 /// Ends the turn when the host is out of memory and the guest is one of those that have much of it.
-fn stop_for_memory(store: &StoreContextMut<'_, GuestState>) -> wasmtime::Result<()> {
+fn stop_for_memory(store: &StoreHookState<'_, GuestState>) -> wasmtime::Result<()> {
     let state = store.data();
     let len = state.memory.map_or(0, |memory| memory.data_size(store) as u64);
     match &state.gate {

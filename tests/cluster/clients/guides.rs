@@ -5,7 +5,7 @@ use granary_tests::{built, cli};
 use super::driver::{has_interpreters, python};
 use super::host_with;
 
-#[expect(unused, clippy::print_stdout, reason = "the examples are only compiled")]
+#[expect(unused, reason = "the examples are only compiled")]
 mod rust {
     use wallet::{Deposit, Refusal};
 

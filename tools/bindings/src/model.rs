@@ -86,14 +86,15 @@ pub(crate) struct Member {
 
 struct Reader<'a> {
     resolve: &'a Resolve,
+    world: WorldId,
     sizes: SizeAlign,
 }
 
 impl World {
     pub(crate) fn read(resolve: &Resolve, world: WorldId) -> World {
         let mut sizes = SizeAlign::default();
-        sizes.fill(resolve);
-        let reader = Reader { resolve, sizes };
+        sizes.fill(resolve, world).expect("no type is too large for memory");
+        let reader = Reader { resolve, world, sizes };
         let (mut interfaces, mut signatures) = (Vec::new(), Vec::new());
         for (key, item) in &resolve.worlds[world].imports {
             let WorldItem::Interface { id, .. } = item else {
@@ -148,7 +149,9 @@ impl Reader<'_> {
     }
 
     fn signature(&self, function: &wit::Function) -> String {
-        let signature = self.resolve.wasm_signature(AbiVariant::GuestImport, function);
+        let signature = self
+            .resolve
+            .wasm_signature(self.world, AbiVariant::GuestImport, function);
         assert!(signature.results.is_empty(), "`{}` returns a scalar", function.name);
         let letter = |ty: &WasmType| match ty {
             WasmType::I32 | WasmType::Pointer | WasmType::Length => 'i',

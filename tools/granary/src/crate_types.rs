@@ -78,7 +78,7 @@ fn find_section<T>(module: &[u8], read: impl Fn(Payload<'_>) -> Option<T>) -> Op
     let mut start = 8;
     let mut payloads = Parser::new(0).parse_all(module).map_while(Result::ok);
     payloads.find_map(|payload| {
-        let end = payload.as_section()?.1.end;
+        let end = payload.as_section()?.1.end as usize;
         let section = std::mem::replace(&mut start, end)..end;
         Some((section, read(payload)?))
     })

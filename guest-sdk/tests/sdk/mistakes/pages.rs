@@ -16,7 +16,7 @@ use super::compiler;
 use super::message;
 
 /// The compiler whose messages the pages hold. Others say some of them in other words, and are held to the rules only.
-const WRITTEN_BY: &str = "rustc 1.95.";
+const WRITTEN_BY: &str = "rustc 1.100.";
 /// More errors hide the one that matters. Those that differ in a name only are read as one.
 const ERRORS_LIMIT: usize = 3;
 /// Lines in a page for one mistake. A terminal shows more: the compiler's lists, and empty lines.

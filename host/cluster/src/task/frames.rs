@@ -145,7 +145,7 @@ fn is_transfer(message: &PeerMessage) -> bool {
 
 fn encoded_len(message: &PeerMessage) -> usize {
     // This fails only for a sequence of unknown length, which no message has.
-    postcard::experimental::serialized_size(message).unwrap_or(0)
+    postcard::serialized_size(message).unwrap_or(0)
 }
 
 #[cfg(test)]

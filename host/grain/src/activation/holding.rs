@@ -162,7 +162,7 @@ impl Activation {
             release,
         } = *conclusion;
         out.extend(release.map(Output::Transaction));
-        let effects = Some(*effects).filter(|_| !is_undone);
+        let effects = (!is_undone).then_some(*effects);
         if is_undone {
             self.undo(out);
         }

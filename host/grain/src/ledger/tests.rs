@@ -119,10 +119,10 @@ fn a_schedule_that_is_cancelled_between_attempts_leaves_a_dead_letter_with_its_c
     let failed = CallState::Failed(Arc::new(RecordedError {
         code: "guest_error".into(),
         detail: "no".into(),
-        error: Some([b'0'].into()),
+        error: Some((*b"0").into()),
         status: Some(409),
     }));
-    let states = [CallState::InDoubt(5), CallState::Returned(Some([b'1'].into())), failed];
+    let states = [CallState::InDoubt(5), CallState::Returned(Some((*b"1").into())), failed];
     let calls = states.map(|state| RecordedCall {
         id: granary_core::id::CallId([1; 16]),
         depth: 0,

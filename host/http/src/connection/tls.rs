@@ -101,7 +101,7 @@ impl TlsFiles {
         let chain = chain.map_err(|why| format!("invalid --tls-cert {}: {why}", self.certificate.display()))?;
         let parsed = chain.iter().filter_map(|der| Certificate::from_der(der).ok());
         let ends = parsed
-            .map(|it| it.tbs_certificate.validity.not_after.to_unix_duration().as_secs())
+            .map(|it| it.tbs_certificate().validity().not_after.to_unix_duration().as_secs())
             .min();
         let key = read_key(&self.key).map_err(|why| bad_key(&why))?;
         let config = ServerConfig::builder_with_provider(Arc::new(granary_base::tls::provider()))

@@ -20,11 +20,11 @@ impl Legacy {
     }
 
     pub(super) fn is_version_1(&self) -> bool {
-        self.0.tbs_certificate.version == Version::V1
+        self.0.tbs_certificate().version() == Version::V1
     }
 
     pub(super) fn constrains_names(&self) -> bool {
-        !matches!(self.0.tbs_certificate.get::<NameConstraints>(), Ok(None))
+        !matches!(self.0.tbs_certificate().get_extension::<NameConstraints>(), Ok(None))
     }
 
     /// Checks the dates, and that one of `roots` has signed the certificate directly. Longer chains are left to webpki.
@@ -34,24 +34,24 @@ impl Legacy {
         now: UnixTime,
         algorithms: &[&dyn SignatureVerificationAlgorithm],
     ) -> Result<(), Error> {
-        let own = &self.0.tbs_certificate;
-        if now.as_secs() > own.validity.not_after.to_unix_duration().as_secs() {
+        let own = self.0.tbs_certificate();
+        if now.as_secs() > own.validity().not_after.to_unix_duration().as_secs() {
             return Err(CertificateError::Expired.into());
         }
-        if now.as_secs() < own.validity.not_before.to_unix_duration().as_secs() {
+        if now.as_secs() < own.validity().not_before.to_unix_duration().as_secs() {
             return Err(CertificateError::NotValidYet.into());
         }
         let signed = own.to_der().map_err(|_| CertificateError::BadEncoding)?;
         let used = algorithms
             .iter()
-            .filter(|it| is_same(&self.0.signature_algorithm, &it.signature_alg_id()));
+            .filter(|it| is_same(self.0.signature_algorithm(), &it.signature_alg_id()));
         let mut issuers = roots
             .iter()
             .filter_map(Legacy::parse)
-            .filter(|root| root.0.tbs_certificate.subject == own.issuer && root.may_sign());
+            .filter(|root| root.0.tbs_certificate().subject() == own.issuer() && root.may_sign());
         if issuers.any(|issuer| {
             used.clone()
-                .any(|it| issuer.has_signed(*it, &signed, self.0.signature.raw_bytes()))
+                .any(|it| issuer.has_signed(*it, &signed, self.0.signature().raw_bytes()))
         }) {
             return Ok(());
         }
@@ -63,8 +63,8 @@ impl Legacy {
 
     /// Whether the subject has this name. As in libpq, that counts only without alternative names of the same kind.
     pub(super) fn has_common_name(&self, name: &ServerName<'_>) -> bool {
-        let own = &self.0.tbs_certificate;
-        let mut attributes = own.subject.0.iter().flat_map(|names| names.0.iter());
+        let own = self.0.tbs_certificate();
+        let mut attributes = own.subject().iter();
         let common = attributes
             .find(|it| it.oid == COMMON_NAME)
             .and_then(|it| str::from_utf8(it.value.value()).ok());
@@ -72,7 +72,7 @@ impl Legacy {
             ServerName::IpAddress(_) => matches!(other, GeneralName::IpAddress(_)),
             _ => matches!(other, GeneralName::DnsName(_)),
         };
-        let alternatives = own.get::<SubjectAltName>();
+        let alternatives = own.get_extension::<SubjectAltName>();
         let counts = alternatives.is_ok_and(|found| found.is_none_or(|(_, names)| !names.0.iter().any(is_same_kind)));
         let name = name.to_str();
         let matches = |common: &str| match common.strip_prefix("*.") {
@@ -94,8 +94,8 @@ impl Legacy {
         if !is_tls12 {
             let key = self
                 .0
-                .tbs_certificate
-                .subject_public_key_info
+                .tbs_certificate()
+                .subject_public_key_info()
                 .to_der()
                 .map_err(|_| CertificateError::BadEncoding)?;
             return verify_tls13_signature_with_raw_key(message, &key.into(), signed, algorithms);
@@ -112,13 +112,13 @@ impl Legacy {
     }
 
     fn may_sign(&self) -> bool {
-        let is_root = self.0.tbs_certificate.subject == self.0.tbs_certificate.issuer;
+        let is_root = self.0.tbs_certificate().subject() == self.0.tbs_certificate().issuer();
         (self.is_version_1() && is_root)
-            || matches!(self.0.tbs_certificate.get::<BasicConstraints>(), Ok(Some((_, it))) if it.ca)
+            || matches!(self.0.tbs_certificate().get_extension::<BasicConstraints>(), Ok(Some((_, it))) if it.ca)
     }
 
     fn has_signed(&self, algorithm: &dyn SignatureVerificationAlgorithm, message: &[u8], signature: &[u8]) -> bool {
-        let key = &self.0.tbs_certificate.subject_public_key_info;
+        let key = self.0.tbs_certificate().subject_public_key_info();
         is_same(&key.algorithm, &algorithm.public_key_alg_id())
             && algorithm
                 .verify_signature(key.subject_public_key.raw_bytes(), message, signature)

@@ -179,7 +179,7 @@ impl<B> History<B> {
             // Replicas forget a deletion only when all of them have it.
             let is_forgotten = node.deletes && votes().any(|(_, host)| self.replicas[host].is_empty);
             let is_chosen = votes().any(|(ballot, _)| has_quorum(ballot)) || is_forgotten || floor == Some(*hash);
-            let mut next = Some(*hash).filter(|_| is_chosen || !Rule::Quorum.holds());
+            let mut next = (is_chosen || !Rule::Quorum.holds()).then_some(*hash);
             while let Some(hash) = next.filter(|hash| chosen.insert(*hash)) {
                 next = self.commits.get(&hash).and_then(|node| Some(node.delta.as_ref()?.0));
             }

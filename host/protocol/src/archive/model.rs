@@ -156,8 +156,8 @@ impl Archiver {
             freeze.stopped(host, Mark { offset, ..mark });
         }
         freeze.release();
-        for at in 0..HOSTS {
-            freeze.released(host(at), std::mem::take(&mut self.world.hosts[at].is_frozen));
+        for (at, state) in self.world.hosts.iter_mut().enumerate() {
+            freeze.released(host(at), std::mem::take(&mut state.is_frozen));
         }
         freeze.marks()
     }

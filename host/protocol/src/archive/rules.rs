@@ -26,9 +26,8 @@ impl Rule {
     /// Always true outside of tests.
     pub(super) fn holds(self) -> bool {
         #[cfg(test)]
-        if BROKEN.get() == Some(self) {
-            return false;
-        }
+        return BROKEN.get() != Some(self);
+        #[cfg(not(test))]
         true
     }
 }

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use crate::configuration::config::ConfigNumber;
 
 /// One value for each replica, without an allocation for the usual three.
-pub type PerReplica<T> = SmallVec<[T; 3]>;
+pub type PerReplica<T> = SmallVec<T, 3>;
 
 /// A slot's replicas since configuration `n`. Later configurations that leave them as they are don't change it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

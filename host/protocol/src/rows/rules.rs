@@ -93,9 +93,8 @@ impl Rule {
     #[inline]
     pub fn holds(self) -> bool {
         #[cfg(any(test, feature = "mutations"))]
-        if BROKEN.get() == Some(self) {
-            return false;
-        }
+        return BROKEN.get() != Some(self);
+        #[cfg(not(any(test, feature = "mutations")))]
         true
     }
 }

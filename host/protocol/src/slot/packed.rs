@@ -25,7 +25,7 @@ pub(crate) trait Pack {
 }
 
 pub(crate) struct Packer<'a> {
-    bytes: SmallVec<[u8; 128]>,
+    bytes: SmallVec<u8, 128>,
     dictionary: &'a mut Vec<u8>,
 }
 
@@ -173,7 +173,7 @@ impl Page {
     /// `place` is the result of [`Page::find`].
     fn put(&mut self, place: Result<usize, usize>, grain: GrainId, value: &impl Pack) {
         let mut packer = Packer {
-            bytes: SmallVec::from_slice(&grain.0),
+            bytes: SmallVec::from(&grain.0[..]),
             dictionary: &mut self.dictionary,
         };
         value.pack(&mut packer);
@@ -234,7 +234,7 @@ impl Packer<'_> {
     }
 
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
-        self.bytes.extend_from_slice(bytes);
+        self.bytes.extend_from_slice_copy(bytes);
     }
 
     /// For up to 255 bytes that other entries probably have too.

@@ -169,6 +169,10 @@ impl ResidentInstance {
 
 impl ParkedInstance {
     /// Gives the grain an instance. An error comes with the grain's state, unless that is unusable.
+    #[expect(
+        clippy::result_large_err,
+        reason = "the error returns `self`, which the future holds anyway"
+    )]
     pub(super) async fn unpark(
         self,
         parts: &Parts,

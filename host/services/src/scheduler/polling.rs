@@ -25,7 +25,7 @@ impl Scheduler {
     /// Polls until the future is dropped.
     pub(super) async fn poll_due_grains(&self, store: &dyn SharedStore) {
         let mut noted = None;
-        for round in 0_u64.. {
+        for round in 0..=u64::MAX {
             if round % ROUNDS_PER_COUNT == 0 {
                 self.count_dead_letter_grains().await;
             }

@@ -46,9 +46,9 @@ static SOUND: LazyLock<Sound> = LazyLock::new(write_log);
 #[doc(hidden)]
 pub fn log_replay(bytes: &[u8]) {
     let mut files = SOUND.files.clone();
-    let changes = bytes.chunks_exact(CHANGE);
+    let (changes, _) = bytes.as_chunks::<CHANGE>();
     let is_a_flip = changes.len() == 1 && bytes[0] % 8 < 2;
-    changes.for_each(|change| apply(change, &mut files));
+    changes.iter().for_each(|change| apply(change, &mut files));
     let folder = Folder::new();
     let log = folder.0.join(LOG_DIR);
     fs::create_dir(&log).expect("a new folder has room for another");

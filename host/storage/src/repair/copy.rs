@@ -408,7 +408,7 @@ fn later_end(file: &dyn File, salt: &[u8; 16], from: u64, file_len: u64) -> io::
     while start < file_len {
         let mut chunk = vec![0; (file_len - start).min(CHUNK) as usize];
         file.read_at(&mut chunk, start)?;
-        for (i, word) in chunk.chunks_exact(8).enumerate() {
+        for (i, word) in chunk.as_chunks::<8>().0.iter().enumerate() {
             let at = start + i as u64 * 8;
             if word[..4] == BLOCK_MAGIC
                 && let Some((_, Kind::End, ..)) = read_block(file, salt, at, file_len)?

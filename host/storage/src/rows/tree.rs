@@ -17,6 +17,7 @@
 //! Numbers are never used twice, so dropping a table or an index is one write, and its keys go later.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -55,7 +56,9 @@ pub(super) enum TreeError {
     #[error("{0}")]
     Tree(#[from] fjall::Error),
     #[error("invalid value: {0}")]
-    Value(#[from] postcard::Error),
+    Value(#[from] postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>),
+    #[error("cannot encode a value: {0}")]
+    Encoding(#[from] postcard::SerializerError<Infallible, Infallible>),
     #[error("{0}")]
     Io(#[from] io::Error),
 }
@@ -488,7 +491,7 @@ impl View {
 impl Batch {
     /// A batch must not change a key twice.
     pub(super) fn put(&mut self, key: Vec<u8>, value: &impl Serialize) -> Result<(), TreeError> {
-        let value = postcard::to_extend(value, Vec::with_capacity(512))?;
+        let value = postcard::serialize_with_flavor(value, Vec::with_capacity(512))?;
         self.changes.push((key, Some(value.into())));
         Ok(())
     }

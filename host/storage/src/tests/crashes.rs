@@ -305,10 +305,8 @@ fn applied(parts: &[Delta]) -> Vec<u8> {
 /// Makes `memory` equal to `other`; returns the difference.
 fn copy(memory: &mut [u8], other: &[u8]) -> Delta {
     let mut patches = Patches::new();
-    let pages = memory.chunks_exact_mut(PAGE_SIZE).zip(other.chunks_exact(PAGE_SIZE));
-    for (index, (page, other)) in pages.enumerate() {
-        let (page, other): (&mut [u8; PAGE_SIZE], &[u8; PAGE_SIZE]) =
-            (page.try_into().unwrap(), other.try_into().unwrap());
+    let (pages, others) = (memory.as_chunks_mut::<PAGE_SIZE>().0, other.as_chunks::<PAGE_SIZE>().0);
+    for (index, (page, other)) in pages.iter_mut().zip(others).enumerate() {
         if page != other {
             patches.push_changes(index as u32, page, other);
             *page = *other;

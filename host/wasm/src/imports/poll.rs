@@ -80,7 +80,8 @@ fn read(
         return Ok(Err(INVAL));
     }
     let now = SteadyClock.now();
-    Ok(bytes.chunks_exact(SUBSCRIPTION).map(|bytes| one(bytes, now)).collect())
+    let (subscriptions, _) = bytes.as_chunks::<SUBSCRIPTION>();
+    Ok(subscriptions.iter().map(|bytes| one(bytes, now)).collect())
 }
 
 fn one(bytes: &[u8], now: u64) -> Result<Subscription, u32> {
@@ -152,7 +153,7 @@ fn write(
     else {
         return Ok(FAULT);
     };
-    for (one, place) in ready.iter().zip(places.chunks_exact_mut(EVENT)) {
+    for (one, place) in ready.iter().zip(places.as_chunks_mut::<EVENT>().0) {
         place.fill(0);
         place[..8].copy_from_slice(&one.userdata.to_le_bytes());
         place[8] = one.errno as u8;

@@ -182,12 +182,12 @@ fn check_limits(census: &Census<'_>, limits: &ModuleLimits) -> Result<(), Module
         .bodies
         .iter()
         .enumerate()
-        .max_by_key(|(_, body)| body.range().len());
+        .max_by_key(|(_, body)| body.as_bytes().len());
     if let Some((i, body)) = longest {
         let name = census.function_name(census.imported_functions + i as u32);
         limit(
             &format!("bytes in the body of function {name}"),
-            body.range().len() as u64,
+            body.as_bytes().len() as u64,
             limits.body_bytes as u64,
             Some("split the function, or start the host with a larger `--function-limit`"),
         )?;

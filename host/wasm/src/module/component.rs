@@ -72,7 +72,7 @@ impl<'a> Parts<'a> {
             parts.origin.observe(&payload);
             match payload {
                 Payload::ModuleSection { unchecked_range, .. } => {
-                    let module = bytes.get(unchecked_range);
+                    let module = bytes.get(unchecked_range.start as usize..unchecked_range.end as usize);
                     let module = module.ok_or_else(|| ModuleError::Invalid("the component is cut off".to_owned()))?;
                     if parts.modules.len() == Self::MAX_MODULES {
                         return Err(ModuleError::Component {

@@ -10,7 +10,8 @@ pub fn debug_bytes(module: &[u8]) -> usize {
         _ => None,
     });
     let debug = sections.filter(|section| section.name().starts_with(".debug_"));
-    debug.map(|section| section.range().len()).sum()
+    let ranges = debug.map(|section| section.range());
+    ranges.map(|range| (range.end - range.start) as usize).sum()
 }
 
 /// Advice for a module that is too large, if debug information is a part of it worth mentioning.

@@ -65,7 +65,7 @@ pub(crate) fn initialized(module: &[u8], memory: &[u8], globals: &[u128]) -> Res
                 let Some((id, range)) = other.as_section() else {
                     continue;
                 };
-                let data = &module[range];
+                let data = &module[range.start as usize..range.end as usize];
                 out.section(&RawSection { id, data });
                 // The data follows the code, which every module with a hook has.
                 if id == u8::from(SectionId::Code) {

@@ -26,7 +26,7 @@ pub fn without_save_check(module: &[u8]) -> Option<Vec<u8>> {
         let Payload::CodeSectionEntry(function) = payload.ok()? else {
             continue;
         };
-        let (start, code) = (function.range().start, function.as_bytes());
+        let (start, code) = (function.range().start as usize, function.as_bytes());
         if positions(code, MIX_LENGTH).next().is_some() {
             for at in positions(code, MULTIPLY) {
                 patched[start + at..][..MULTIPLY.len()].copy_from_slice(MULTIPLY_BY_ZERO);

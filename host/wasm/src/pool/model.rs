@@ -11,7 +11,7 @@ use granary_core::id::ModuleHash;
 use granary_core::page::PAGE_SIZE;
 use wasm_encoder::{
     BlockType, CodeSection, ConstExpr, DataSection, ExportKind, ExportSection, Function, FunctionSection,
-    GlobalSection, GlobalType, MemArg, MemorySection, MemoryType, TypeSection, ValType,
+    GlobalSection, GlobalType, MemArg, MemArgTarget, MemorySection, MemoryType, TypeSection, ValType,
 };
 
 use super::{Occupant, Parked, Pool, Undo};
@@ -366,7 +366,8 @@ fn call() -> Function {
     let word = |number: u64| MemArg {
         offset: 4 * number,
         align: 2,
-        memory_index: 0,
+        target: MemArgTarget::Memory(0),
+        ordering: None,
     };
     let mut function = Function::new([]);
     let mut sink = function.instructions();

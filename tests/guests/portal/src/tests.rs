@@ -201,7 +201,7 @@ fn a_download_arrives_in_parts_until_one_side_gives_up() {
     assert_eq!(whole.headers()["content-type"], "text/csv");
     assert_eq!(whole.body(), b"aaaabbbbcccc");
     let large = download("/?parts=2&size=300000").wait().unwrap().into_body();
-    assert!(large == [[b'a'].repeat(300_000), [b'b'].repeat(300_000)].concat());
+    assert!(large == [b"a".repeat(300_000), b"b".repeat(300_000)].concat());
     assert_eq!(text(download("/?fail").wait()), "guest_error");
 
     let abandoned = download("/?wait");

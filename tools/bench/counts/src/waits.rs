@@ -12,7 +12,7 @@ pub(crate) fn nested_calls(rounds: u64) -> u64 {
     let (others, chain) = ids.split_at(2 * OTHERS);
     let mut graph = WaitGraph::new();
     let mut steps = 0;
-    for pair in others.chunks_exact(2) {
+    for pair in others.as_chunks::<2>().0 {
         steps += u64::from(graph.add(pair[0], pair[1]));
     }
     for _ in 0..rounds {

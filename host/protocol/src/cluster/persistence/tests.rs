@@ -380,7 +380,7 @@ impl Life {
         } else {
             accepted.ballot
         };
-        let (grain, body) = (name.id(), Some(body).filter(|_| !deleted));
+        let (grain, body) = (name.id(), (!deleted).then_some(body));
         let mut known = self.known();
         known.insert(grain, (Some(promised), Some(accepted)));
         let install = record::ReplicaRecord::Install {

@@ -53,7 +53,7 @@ impl Driver {
             MemoryWork::Replace { image, .. } => match instantiate(&self.grain, image).await {
                 Ok((_, image)) if let Some(Err(failure)) = self.check_blobs(&image) => Err(failure),
                 Ok((mut new, image)) => match self.new_row(&mut new, false).await {
-                    Ok(row) => return self.swap(Some(old).filter(|_| exists), new, (image, row)),
+                    Ok(row) => return self.swap(exists.then_some(old), new, (image, row)),
                     Err(failure) => Err(failure),
                 },
                 Err(failure) => Err(failure),

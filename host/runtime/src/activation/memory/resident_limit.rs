@@ -30,7 +30,7 @@ impl ResidentLimit {
     pub(super) fn take(&self, others: usize) -> Result<Seat, usize> {
         let most = self.most.unwrap_or(usize::MAX);
         let one_more = |taken| (taken + others < most).then_some(taken + 1);
-        let taken = self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
+        let taken = self.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
         taken.map(|_| Seat(self.taken.clone())).map_err(|_| most)
     }
 }
