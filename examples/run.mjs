@@ -15,7 +15,7 @@ if (!['chat', 'editor', 'agent', 'cursors', 'y-websocket'].includes(name)) {
   process.exit(2);
 }
 const examples = import.meta.dirname;
-if (!examples) throw new Error(`the examples need Node.js 20.11 or later, and this is ${process.version}`);
+if (Number.parseInt(process.versions.node, 10) < 26) throw new Error(`Node.js 26 is needed, not ${process.version}`);
 const directory = join(examples, name);
 
 /** @type {(command: string, ...args: string[]) => string} */

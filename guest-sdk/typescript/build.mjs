@@ -6,14 +6,14 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { findEngine } from './engine/build.mjs';
 
 try {
-  if (Number.parseInt(process.versions.node, 10) < 20) throw new Error(`Node.js 20 is needed, not ${process.version}`);
+  if (Number.parseInt(process.versions.node, 10) < 26) throw new Error(`Node.js 26 is needed, not ${process.version}`);
   const esbuild = await import('esbuild').catch((error) => {
     throw error.code === 'ERR_MODULE_NOT_FOUND' ? new Error('packages are missing: run `npm install`') : error;
   });
   await import('typescript/sync').catch(() => {
     throw new Error('TypeScript 7.1 or later is needed: run `npm install --save-dev typescript@~7.1`');
   });
-  // Node.js 20 cannot run TypeScript.
+  // Node.js does not run TypeScript in node_modules, where a project may have the SDK.
   const sdk = fileURLToPath(new URL('.', import.meta.url));
   const outfile = `${process.cwd()}/.granary/build.mjs`;
   await esbuild.build({

@@ -8,8 +8,8 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, write
 import { basename, delimiter, join, resolve } from 'node:path';
 
 const [suite, directory] = process.argv.slice(2);
-if (!import.meta.dirname) {
-  console.log(`\nskipped: browser::${suite} wants Node.js 20.11 or later`);
+if (Number.parseInt(process.versions.node, 10) < 26) {
+  console.log(`\nskipped: browser::${suite} wants Node.js 26 or later`);
   process.exit(['long', 'agent'].includes(suite) ? 1 : 0);
 }
 const repository = join(import.meta.dirname, '../..');

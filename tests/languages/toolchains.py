@@ -34,7 +34,7 @@ def provide(language: str) -> None:
     elif language == "go":
         ensure("Go 1.24", lambda: version("go", "env", "GOVERSION") >= (1, 24), lambda: from_conda("go-nocgo=1.26.3"))
     elif language in ("assemblyscript", "typescript"):
-        ensure("Node.js 20.11 with npm", has_node, lambda: from_conda("nodejs=20"))
+        ensure("Node.js 26 with npm", has_node, lambda: from_conda("nodejs=26"))
         os.environ.setdefault("npm_config_prefer_offline", "true")
     else:
         raise ToolchainError(f"no toolchain is known for `{language}`")
@@ -70,7 +70,7 @@ def version(*command: str) -> tuple[int, ...]:
 
 
 def has_node() -> bool:
-    return version("node", "--version") >= (20, 11) and shutil.which("npm") is not None
+    return version("node", "--version") >= (26,) and shutil.which("npm") is not None
 
 
 def has_clang() -> bool:

@@ -200,7 +200,7 @@ class Scale {
   #lettersOf(unit: string, first: Letter): Letter[] {
     const { base } = this.levels;
     const found = [first];
-    for (let text = first.units[0] as string; base(text, unit) < 0 && found.length < MOST_LETTERS; ) {
+    for (let text = first.units[0] as string; base(text, unit) < 0 && found.length < MOST_LETTERS;) {
       const next = this.letters[lastIndex(this.letters, (it) => base(text + SEPARATOR + it.units[0], unit) <= 0)];
       if (!next) break;
       found.push(next);

@@ -7,9 +7,9 @@ import path from 'node:path';
 /** The versions that the tests run. intl.ts repacks their data, so it depends on more than their public interface. */
 export const FORMATJS = {
   datetimeformat: '8.2.2',
-  listformat: '9.1.2',
-  numberformat: '10.1.2',
-  pluralrules: '7.1.2',
+  listformat: '9.1.3',
+  numberformat: '10.2.1',
+  pluralrules: '7.2.1',
   relativetimeformat: '13.0.5',
 };
 export type Package = keyof typeof FORMATJS;

@@ -65,8 +65,7 @@ export function deriveDates(tag: string, samples: Sample[]): DateData {
     calendar,
     numberingSystem,
     hourCycle: hourCycle as string,
-    // Node.js 20 cannot be asked: it gives `h11` wherever the day has 24 hours. In CLDR, only Japanese prefers that.
-    hourCycle12: new Intl.Locale(tag).language === 'ja' ? 'h11' : 'h12',
+    hourCycle12: new Intl.DateTimeFormat(tag, { hour: 'numeric', hour12: true }).resolvedOptions().hourCycle as string,
     decimals: { latn, ...Object.fromEntries(others.filter(([, it]) => it !== latn)) },
     fields: JSON.parse(`[${fields}]`),
     patterns,

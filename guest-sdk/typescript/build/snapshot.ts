@@ -57,7 +57,7 @@ export function snapshot(
 function rewrite(engine: Buffer, memory: Buffer, typeName: string): Buffer {
   const parts: Buffer[] = [engine.subarray(0, 8)];
   const add = (id: number, ...content: Buffer[]) => parts.push(Buffer.of(id), sized(Buffer.concat(content)));
-  for (const reader = new Reader(engine, 8); reader.at < engine.length; ) {
+  for (const reader = new Reader(engine, 8); reader.at < engine.length;) {
     const id = reader.number();
     const content = reader.sized();
     if (id === SECTION.memory) add(id, Buffer.of(1, 0), leb(memoryLength(memory) / WASM_PAGE));

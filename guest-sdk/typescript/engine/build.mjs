@@ -150,7 +150,7 @@ function findNative() {
  */
 function withoutDwarf(module) {
   const kept = [module.subarray(0, 8)];
-  for (let start = 8; start < module.length; ) {
+  for (let start = 8; start < module.length;) {
     // A section is its ID, its size in LEB128, and its content. A custom section's content begins with its name.
     let [at, size] = [start + 1, 0];
     for (let shift = 0, byte = 0x80; byte & 0x80; shift += 7) {

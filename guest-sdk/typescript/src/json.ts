@@ -28,14 +28,17 @@ export function stringifyArguments(args: unknown[]): string {
   return stringify(args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1));
 }
 
-// The engine has these methods, but Node.js 20, where tests run, does not.
-type Bytes = Uint8Array & { toBase64?(): string };
-const Bytes: { prototype: object; fromBase64?(text: string): Uint8Array<ArrayBuffer> } = Uint8Array;
+// Projects check this file too, and their `lib` may be older than these methods.
+interface Base64 {
+  prototype: { toBase64(): string };
+  fromBase64(text: string): Uint8Array<ArrayBuffer>;
+}
+const Bytes = Uint8Array as unknown as Base64;
 
-export function toBase64(bytes: Bytes): string {
-  return bytes.toBase64?.() ?? btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
+export function toBase64(bytes: Uint8Array): string {
+  return Bytes.prototype.toBase64.call(bytes);
 }
 
 export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
-  return Bytes.fromBase64?.(text) ?? Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
+  return Bytes.fromBase64(text);
 }

@@ -133,7 +133,6 @@ test('a relative referrer is accepted, as in a browser', async () => {
   assert.equal(await grain.run(`return new Request(${U}, { referrer: 'client' }).referrer`), 'about:client');
 });
 
-// Node.js 20 clones a DOMException as an empty object.
 test('a cloned error keeps its name, and gains no message', async () => {
   const code = `const [aborted, empty] = structuredClone([new DOMException('stop', 'AbortError'), new TypeError()]);
     return [aborted instanceof DOMException, aborted.name, aborted.message, empty.name, Object.hasOwn(empty, 'message')]`;

@@ -119,7 +119,7 @@ export function tasks(signal, type, key) {
   async function load() {
     /** @type {Task[]} */
     const all = [];
-    for (let cursor = '', hasMore = true; hasMore; ) {
+    for (let cursor = '', hasMore = true; hasMore;) {
       const page = await ask(`${path}${cursor}`, signal);
       if (page.failures.length > 0) throw new Error(page.failures[0].detail);
       all.push(...page.tasks);

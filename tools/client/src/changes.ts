@@ -39,7 +39,7 @@ export async function* changes<Row>(
   { cursor, limit, timeoutMs = Infinity, signal }: ChangesOptions,
 ): AsyncGenerator<ChangeBatch<Row>, never> {
   let [waits, wasEmpty] = [false, false];
-  for (let emptyPolls = 0; ; ) {
+  for (let emptyPolls = 0; ;) {
     const query = new URLSearchParams(waits ? { wait: POLL_TIMEOUT } : {});
     if (typeof cursor === 'string') query.set('cursor', cursor);
     if (limit !== undefined) query.set('limit', String(limit));

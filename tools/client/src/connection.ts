@@ -26,7 +26,7 @@ export interface ConnectionOptions extends IdentityOptions {
    * and several URLs, the client connects to each of those instead, and looks up no addresses.
    */
   direct?: boolean;
-  /** Needed for any use where there is no global `WebSocket`, as in Node.js 20: pass that of the package `ws`. */
+  /** Needed for any use where there is no global `WebSocket`: pass that of the package `ws`. */
   WebSocket?: SocketConstructor;
   /** Called when the connection opens, after each failure with its cause, and when the client closes. */
   onStatus?: (status: Status, cause?: GranaryError) => void;

@@ -69,7 +69,7 @@ export async function send(connection: Connection, request: HttpRequest, limits:
   signal?.addEventListener('abort', onAbort);
   try {
     if (delayMs) await pause(delayMs, ending.signal);
-    for (let failures = 0, host = connection.hostIndex; !ending.signal.aborted; ) {
+    for (let failures = 0, host = connection.hostIndex; !ending.signal.aborted;) {
       const began = Date.now();
       const reply = await attempt(connection, host, request, ending.signal);
       if (reply && !('retry' in reply)) return reply;

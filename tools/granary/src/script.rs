@@ -59,7 +59,7 @@ pub(crate) fn build(folder: &Path, settings: &Script) -> Result<Vec<PathBuf>, Fa
     let output = node.current_dir(folder).stderr(Stdio::inherit()).output();
     let output = output.map_err(|error| {
         Failure::Refused(format!(
-            "cannot run node: {error}. Install Node.js 20 or later from https://nodejs.org"
+            "cannot run node: {error}. Install Node.js 26 or later from https://nodejs.org"
         ))
     })?;
     if !output.status.success() {

@@ -90,7 +90,7 @@ export class Lines {
       if (length <= SLICE_LENGTH) return;
       throw new EffectError('too_large', `the entries ${from} to ${to} of a log have more than 8 MiB: read fewer`);
     };
-    for (let at = from; at < Math.min(to, this.first); ) {
+    for (let at = from; at < Math.min(to, this.first);) {
       const { first, lines } = this.#segmentWith(at);
       add(lines.slice(at - first, to - first));
       at = first + lines.length;

@@ -53,7 +53,7 @@ export class Engine {
     if (this.#isStopped) throw new Error('the grain engine has stopped after an earlier error');
     const unsent = Buffer.from(this.#unsent);
     this.#unsent = '';
-    for (let at = 0; at < unsent.length; ) at += this.#transfer(() => fs.writeSync(this.#output, unsent, at));
+    for (let at = 0; at < unsent.length;) at += this.#transfer(() => fs.writeSync(this.#output, unsent, at));
     while (this.#lines.length === 0) this.#read();
     return JSON.parse(this.#lines.pop() as string);
   }

@@ -152,7 +152,7 @@ export class World implements Listener {
 
   #run(until: () => number | null): void {
     try {
-      for (let isIdle = false; !isIdle || this.later.length > 0; ) {
+      for (let isIdle = false; !isIdle || this.later.length > 0;) {
         this.sockets.endExpiredSessions();
         for (let work = this.later.shift(); work; work = this.later.shift()) work();
         this.requests.offerParts();

@@ -116,7 +116,7 @@ export class Content {
 
 async function readWhole(reader: ReadableStreamDefaultReader<Uint8Array>): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
-  for (let length = 0; length <= WHOLE_LIMIT; ) {
+  for (let length = 0; length <= WHOLE_LIMIT;) {
     const { done, value } = await reader.read();
     if (done) return concatenate(chunks);
     if (!(value instanceof Uint8Array)) throw new TypeError("a body's stream must yield Uint8Arrays");

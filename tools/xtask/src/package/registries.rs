@@ -94,7 +94,7 @@ fn launcher_manifest() -> Value {
         "name": CLI,
         "bin": {"granary": "granary"},
         "optionalDependencies": Value::from_iter(binaries),
-        "engines": {"node": ">=20"},
+        "engines": {"node": ">=26"},
     })
 }
 

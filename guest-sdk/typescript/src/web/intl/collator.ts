@@ -79,7 +79,7 @@ function compare(rules: Rules, a: string, b: string): number {
   for (let level = 0; level < rules.levels; level++) {
     if (level > 0 && rules.collation.hasBackwardAccents) for (const side of [left, right]) side.reverse();
     const [limit, factor] = [FACTORS[level] as number, FACTORS[level + 1] as number];
-    for (let i = 0, j = 0; i < left.length || j < right.length; ) {
+    for (let i = 0, j = 0; i < left.length || j < right.length;) {
       let [x, y] = [0, 0];
       while (x === 0 && i < left.length) x = Math.floor(((left[i++] as number) % limit) / factor);
       while (y === 0 && j < right.length) y = Math.floor(((right[j++] as number) % limit) / factor);
