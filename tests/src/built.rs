@@ -64,10 +64,10 @@ fn named(variable: &str) -> Option<PathBuf> {
     std::env::var_os(variable).map(PathBuf::from)
 }
 
-/// The folder of release builds: test programs run from its `deps`.
+/// The profile's directory. Test programs run from its `build/PACKAGE/HASH/out`.
 fn release_folder() -> PathBuf {
     let program = std::env::current_exe().unwrap();
-    program.ancestors().nth(2).unwrap().to_owned()
+    program.ancestors().nth(5).unwrap().to_owned()
 }
 
 fn existing(path: PathBuf) -> PathBuf {

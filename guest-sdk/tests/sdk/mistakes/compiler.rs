@@ -6,16 +6,16 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-/// The SDK that this test was built with: the newest beside it that has handlers if this test does.
+/// The SDK that this test was built with: the newest that has handlers if this test does.
 ///
 /// Other builds, such as the bench's, leave one without them, which changes the types that the compiler suggests.
 fn sdk() -> PathBuf {
-    let files = std::fs::read_dir(deps()).unwrap().map(|file| file.unwrap().path());
+    let files = outputs(&packages().join("granary-sdk")).flat_map(|directory| entries(&directory));
     let is_sdk = |path: &PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let hash = name
             .strip_prefix("libgranary_sdk-")
-            .and_then(|it| it.strip_suffix(".rlib"));
+            .and_then(|it| it.strip_suffix(".rmeta"));
         hash.is_some_and(|hash| {
             let sources = std::fs::read_to_string(path.with_file_name(format!("granary_sdk-{hash}.d"))).unwrap();
             sources.contains("src/handlers.rs") == cfg!(feature = "http")
@@ -27,16 +27,27 @@ fn sdk() -> PathBuf {
     newest.expect("cargo builds the SDK before its tests")
 }
 
-fn deps() -> PathBuf {
+/// The directory in which Cargo builds each package. This program is in its `PACKAGE/HASH/out`.
+fn packages() -> PathBuf {
     let program = std::env::current_exe().unwrap();
-    program.parent().map(Path::to_owned).unwrap()
+    program.ancestors().nth(4).map(Path::to_owned).unwrap()
+}
+
+/// The output directories of a package's builds.
+fn outputs(package: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let outputs = entries(package).map(|build| build.join("out"));
+    outputs.filter(|directory| directory.is_dir())
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path())
 }
 
 fn rustc() -> Command {
     Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()))
 }
 
-/// As `rustc 1.95.0 (...)`.
+/// As `rustc 1.100.1 (...)`.
 pub(crate) fn version() -> String {
     let output = rustc().arg("--version").output().expect("tests run where rustc is");
     String::from_utf8(output.stdout).unwrap()
@@ -44,14 +55,14 @@ pub(crate) fn version() -> String {
 
 /// What the compiler says about a source: one JSON object for each message.
 pub(crate) fn messages(source: &str) -> Vec<Value> {
+    let dependencies = entries(&packages()).flat_map(|package| outputs(&package));
     let mut compiler = rustc()
         .args(["--edition", "2024", "--crate-type", "lib", "--crate-name", "mistaken"])
         .args(["--emit", "metadata", "--error-format", "json"])
         .args(["--out-dir", env!("CARGO_TARGET_TMPDIR")])
         // What a source leaves unused is no mistake of its author, who has the rest of the crate.
         .args(["-A", "dead_code", "-A", "unused_variables"])
-        .arg("-L")
-        .arg(format!("dependency={}", deps().display()))
+        .args(dependencies.map(|directory| format!("-Ldependency={}", directory.display())))
         .arg("--extern")
         .arg(format!("granary_sdk={}", sdk().display()))
         .arg("-")

@@ -252,7 +252,7 @@ impl Subject for Toy {
             writing: VecDeque::new(),
             copied: 0,
             waiting: VecDeque::new(),
-            resend_at: Some(Time(1)).filter(|_| start.host == PRIMARY),
+            resend_at: (start.host == PRIMARY).then_some(Time(1)),
         }
     }
 
