@@ -23,11 +23,11 @@ fn bytes(text: &str) -> Result<u64, String> {
     if text.contains(',') {
         return Err("the number is ambiguous; write it without commas, such as 1.5GiB or 1500MiB".to_owned());
     }
-    let ByteSize(bytes) = text.parse().map_err(|_| expected)?;
     let unit = text.trim_start_matches(|c: char| !c.is_alphabetic());
     if unit.is_empty() {
-        return Ok(bytes);
+        return text.parse().map_err(|_| expected.to_owned());
     }
+    let ByteSize(bytes) = text.parse().map_err(|_| expected)?;
     // bytesize reads `512m` and `512mb` as decimal, whereas Docker reads both as binary.
     if !(unit == "b" || unit.ends_with('B') || unit.contains(['i', 'I'])) {
         let prefix = unit[..1].to_uppercase();
@@ -145,6 +145,7 @@ mod tests {
             "17179869184GiB",
             "18446744073709551616",
             "-1",
+            "1.5",
             "99999999999999999999GiB",
         ] {
             assert!(bytes(bad).is_err(), "{bad}");
