@@ -31,6 +31,8 @@ const SHORT_RUN: usize = 16;
 
 /// Bytes of a small turn's patch: room for them is made at once, not by doubling from eight.
 const USUAL: usize = 192;
+/// Likewise for a small grain's first turn, which changes several pages for the first time.
+const USUAL_FIRST: usize = 1024;
 
 /// The page that a patch is laid over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,7 +163,10 @@ impl Patches {
             return None;
         }
         let lines = differing_lines(base, after);
-        self.bytes.reserve(2 * USUAL + patch.bytes.len()); // For both patches at once.
+        self.bytes.reserve(match patch.is_empty() {
+            true => USUAL_FIRST.saturating_sub(self.bytes.len()),
+            false => 2 * USUAL + patch.bytes.len(), // For both patches at once.
+        });
         let first = self.bytes.len();
         self.push_lines(index, Over::Previous, (before, after), lines | patched_lines);
         if patch.is_empty() {
