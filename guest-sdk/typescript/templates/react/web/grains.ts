@@ -95,10 +95,6 @@ export interface Grains {
     };
     indexes: {
       recent: {
-        /**
-         * @minItems 2
-         * @maxItems 2
-         */
         fields: ['owner', 'updated'];
         unique: false;
         dates: 'updated';
