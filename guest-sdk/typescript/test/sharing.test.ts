@@ -97,8 +97,7 @@ withEachLimiter('tasks that end at once all get their turn, also with crashes', 
     times,
     times.toSorted((a, b) => a - b),
   );
-  // On a clock that is exact, p-queue starts two jobs at the end of its first interval.
-  const lastSecond = { 'p-queue by time': 4, bottleneck: 5 }[name] ?? 0;
+  const lastSecond = { 'p-queue by time': 5, bottleneck: 5 }[name] ?? 0;
   assert.equal(Math.round((times[5] as number) / 1000), lastSecond);
   assert.deepEqual(scene.host.logs, []);
 });
