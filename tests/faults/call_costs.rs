@@ -29,14 +29,14 @@ enum Case {
     Socket,
 }
 
-/// The most allocations, allocated bytes, copied bytes and spawned tasks per call. They leave two allocations and 1,000
-/// allocated bytes for background work on a slow machine, and a tenth more copies for another compiler. The copies are
-/// those of the `dev` profile; `dist` optimizes five sixths of them away.
+/// The most allocations, allocated bytes, copied bytes and spawned tasks per call. They leave up to two allocations and
+/// 1,000 allocated bytes for background work on a slow machine, and a tenth more copies for another compiler. The copies
+/// are those of the `dev` profile; `dist` optimizes most of them away.
 const CEILINGS: [(Case, [f64; 4]); 4] = [
-    (Case::Idle, [27.0, 11_400.0, 306_000.0, 1.5]),
-    (Case::Hot, [27.0, 11_400.0, 306_000.0, 1.5]),
-    (Case::New, [42.5, 19_700.0, 400_000.0, 1.5]),
-    (Case::Socket, [39.0, 14_200.0, 217_000.0, 1.5]),
+    (Case::Idle, [27.0, 11_400.0, 265_000.0, 1.5]),
+    (Case::Hot, [27.0, 11_400.0, 265_000.0, 1.5]),
+    (Case::New, [42.5, 18_800.0, 354_000.0, 1.5]),
+    (Case::Socket, [39.0, 14_200.0, 202_000.0, 1.5]),
 ];
 
 /// The most system calls per call, apart from those that depend on timing: waits, wake-ups and the CPU clock.
