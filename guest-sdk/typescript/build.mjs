@@ -13,7 +13,7 @@ try {
   await import('typescript/sync').catch(() => {
     throw new Error('TypeScript 7.1 or later is needed: run `npm install --save-dev typescript@~7.1`');
   });
-  // Node.js does not run TypeScript in node_modules, where a project may have the SDK.
+  // Node.js only strips types, so it cannot run the parameter properties in these sources.
   const sdk = fileURLToPath(new URL('.', import.meta.url));
   const outfile = `${process.cwd()}/.granary/build.mjs`;
   await esbuild.build({
