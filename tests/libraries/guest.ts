@@ -56,6 +56,8 @@ export class Libraries {
   /** Sends a secret in each of the other places, and returns what the server has made of it. */
   @task
   async places(origin: string): Promise<string[]> {
+    // A refused request would otherwise wait for an operator.
+    const once = { method: 'GET', retryFor: 0 };
     const requests = [
       fetch(`${origin}/echo`, { headers: { 'x-token': `a ${secret('header')} b` } }),
       fetch(`${origin}/echo`, { headers: { authorization: `Basic ${btoa(`user:${secret('basic')}`)}` } }),
@@ -65,8 +67,8 @@ export class Libraries {
       fetch(`${origin}/echo`, {
         headers: { authorization: `Basic ${btoa(`ü:${secret('basic').replaceAll('.', '%2E')}`)}` },
       }),
-      fetch(`${origin}/echo?q=${secret('query')}`),
-      fetch(`${origin}/echo`, { headers: { 'x-user': apiKey } }),
+      fetch(`${origin}/echo?q=${secret('query')}`, once),
+      fetch(`${origin}/echo`, { ...once, headers: { 'x-user': apiKey } }),
     ];
     return await Promise.all(requests.map((sent) => sent.then((response) => response.text()).catch(String)));
   }

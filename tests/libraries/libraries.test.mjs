@@ -236,6 +236,10 @@ test('a mounted Hono application answers as it does in Node.js', async () => {
   const expected = (await visit()).map(own);
   // Only the response that is streamed tells proxies not to buffer it.
   expected.find(([, , body]) => body === 'ab')[1].push(['x-accel-buffering', 'no']);
+  for (const [, headers] of expected) {
+    headers.push(['cache-control', 'private, no-cache']);
+    headers.sort(([a], [b]) => a.localeCompare(b));
+  }
   assert.deepEqual(served.map(own), expected);
 });
 
