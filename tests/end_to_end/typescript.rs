@@ -79,6 +79,11 @@ fn a_new_project_passes_its_own_type_check_and_tests() {
         let project = new(folder.path(), &[&name, "--lang", "typescript", "--template", template]);
         let packages = if template == "agent" { "agent" } else { "project" };
         link_packages(&project, packages, &["package.json"]);
+        // The tests' configuration has the standard library's `fetch`, and must accept our option too.
+        let retries = "import 'granary-sdk';\nvoid (() => fetch('https://a.example', { retryFor: '1h' }));\n";
+        for directory in ["src", "test"] {
+            fs::write(project.join(directory).join("retries.ts"), retries).unwrap();
+        }
         let script = "node_modules/.bin/tsc && node_modules/.bin/tsc --project test && npm test";
         succeed(
             Command::new("sh")

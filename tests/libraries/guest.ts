@@ -57,7 +57,7 @@ export class Libraries {
   @task
   async places(origin: string): Promise<string[]> {
     // A refused request would otherwise wait for an operator.
-    const once = { method: 'GET', retryFor: 0 };
+    const once = { retryFor: 0 };
     const requests = [
       fetch(`${origin}/echo`, { headers: { 'x-token': `a ${secret('header')} b` } }),
       fetch(`${origin}/echo`, { headers: { authorization: `Basic ${btoa(`user:${secret('basic')}`)}` } }),

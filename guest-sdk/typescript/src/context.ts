@@ -64,6 +64,15 @@ export type Caller =
 declare global {
   /** Further kinds come with `"types": ["grain"]`, so that an older project's exhaustive `switch` still compiles. */
   interface GranaryCallers {}
+
+  // Here and not in types/grain, because a project's tests check its sources against the standard library.
+  interface RequestInit {
+    /**
+     * For `fetch` in edition 3: repeats the request under the same `Idempotency-Key` after a network error or a status of 408,
+     * 429 or 5xx, for at most `'12h'`. With 0, a missing origin or secret fails at once instead of waiting for an operator.
+     */
+    retryFor?: Duration;
+  }
 }
 
 /** Durations are in milliseconds. `zone` is an IANA name, and `UTC` by default. */

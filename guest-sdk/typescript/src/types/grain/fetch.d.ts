@@ -177,11 +177,6 @@ type RequestInfo = Request | string;
 type RequestRedirect = 'error' | 'follow' | 'manual';
 type RequestCredentials = 'include' | 'omit' | 'same-origin';
 interface RequestInit {
-  /**
-   * For `fetch` in edition 3: repeats the request under the same `Idempotency-Key` after a network error or a status of 408,
-   * 429 or 5xx, for at most `'12h'`. With 0, a missing origin or secret fails at once instead of waiting for an operator.
-   */
-  retryFor?: number | `${number}${'s' | 'm' | 'h' | 'd'}`;
   body?: BodyInit | null;
   /** Has no effect, like `credentials`, `keepalive` and `mode`. */
   cache?: string;
