@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use granary_tests::cli::granary;
 use granary_tests::cluster::prepared_member;
-use granary_tests::{Cluster, Host, built, port, wait};
+use granary_tests::{Cluster, Host, built, port, postgres, wait};
 
 /// The paths of all objects below a directory, in order.
 fn objects(directory: &Path) -> Vec<PathBuf> {
@@ -77,6 +77,11 @@ fn the_sweep_leaves_nothing_of_a_deleted_blob_grain_or_type() {
     granary(host, &["rm", "--type", "gone", "--yes"]).ok();
 
     expected.extend(["control.json", "granary-blobs.json", "report.json"].map(|name| store.join(name)));
+    let subjects = match postgres::is_selected() {
+        true => vec!["database".to_owned()],
+        false => vec![cluster.id(0), cluster.id(1)],
+    };
+    expected.extend(subjects.iter().map(|it| store.join(format!("fingerprint-{it}.json"))));
     expected.sort();
     wait::until_equal("only what is used is left", expected, || objects(&store));
     assert_eq!(host.served("files/a/text", r#"["kept"]"#).value(), "text");

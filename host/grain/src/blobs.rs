@@ -14,6 +14,7 @@
 
 pub mod copies;
 pub mod earlier;
+pub mod fingerprint;
 pub(crate) mod functions;
 pub mod guard;
 pub mod host;

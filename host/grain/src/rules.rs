@@ -161,7 +161,9 @@ pub enum Rule {
     RestartRetention,
     /// A cluster that finds another one's token in the store stops all sweeps.
     StopOnForeignToken,
-    /// A sweep leaves another cluster the time to do so.
+    /// So does a host on a copy of a data directory or of a database.
+    StopOnCopy,
+    /// A sweep leaves another cluster the time to find its token.
     AwaitOriginal,
     /// A host that has just started does not skip the retention time, within which a cluster that is down may come back.
     AwaitStoppedOriginal,

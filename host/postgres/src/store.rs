@@ -6,7 +6,9 @@ use granary_base::boxed;
 use granary_core::id::{GrainId, GrainType, HostId, ModuleHash, Revision};
 use granary_protocol::configuration::config::Member;
 use granary_protocol::shared::{Request, Response};
-use granary_storage::{DueGrain, Enrolled, Heartbeat, Roster, RowSource, SharedStore, Snapshot, StoreFuture};
+use granary_storage::{
+    DueGrain, Enrolled, Heartbeat, Roster, RowSource, SharedStore, Snapshot, StoreFuture, StoreIdentity,
+};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 
@@ -51,15 +53,6 @@ impl Postgres {
         })
     }
 
-    /// Object IDs that standbys and physical backups share with this database, and a dump does not.
-    #[boxed]
-    pub async fn origin(&self) -> Result<String, Error> {
-        let statement =
-            "SELECT oid || '-' || 'granary.grains'::regclass::oid FROM pg_database WHERE datname = current_database()";
-        let rows = self.query(statement, Vec::new()).await?;
-        Ok(rows.first().map(|row| row.get(0)).unwrap_or_default())
-    }
-
     /// Counters for metrics.
     pub fn stats(&self) -> &Stats {
         &self.pool.stats
@@ -93,6 +86,18 @@ impl SharedStore for Postgres {
 
     fn server(&self) -> Option<String> {
         self.pool.config.address.clone()
+    }
+
+    fn identity(&self) -> StoreFuture<StoreIdentity> {
+        let statement = "SELECT oid || '-' || 'granary.grains'::regclass::oid, \
+            extract(epoch FROM pg_postmaster_start_time())::text FROM pg_database WHERE datname = current_database()";
+        self.request(statement, Vec::new(), |found| {
+            let column = |at: usize| found.first().map(|row| row.get(at)).unwrap_or_default();
+            Ok(StoreIdentity {
+                origin: column(0),
+                started: column(1),
+            })
+        })
     }
 
     fn is_behind(&self, grain: GrainId) -> bool {

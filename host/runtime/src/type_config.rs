@@ -92,6 +92,11 @@ pub struct TypeConfigs {
     sessions: Sessions,
 }
 
+fn read_table(data: &Path) -> Result<ConfigTable, StorageError> {
+    let stored = file::read(data)?.map(|bytes| decode(&bytes).ok_or_else(file::damaged));
+    Ok(stored.transpose()?.unwrap_or_default())
+}
+
 impl TypeConfigs {
     /// Reads the table of a data directory. A missing or wrong `key` is logged, and fails only the uses of secrets.
     pub fn open(data: &Path, key: Option<&Secret>) -> Result<TypeConfigs, StorageError> {
@@ -104,14 +109,13 @@ impl TypeConfigs {
         key: Option<&Secret>,
         previous_key: Option<&Secret>,
     ) -> Result<TypeConfigs, StorageError> {
-        let stored = file::read(data)?.map(|bytes| decode(&bytes).ok_or_else(file::damaged));
         let configs = TypeConfigs {
             data: Some(data.to_owned()),
             key: key.map(SecretKey::new),
             previous_key: previous_key.map(SecretKey::new),
             ..TypeConfigs::default()
         };
-        configs.publish(stored.transpose()?.unwrap_or_default());
+        configs.publish(read_table(data)?);
         Ok(configs)
     }
 

@@ -3,6 +3,7 @@
 //! **Not here:** the rules (`granary_grain::blobs`), and the format of the store (`granary_archive`).
 
 mod cache;
+mod fingerprint;
 mod requests;
 mod store;
 mod sweeper;

@@ -10,6 +10,7 @@ use granary_base::telemetry::Figure;
 use granary_cluster::{ClusterConfig, Link, has_shared_store};
 use granary_postgres::{Postgres, Stats};
 use granary_runtime::activation::Parts;
+use granary_storage::SharedStore;
 
 use crate::config::{DatabaseConfig, HostConfig};
 
@@ -125,9 +126,10 @@ impl Origin {
 /// failover changes only the URL, and a dump that is restored in place only the origin.
 async fn check_origin(data: &Path, url: &DatabaseConfig, database: &Postgres) -> Result<Origin, String> {
     let origin = database
-        .origin()
+        .identity()
         .await
-        .map_err(|error| format!("cannot use the database {url}: {error}"))?;
+        .map_err(|error| format!("cannot use the database {url}: {error}"))?
+        .origin;
     let (path, now) = (data.join(ORIGIN), format!("{origin} {url}"));
     let failed = |error| format!("cannot use {}: {error}", path.display());
     let before = match std::fs::read_to_string(&path) {

@@ -58,7 +58,7 @@ pub use self::rows::source::{
 };
 pub use self::rows::{LocalRows, Unsettled};
 pub use self::shared::{
-    DueGrain, Enrolled, Heartbeat, LocalGrains, Roster, SharedStore, Snapshot, StoreFuture, StoredGrains,
+    DueGrain, Enrolled, Heartbeat, LocalGrains, Roster, SharedStore, Snapshot, StoreFuture, StoreIdentity, StoredGrains,
 };
 pub use self::store::SledStorage;
 pub use self::tape::{Tape, TapeRecord};

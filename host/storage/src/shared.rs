@@ -57,6 +57,15 @@ pub struct LocalGrains<'a>(pub &'a dyn Storage);
 /// A request to a shared store. It takes bounded time, and after an error it may or may not have taken effect.
 pub type StoreFuture<T> = Pin<Box<dyn Future<Output = Result<T, StorageError>> + Send>>;
 
+/// What tells a shared store from a copy of it, beside its location.
+#[derive(Clone, Debug)]
+pub struct StoreIdentity {
+    /// The same in its standbys and physical backups, and different in a dump.
+    pub origin: String,
+    /// When its server started.
+    pub started: String,
+}
+
 /// Holds all durable state of a cluster, and decides which host may commit.
 pub trait SharedStore: StoredGrains {
     /// The store's location, without credentials.
@@ -64,6 +73,9 @@ pub trait SharedStore: StoredGrains {
 
     /// A `name:port` of the store, if it is reached over the network.
     fn server(&self) -> Option<String>;
+
+    /// What tells the store from a copy of it.
+    fn identity(&self) -> StoreFuture<StoreIdentity>;
 
     /// Whether a grain's writes should wait, because its commits pile up faster than the store merges them.
     fn is_behind(&self, grain: GrainId) -> bool;

@@ -53,7 +53,6 @@ fn fault() -> String {
 
 fn settings() -> Result<HostConfig, String> {
     let mut config = HostConfig::new("");
-    config.blobs = std::env::var("GRANARY_BLOBS").ok().map(blobs);
     // The one flag without a value. These hosts never balance.
     let mut words = std::env::args().skip(2).filter(|word| word != "--no-balance");
     while let (Some(flag), Some(value)) = (words.next(), words.next()) {
@@ -116,16 +115,17 @@ fn settings() -> Result<HostConfig, String> {
         other if other.starts_with(COUNTED) => {}
         other => return Err(format!("GRANARY_SABOTAGE={other} is no fault that there is")),
     }
+    config.blobs = std::env::var("GRANARY_BLOBS").ok().map(|url| blobs(url, &config));
     Ok(config)
 }
 
-fn blobs(url: String) -> BlobConfig {
+fn blobs(url: String, host: &HostConfig) -> BlobConfig {
     BlobConfig {
         url,
         options: Default::default(),
         retention: BlobConfig::RETENTION,
         is_shared: true,
-        is_in_data: false,
+        data: host.data.clone(),
     }
 }
 

@@ -96,9 +96,8 @@ impl BlobFlags {
             .map(|text| units::timeout_of("--blobs-retention", &text))
             .transpose()?;
         let is_shared = given.is_some();
-        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         Ok(given.or(default).map(|url| BlobConfig {
-            is_in_data: !url.contains("://") && absolute(Path::new(&url)).starts_with(absolute(data)),
+            data: data.to_owned(),
             url,
             options: access.options(),
             retention: retention.unwrap_or(BlobConfig::RETENTION),
@@ -124,7 +123,10 @@ mod tests {
                 ..BlobSection::default()
             };
             let config = BlobFlags::default().config(file, Path::new("data"), false);
-            assert_eq!(config.unwrap().map(|it| (it.is_shared, it.is_in_data)), Some(expected));
+            assert_eq!(
+                config.unwrap().map(|it| (it.is_shared, it.is_in_data())),
+                Some(expected)
+            );
         }
     }
 }

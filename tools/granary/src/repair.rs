@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use clap::Args;
 use granary_host::host::{check_formats, is_member};
 use granary_host::storage::{Repair as Repairing, RepairReport, StorageConfig, StorageError, Whose};
+use granary_host::type_config::TypeConfigs;
 use serde_json::json;
 
 use crate::Failure;
@@ -56,6 +57,10 @@ impl Repair {
             false => Whose::Alone,
         };
         let quarantine = repairing.mend(StorageConfig::default(), whose).map_err(refused)?;
+        if self.as_new {
+            // The store has no fingerprint of the new host, which may be a copy, and may lack grains.
+            TypeConfigs::forget_blob_tokens(&self.data).map_err(refused)?;
+        }
         self.tell(&report, Some((&quarantine, whose)));
         Ok(())
     }

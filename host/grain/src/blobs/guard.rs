@@ -3,12 +3,14 @@
 //! A copy has the original's configuration and knows none of its newer blobs. So the host that sweeps regularly adds a random
 //! token to its cluster's configuration, and then writes it to the store.
 //!
-//! 1. A cluster that finds a token which it does not know leaves [`Record::Stop`]. That stops **all** sweeps, because nobody can
-//!    tell which cluster is the original, until an operator has one of them [`adopt`] the store.
-//! 2. A copy that is newer than the last token can write its own. The original notices that within [`CHECK`], so a sweep deletes
-//!    nothing until [`GRACE`] after its token, and only while the store has one of its cluster's tokens and no stop.
-//! 3. An original that is down notices nothing, and its copy looks just like the original after a restart. The retention time is
-//!    what lets it come back, so a host that has just started may not [skip](check_unretained) that time.
+//! 1. A host leaves [`Record::Stop`] if it finds a token which its cluster does not know, or if the [`fingerprint`] of its data
+//!    directory or database is not the one that the store knows. That stops **all** sweeps, because nobody can tell which
+//!    cluster is to last, until an operator has one of them [`adopt`] the store.
+//! 2. A disk image under the original's names can have both the last token and the original's fingerprint, and then writes its own token.
+//!    The original notices that within [`CHECK`], so a sweep deletes nothing until [`GRACE`] after its token, and only while the
+//!    store has one of its cluster's tokens and no stop.
+//! 3. An original that is down notices nothing, and such an image looks just like the original after a reboot. The retention time
+//!    is what lets it come back, so a host that has just started may not [skip](check_unretained) that time.
 
 use std::time::Duration;
 
@@ -16,6 +18,7 @@ use granary_core::api::{CallFailure, Code};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::fingerprint;
 use super::host::Host;
 use super::store::{Record, Reply, Store};
 use crate::rules::Rule;
@@ -75,28 +78,38 @@ pub struct Control {
     pub monotonic_ms: u64,
     /// When the epoch began, in Unix milliseconds.
     pub adopted_ms: u64,
+    /// The token of the last adoption, or 0. Fingerprints from before it do not count.
+    pub adoption: u64,
 }
 
 /// Fails unless this cluster may sweep. Returns the record, if the store has one yet.
 pub async fn check(host: &dyn Host, tokens: &dyn Tokens) -> Result<Option<Control>, CallFailure> {
+    let store = host.store();
     // A stop is not written again, or a late write could undo an adoption.
-    let (store, mut is_stopped) = (host.store(), host.store().record(Record::Stop).await?.is_some());
-    let control = read::<Control>(store, Record::Control).await?;
+    if store.record(Record::Stop).await?.is_none() {
+        let control = read::<Control>(store, Record::Control).await?;
+        if is_only_user(host, tokens, control).await? {
+            return Ok(control);
+        }
+        write(store, Record::Stop, &host.wall_ms()).await?;
+    }
+    let detail = "the sweep is stopped, because two clusters have used the blob store, or this one was copied, moved or \
+                  restored. Stop any other cluster or give it a store of its own, and then run `granary blobs adopt`";
+    Err(CallFailure::before(Code::PreconditionFailed, detail))
+}
+
+async fn is_only_user(host: &dyn Host, tokens: &dyn Tokens, control: Option<Control>) -> Result<bool, CallFailure> {
     // The tokens are read after the store, since they are written before it.
-    if let Some(Control { token, .. }) = control.filter(|_| !is_stopped)
+    if let Some(Control { token, .. }) = control
         && !tokens.known().contains(&token)
         && !tokens.agreed().await?.contains(&token)
         && Rule::StopOnForeignToken.holds()
     {
-        write(store, Record::Stop, &host.wall_ms()).await?;
-        is_stopped = true;
+        return Ok(false);
     }
-    if is_stopped {
-        let detail = "the sweep is stopped, because two clusters have used the blob store, or this one was restored. Stop the \
-                      other cluster or give it a store of its own, and then run `granary blobs adopt`";
-        return Err(CallFailure::before(Code::PreconditionFailed, detail));
-    }
-    Ok(control)
+    // After the token, so that a copy which has missed an adoption does not record itself as the original.
+    let adoption = control.map_or(0, |it| it.adoption);
+    Ok(fingerprint::is_original(host, adoption).await? || !Rule::StopOnCopy.holds())
 }
 
 /// Fails unless a host that has run for `uptime` may sweep without the `retention` time.
@@ -132,8 +145,9 @@ pub async fn adopt(host: &dyn Host, tokens: &dyn Tokens) -> Result<(), CallFailu
     if Rule::RestartRetention.holds() {
         control.at.epoch = control.token;
     }
-    control.adopted_ms = control.at.wall_ms;
+    (control.adopted_ms, control.adoption) = (control.at.wall_ms, control.token);
     write(host.store(), Record::Control, &control).await?;
+    fingerprint::adopt(host, control.adoption).await?;
     host.store().set_record(Record::Stop, None).await
 }
 
@@ -159,6 +173,7 @@ async fn next(host: &dyn Host, tokens: &dyn Tokens, found: Option<Control>) -> R
         at: Moment { epoch, age_ms, wall_ms },
         monotonic_ms,
         adopted_ms: found.map_or(wall_ms, |found| found.adopted_ms),
+        adoption: found.map_or(0, |found| found.adoption),
     })
 }
 

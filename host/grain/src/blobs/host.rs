@@ -7,6 +7,7 @@ use granary_core::id::{GrainName, GrainType};
 use granary_core::message::Envelope;
 use granary_core::system::{BlobPage, BlobRequest, Encoding};
 
+use super::fingerprint::{Fingerprint, Subject};
 use super::store::{Reply, Store};
 use crate::deployed::Deployed;
 use crate::environment::Clock;
@@ -27,6 +28,11 @@ pub trait Host: Clock + Send + Sync {
 
     /// Logs, if the host has a log, that cleaning up after a transfer has failed. The sweep or the lease makes up for it.
     fn note_failed_cleanup(&self, _grain: &GrainName, _failure: &CallFailure) {}
+
+    /// Where this host keeps its cluster's state. `None` for a test host, which has no copies.
+    fn fingerprint(&self) -> Reply<'_, Option<(Subject, Fingerprint)>> {
+        Box::pin(async { Ok(None) })
+    }
 
     /// Fills `bytes` so that nobody can guess them.
     fn fill_random(&self, bytes: &mut [u8]);

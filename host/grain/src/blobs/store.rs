@@ -8,6 +8,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainId, GrainKey, GrainName, GrainType};
 use granary_core::system::{Blob, BlobId, BlobKey};
 
+use super::fingerprint::Subject;
 use super::limits::PIECE_BYTES;
 
 /// The result of a request to the store or to a grain.
@@ -38,6 +39,8 @@ pub enum Record {
     Control,
     /// Exists while no cluster may sweep.
     Stop,
+    /// Where a cluster's state lies, which tells it from its copies.
+    Fingerprint(Subject),
     /// The result of the last sweep.
     Report,
     /// Since when a grain's unused blobs have been so.

@@ -1,11 +1,13 @@
 //! What ties a cluster to its blob store. It is part of the configuration table, so backups and copies have it too.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_grain::blobs::guard::Tokens;
 use granary_grain::blobs::store::Reply;
+use granary_storage::StorageError;
 
 use super::TypeConfigs;
 use super::table::{ConfigTable, Edit};
@@ -23,6 +25,16 @@ impl TypeConfigs {
     /// The same, in the table of a backup. `None` if that is invalid.
     pub fn blob_store_id_in(encoded: &[u8]) -> Option<Option<String>> {
         granary_cluster::decode(encoded).map(|table: ConfigTable| table.blob_store().cloned())
+    }
+
+    /// Drops the guard's tokens in a stopped host's data directory, so that it sweeps only after an adoption.
+    pub fn forget_blob_tokens(data: &Path) -> Result<(), StorageError> {
+        let mut table = super::read_table(data)?;
+        if table.blob_tokens().is_empty() {
+            return Ok(());
+        }
+        table.forget_blob_tokens();
+        super::file::write(data, &granary_cluster::encode(&table))
     }
 
     /// Records that ID durably, unless there is one.

@@ -13,15 +13,18 @@ use granary_core::id::{GrainName, GrainType};
 use granary_core::message::Envelope;
 use granary_core::system::{BlobPage, BlobRequest, NamedBlob, SystemWork};
 use granary_core::time::Time;
+use granary_grain::blobs::fingerprint::{Fingerprint, Subject};
 use granary_grain::blobs::host::Host;
 use granary_grain::blobs::store::{Reply, Store};
 use granary_grain::blobs::{puts, reading};
 use granary_grain::deployed::Deployed;
 use granary_grain::environment::{Clock, Pending};
+use granary_runtime::activation::unavailable;
 use granary_runtime::modules::Modules;
 use granary_runtime::type_config::TypeConfigs;
 use tokio::sync::Semaphore;
 
+use super::fingerprint;
 use super::store::{BlobConfig, ClusterStore};
 use crate::local_host::LocalHost;
 
@@ -226,6 +229,25 @@ impl Host for BlobService {
 
     fn current<'a>(&'a self, kind: &'a GrainType) -> Reply<'a, Arc<Deployed>> {
         Box::pin(async { Ok(self.modules.find(kind).await?.deployed()?.deployed().clone()) })
+    }
+
+    fn fingerprint(&self) -> Reply<'_, Option<(Subject, Fingerprint)>> {
+        let unknown = |error: &dyn std::fmt::Display| {
+            let detail = format!("cannot tell whether this host runs on a copy: {error}");
+            CallFailure::before(Code::Internal, detail)
+        };
+        Box::pin(async move {
+            if let Some(database) = self.host.catalog.parts.store.shared_store() {
+                let identity = database.identity().await;
+                let identity = identity.map_err(|error| unavailable(&error).unwrap_or_else(|| unknown(&error)))?;
+                let found = fingerprint::of_database(&database.location(), &identity);
+                return Ok(Some((Subject::Database, found)));
+            }
+            let config = self.config()?.clone();
+            let found = tokio::task::spawn_blocking(move || fingerprint::of_directory(&config)).await;
+            let found = found.map_err(|it| unknown(&it))?.map_err(|it| unknown(&it))?;
+            Ok(Some((Subject::Directory(self.host.id), found)))
+        })
     }
 
     fn fill_random(&self, bytes: &mut [u8]) {

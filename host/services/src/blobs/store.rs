@@ -1,6 +1,7 @@
 //! The blob store as this host reaches it. It is opened on first use, and only if it is the cluster's.
 
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use granary_cluster::Handle;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainId, GrainKey, GrainName, GrainType};
 use granary_core::system::{Blob, BlobKey};
+use granary_grain::blobs::fingerprint::Subject;
 use granary_grain::blobs::limits::PIECE_BYTES;
 use granary_grain::blobs::store::{Directory, Piece, Record, Reply, Store, no_store};
 use granary_runtime::activation::{GrainStore, not_admitted};
@@ -29,13 +31,19 @@ pub struct BlobConfig {
     pub retention: Duration,
     /// Whether the operator has chosen the location. Otherwise it is in the data directory, which no cluster can use.
     pub is_shared: bool,
-    /// Whether it lies in the data directory, chosen or not, so that writes must leave the disk's reserve.
-    pub is_in_data: bool,
+    /// The host's data directory.
+    pub data: PathBuf,
 }
 
 impl BlobConfig {
     /// Two days more than an archive keeps by default.
     pub const RETENTION: Duration = Duration::from_secs(9 * 24 * 3600);
+
+    /// Whether the store lies in the data directory, chosen or not, so that writes must leave the disk's reserve.
+    pub fn is_in_data(&self) -> bool {
+        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        !self.url.contains("://") && absolute(Path::new(&self.url)).starts_with(absolute(&self.data))
+    }
 }
 
 #[derive(Debug)]
@@ -236,7 +244,7 @@ impl Store for ClusterStore {
     fn write<'a>(&'a self, owner: &'a GrainName, piece: Piece, key: BlobKey, bytes: Vec<u8>) -> Reply<'a, ()> {
         Box::pin(async move {
             let (config, store, len) = (self.config()?, self.open().await?, bytes.len() as u64);
-            if config.is_in_data {
+            if config.is_in_data() {
                 self.grains.local().admit().map_err(|error| not_admitted(&error))?;
             }
             // The write would succeed below an empty mount point, and be hidden once the directory is mounted again.
@@ -326,6 +334,8 @@ fn record_name(record: &Record) -> String {
     match record {
         Record::Control => "control.json".to_owned(),
         Record::Stop => "stop.json".to_owned(),
+        Record::Fingerprint(Subject::Directory(host)) => format!("fingerprint-{host}.json"),
+        Record::Fingerprint(Subject::Database) => "fingerprint-database.json".to_owned(),
         Record::Report => "report.json".to_owned(),
         Record::Unused(directory) => format!("{directory}/unused.json"),
     }

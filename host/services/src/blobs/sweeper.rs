@@ -19,7 +19,8 @@ use crate::inspect::InspectService;
 
 /// The longest time between two sweeps.
 const INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// The longest pause after a sweep has failed, and between two looks at the last one's report.
+/// The longest pause after a sweep has failed, between two looks at the last one's report, and between two checks of the guard
+/// by a host that does not sweep.
 const RETRY: Duration = Duration::from_secs(60);
 /// The pause after each grain, which a sweep has to load.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -232,6 +233,7 @@ impl Sweeper {
     }
 
     async fn keep_guard(&self) {
+        let mut checked: Option<Instant> = None;
         loop {
             tokio::time::sleep(CHECK).await;
             if !self.is_sweeping_host() {
@@ -240,6 +242,11 @@ impl Sweeper {
                 // An idle host must notice a wrong location, and the end of an outage. The store logs its failures.
                 if self.blobs.store.is_in_use() && self.blobs.store.open().await.is_ok() {
                     _ = self.blobs.store.probe().await;
+                    // Any host of a copy may be the one that sweeps, so each has to have its fingerprint in the store.
+                    if checked.is_none_or(|at| at.elapsed() >= RETRY) {
+                        let failed = |failure: &_| tracing::debug!(%failure, "cannot guard the blob store");
+                        checked = self.check().await.inspect_err(failed).ok().map(|_| Instant::now());
+                    }
                 }
                 continue;
             }
