@@ -11,6 +11,7 @@ mod backups;
 mod balance;
 mod bankers;
 mod billing;
+mod blob_copies;
 mod blob_restores;
 mod blob_stores;
 mod bootstrap;

@@ -3,6 +3,8 @@
 //! No host runs here. A cluster is its tokens and its grains' lists, so that a copy of it is a clone.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -11,6 +13,7 @@ use granary_core::id::{GrainName, GrainType};
 use granary_core::message::Envelope;
 use granary_core::system::{Blob, BlobId, BlobKey, BlobPage, BlobRequest, BlobSet, Encoding, NamedBlob};
 use granary_core::time::Time;
+use granary_grain::blobs::fingerprint::{Fingerprint, Subject};
 use granary_grain::blobs::guard::{self, CHECK, Control, ROTATION, Tokens};
 use granary_grain::blobs::host::Host;
 use granary_grain::blobs::store::{Directory, Piece, Reply, Store};
@@ -49,10 +52,13 @@ struct Sweeper {
     uptime_nanos: u64,
     skew_ms: i64,
     has_archive: bool,
+    fingerprint: Fingerprint,
 }
 
 struct Model {
     sim: Sim,
+    /// Where the original lies.
+    address: AtomicU64,
     /// The cluster whose blobs must not be lost.
     original: Arc<Mutex<State>>,
     /// Its earlier states.
@@ -68,6 +74,7 @@ impl Sim {
     pub(in crate::grains) async fn cluster_copies(&self) {
         let model = Model {
             sim: self.clone(),
+            address: AtomicU64::new(0),
             original: Arc::default(),
             points: Mutex::default(),
             has_archive: self.percent(50),
@@ -84,13 +91,15 @@ impl Sim {
             let host = model.host(&model.original, 0);
             model.adopt_if_stopped(&host).await;
             model.work(&host, 30 * MINUTE_MS + self.below(2 * HOUR_MS)).await;
-            match self.below(7) {
+            match self.below(9) {
                 0 => model.restore().await,
                 1 => model.restore_during_sweep(&host).await,
                 2 => model.run_copy(&host).await,
                 3 => model.sweep_copy_now(&host).await,
                 4 => model.disagree(&host).await,
-                5 if std::mem::take(&mut may_lag) => model.step_clock(-4 * HOUR_MS as i64).await,
+                5 => model.outlast_original(&host).await,
+                6 => model.move_original().await,
+                7 if std::mem::take(&mut may_lag) => model.step_clock(-4 * HOUR_MS as i64).await,
                 _ => model.step_clock(100 * HOUR_MS as i64).await,
             }
         }
@@ -99,7 +108,7 @@ impl Sim {
 }
 
 impl Model {
-    /// A host that has just started.
+    /// A host that has just started, after a reboot. With another cluster than the original, it is an image of the whole machine.
     fn host(&self, cluster: &Arc<Mutex<State>>, skew_ms: i64) -> Sweeper {
         Sweeper {
             sim: self.sim.clone(),
@@ -108,6 +117,10 @@ impl Model {
             uptime_nanos: self.sim.below(1 << 50),
             skew_ms,
             has_archive: self.has_archive,
+            fingerprint: Fingerprint {
+                address: self.address.load(Relaxed),
+                instance: self.sim.lock().next_number(),
+            },
         }
     }
 
@@ -266,6 +279,30 @@ impl Model {
         self.sim.lock().conditions.store_failures_percent = FAILURES_PERCENT;
     }
 
+    /// A copy has the newest token, and runs elsewhere for longer than anything is retained, while the original is down.
+    async fn outlast_original(&self, host: &Sweeper) {
+        self.begin("copy of a stopped original");
+        self.sim.lock().conditions.store_failures_percent = 0;
+        self.sim.sleep_ms(2 * LATE_MS).await;
+        _ = guard::check(host, host).await;
+        self.sim.lock().conditions.store_failures_percent = FAILURES_PERCENT;
+        // As on a staging system, whose users delete everything.
+        let state = State {
+            tokens: lock(&self.original).tokens.clone(),
+            ..State::default()
+        };
+        let mut copy = self.host(&Arc::new(Mutex::new(state)), 0);
+        copy.fingerprint.address = u64::MAX;
+        copy.run(ARCHIVE_MS + HOUR_MS).await;
+    }
+
+    /// The original goes on at another address, which takes an adoption.
+    async fn move_original(&self) {
+        self.begin("move");
+        self.address.fetch_add(1, Relaxed);
+        self.work(&self.host(&self.original, 0), HOUR_MS / 2).await;
+    }
+
     /// Two hosts whose clocks differ both believe that they have to sweep.
     async fn disagree(&self, host: &Sweeper) {
         self.begin("two sweepers");
@@ -377,6 +414,10 @@ impl Host for Sweeper {
 
     fn current<'a>(&'a self, _: &'a GrainType) -> Reply<'a, Arc<Deployed>> {
         unreachable!("a sweep needs no revision")
+    }
+
+    fn fingerprint(&self) -> Reply<'_, Option<(Subject, Fingerprint)>> {
+        Box::pin(async { Ok(Some((Subject::Database, self.fingerprint))) })
     }
 
     fn fill_random(&self, bytes: &mut [u8]) {
