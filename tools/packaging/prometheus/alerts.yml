@@ -483,4 +483,5 @@ groups:
         annotations:
           summary: "The blob store is not being swept"
           description: >-
-            Two clusters have used the store, or this one was restored, so deleted blobs stay. See `granary blobs status`.
+            Two clusters have used the store, or this one was copied, moved or restored, so deleted blobs stay.
+            See `granary blobs status`.
