@@ -14,6 +14,9 @@ use super::register::Register;
 use crate::files::{File, Files, UNFINISHED};
 
 static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
+/// A sync of the log waits for all that the disk was given before it. This much takes about a millisecond, and a whole
+/// segment twenty.
+const PIECE_BYTES: u64 = 1 << 20;
 
 /// One use of a segment file.
 pub(super) struct Segment {
@@ -127,7 +130,7 @@ impl Segment {
             return Ok(());
         }
         match self.file() {
-            None => self.create(files, register)?,
+            None => self.create(files, register, || false)?,
             Some(_) => {
                 // A power cut may leave noise instead of either header, so the file does not count meanwhile.
                 register.strike(self.number())?;
@@ -167,8 +170,14 @@ impl Segment {
         file.sync()
     }
 
-    /// Makes the file, which gets its name only when it's complete.
-    fn create(&self, files: &dyn Files, register: &Register) -> io::Result<()> {
+    /// Prepares a planned segment by making its file, which gets its name only when it's complete. While the log
+    /// `is_busy`, the zeros go to the disk in pieces, between which the log's syncs get their turn.
+    pub(super) fn create(
+        &self,
+        files: &dyn Files,
+        register: &Register,
+        mut is_busy: impl FnMut() -> bool,
+    ) -> io::Result<()> {
         let unfinished = path(&format!("{}{UNFINISHED}", self.name));
         let file = files.create(&unfinished)?;
         let mut at = 0;
@@ -176,6 +185,9 @@ impl Segment {
             let len = (self.header.file_len - at).min(ZEROS.len() as u64);
             file.write_at(&ZEROS[..len as usize], at)?;
             at += len;
+            if at.is_multiple_of(PIECE_BYTES) && at < self.header.file_len && is_busy() {
+                file.sync()?;
+            }
         }
         file.write_at(&self.header.encode(), 0)?;
         file.sync()?;
@@ -183,6 +195,7 @@ impl Segment {
         files.sync_dir(LOG_DIR)?;
         register.enter(self.number())?;
         self.file.set(file).ok().expect("a planned segment is made once");
+        self.prepared.store(true, Ordering::Release);
         Ok(())
     }
 }
@@ -232,5 +245,39 @@ impl Nonces {
         let mut nonce = [0; 16];
         nonce.copy_from_slice(&blake3::keyed_hash(&self.key, &incarnation.to_le_bytes()).as_bytes()[..16]);
         nonce
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use granary_core::id::Lsn;
+
+    use super::*;
+    use crate::files::faulty::{Faults, FaultyFiles, Power};
+
+    /// The bytes of a new segment of four pieces that are written before its first sync.
+    fn written_before_sync(is_busy: bool) -> u64 {
+        let files = FaultyFiles::new(Power::steady());
+        files.set_faults(Faults {
+            failing_sync: true,
+            ..Faults::default()
+        });
+        let header = SegmentHeader {
+            incarnation: 1,
+            nonce: [0; 16],
+            lsn_floor: Lsn(1),
+            file_len: 4 * PIECE_BYTES,
+            is_aligned: true,
+        };
+        let segment = Segment::planned(0, header);
+        let register = Register::new(Arc::new(files.clone()), [].into());
+        segment.create(&files, &register, || is_busy).unwrap_err();
+        files.bytes(&format!("{}{UNFINISHED}", segment.path())).len() as u64
+    }
+
+    #[test]
+    fn a_new_segment_is_synced_in_pieces_only_beside_a_busy_log() {
+        assert_eq!(written_before_sync(true), PIECE_BYTES);
+        assert_eq!(written_before_sync(false), 4 * PIECE_BYTES);
     }
 }

@@ -92,7 +92,9 @@ impl Shared {
             let mut state = self.lock();
             state.plan(self, u64::from(self.segment_bytes))
         };
-        segment.prepare(&*self.files, &self.register)?;
+        let mut floor = self.lsn_floor();
+        let has_committed = || std::mem::replace(&mut floor, self.lsn_floor()) != floor;
+        segment.create(&*self.files, &self.register, has_committed)?;
         self.lock().free.push_back(segment);
         Ok(())
     }
