@@ -263,6 +263,7 @@ impl Checkpointer {
         let extent = || LogExtent {
             durable: self.log.durable(),
             bytes: self.log.live_bytes(),
+            committed_bytes: self.log.committed_bytes(),
         };
         let mut pace = Pace::new(Instant::now(), extent(), self.limit_bytes);
         move || {

@@ -101,6 +101,7 @@ struct Shared {
     durable: AtomicU64,
     pending_bytes: AtomicUsize,
     live_bytes: AtomicU64,
+    committed_bytes: AtomicU64,
     groups: AtomicU64,
 }
 
@@ -190,6 +191,7 @@ impl CommitLog {
             sink: OnceLock::new(),
             pending_bytes: AtomicUsize::new(0),
             live_bytes: AtomicU64::new(live_bytes),
+            committed_bytes: AtomicU64::new(0),
             groups: AtomicU64::new(0),
         });
         let log = CommitLog {
@@ -271,6 +273,11 @@ impl CommitLog {
     /// Bytes in segments that aren't freed.
     pub(crate) fn live_bytes(&self) -> u64 {
         self.shared.live_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Bytes of the records written since the start, without padding.
+    pub(crate) fn committed_bytes(&self) -> u64 {
+        self.shared.committed_bytes.load(Ordering::Relaxed)
     }
 
     /// Groups written since the start.

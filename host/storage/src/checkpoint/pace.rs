@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 
 use granary_core::id::Lsn;
 
-/// A round works and pauses for so long in turn: a fifth of a processor.
-const WORK: Duration = Duration::from_millis(1);
-const PAUSE: Duration = Duration::from_millis(4);
-/// The part of its limit by which the log may grow before a round stops pausing.
+/// A round works and pauses for so long in turn: a fifth of a processor. A call on the same core waits for the work each
+/// time that it changes threads, so that has to be shorter than a call.
+const WORK: Duration = Duration::from_micros(250);
+const PAUSE: Duration = Duration::from_millis(1);
+/// The part of the log's limit that may be committed before a round stops pausing. Padding does not count: it is most
+/// of the log at a moderate load, and costs the next round next to nothing.
 const SLACK_SHARE: u64 = 12;
 
 /// How far the log has come.
@@ -18,6 +20,8 @@ const SLACK_SHARE: u64 = 12;
 pub(super) struct LogExtent {
     pub(super) durable: Lsn,
     pub(super) bytes: u64,
+    /// Bytes of the records that have become durable since the start.
+    pub(super) committed_bytes: u64,
 }
 
 /// Decides when one round pauses.
@@ -28,6 +32,8 @@ pub(super) struct Pace {
     durable: Lsn,
     /// The log's bytes from which on the round hurries.
     urgent_bytes: u64,
+    /// Likewise for the committed ones.
+    urgent_committed_bytes: u64,
 }
 
 impl Pace {
@@ -36,7 +42,8 @@ impl Pace {
         Pace {
             next_look: now + WORK,
             durable: log.durable,
-            urgent_bytes: (log.bytes + limit_bytes / SLACK_SHARE).min(limit_bytes / 3 * 2),
+            urgent_bytes: limit_bytes / 3 * 2,
+            urgent_committed_bytes: log.committed_bytes + limit_bytes / SLACK_SHARE,
         }
     }
 
@@ -46,7 +53,8 @@ impl Pace {
             return None;
         }
         let has_callers = std::mem::replace(&mut self.durable, log.durable) != log.durable;
-        let pause = (has_callers && log.bytes < self.urgent_bytes).then_some(PAUSE);
+        let is_urgent = log.bytes >= self.urgent_bytes || log.committed_bytes >= self.urgent_committed_bytes;
+        let pause = (has_callers && !is_urgent).then_some(PAUSE);
         self.next_look = now + pause.unwrap_or_default() + WORK;
         pause
     }
@@ -56,11 +64,13 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The pauses in 100 ms of work beside a log that may have 1,200 bytes. `log` has its place and bytes for each step.
-    fn pauses(log: impl Fn(u64) -> (u64, u64)) -> usize {
+    /// The pauses in 100 turns of work beside a log that may have 1,200 bytes. For each step, `log` has its place, its bytes,
+    /// and those that were committed.
+    fn pauses(log: impl Fn(u64) -> (u64, u64, u64)) -> usize {
         let extent = |step| LogExtent {
             durable: Lsn(log(step).0),
             bytes: log(step).1,
+            committed_bytes: log(step).2,
         };
         let mut now = Instant::now();
         let mut pace = Pace::new(now, extent(0), 1200);
@@ -73,13 +83,19 @@ mod tests {
 
     #[test]
     fn a_round_pauses_while_others_commit_and_only_then() {
-        assert_eq!(pauses(|step| (step, 600)), 100);
-        assert_eq!(pauses(|step| (step.min(40), 600)), 10);
+        assert_eq!(pauses(|step| (step, 600, 0)), 100);
+        assert_eq!(pauses(|step| (step.min(40), 600, 0)), 10);
     }
 
     #[test]
     fn a_round_hurries_when_the_log_has_grown_much_or_is_long() {
-        assert_eq!(pauses(|step| (step, 600 + step)), 24);
-        assert_eq!(pauses(|step| (step, 800)), 0);
+        assert_eq!(pauses(|step| (step, 600 + step, 5000 + step)), 24);
+        assert_eq!(pauses(|step| (step, 800, 0)), 0);
+    }
+
+    #[test]
+    fn padding_hurries_a_round_only_by_making_the_log_long() {
+        assert_eq!(pauses(|step| (step, 399 + step, step / 20)), 100);
+        assert_eq!(pauses(|step| (step, 600 + step, step / 20)), 49);
     }
 }

@@ -80,6 +80,7 @@ fn publish(shared: &Shared, group: Arc<Written>) {
     let is_awaited = state.progress_waiters > 0;
     drop(state);
     shared.pending_bytes.fetch_sub(records, Ordering::Relaxed);
+    shared.committed_bytes.fetch_add(records as u64, Ordering::Relaxed);
     shared.groups.fetch_add(1, Ordering::Relaxed);
     if is_awaited {
         shared.progress.notify_all();
