@@ -2,15 +2,11 @@
 //!
 //! A copy has all of the original's state, so only where it lies can give it away. The store keeps each original's fingerprint.
 //!
-//! **Not here:** what a copy then does ([`guard`](super::guard)), and what a fingerprint is made of, which is up to the host.
+//! **Not here:** reading and writing the records, and what a copy then does ([`guard`](super::guard)). What a
+//! fingerprint is made of is up to the host.
 
-use granary_core::api::CallFailure;
 use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
-
-use super::guard::{read, write};
-use super::host::Host;
-use super::store::Record;
 
 /// Addresses that a record keeps. Each host has its own for a database, and adds it again if it was dropped.
 const ADDRESSES: usize = 256;
@@ -33,46 +29,54 @@ pub struct Fingerprint {
     pub instance: u64,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Stored {
-    adoption: u64,
+/// What the store knows of an original.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Original {
+    /// That of the guard's record when this one was written.
+    pub(super) adoption: u64,
     /// Oldest first.
     addresses: Vec<u64>,
     instance: u64,
 }
 
-/// Whether the host's state lies where it did at the last check since this `adoption`. Only then is the record updated, so
-/// that a copy never replaces the original's.
-pub(super) async fn is_original(host: &dyn Host, adoption: u64) -> Result<bool, CallFailure> {
-    let Some((subject, Fingerprint { address, instance })) = host.fingerprint().await? else {
-        return Ok(true);
-    };
-    let stored = read::<Stored>(host.store(), Record::Fingerprint(subject)).await?;
-    let Some(mut stored) = stored.filter(|it| it.adoption == adoption) else {
-        return adopt(host, adoption).await.map(|()| true);
-    };
-    match (stored.addresses.contains(&address), stored.instance == instance) {
-        (true, true) => return Ok(true),
-        (false, false) => return Ok(false),
-        (true, false) => stored.instance = instance,
-        (false, true) => stored.addresses.push(address),
+impl Original {
+    pub(super) fn new(adoption: u64, fingerprint: Fingerprint) -> Original {
+        Original {
+            adoption,
+            addresses: vec![fingerprint.address],
+            instance: fingerprint.instance,
+        }
     }
-    stored
-        .addresses
-        .drain(..stored.addresses.len().saturating_sub(ADDRESSES));
-    write(host.store(), Record::Fingerprint(subject), &stored).await?;
-    Ok(true)
+
+    /// Adds the part of a fingerprint that has changed. `None` if both have.
+    pub(super) fn with(mut self, Fingerprint { address, instance }: Fingerprint) -> Option<Original> {
+        if self.addresses.contains(&address) {
+            self.instance = instance;
+        } else if self.instance == instance {
+            self.addresses.push(address);
+            self.addresses.drain(..self.addresses.len().saturating_sub(ADDRESSES));
+        } else {
+            return None;
+        }
+        Some(self)
+    }
 }
 
-/// Records the host's state as the original, without reading a record that may be damaged.
-pub(super) async fn adopt(host: &dyn Host, adoption: u64) -> Result<(), CallFailure> {
-    let Some((subject, Fingerprint { address, instance })) = host.fingerprint().await? else {
-        return Ok(());
-    };
-    let stored = Stored {
-        adoption,
-        addresses: vec![address],
-        instance,
-    };
-    write(host.store(), Record::Fingerprint(subject), &stored).await
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(address: u64, instance: u64) -> Fingerprint {
+        Fingerprint { address, instance }
+    }
+
+    #[test]
+    fn any_of_the_newest_addresses_survives_a_restart() {
+        let join = |original: Original, address| original.with(at(address, 1)).unwrap();
+        let original = (1..=ADDRESSES as u64).fold(Original::new(0, at(0, 1)), join);
+        let restarted = |address| original.clone().with(at(address, 2));
+        assert!(restarted(0).is_none() && restarted(ADDRESSES as u64).is_some());
+        let restarted = restarted(1).unwrap();
+        assert!(restarted.clone().with(at(1000, 2)).is_some() && restarted.with(at(1000, 1)).is_none());
+    }
 }

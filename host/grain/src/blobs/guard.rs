@@ -3,12 +3,12 @@
 //! A copy has the original's configuration and knows none of its newer blobs. So the host that sweeps regularly adds a random
 //! token to its cluster's configuration, and then writes it to the store.
 //!
-//! 1. A host leaves [`Record::Stop`] if it finds a token which its cluster does not know, or if the [`fingerprint`] of its data
-//!    directory or database is not the one that the store knows. That stops **all** sweeps, because nobody can tell which
-//!    cluster is to last, until an operator has one of them [`adopt`] the store.
-//! 2. A disk image under the original's names can have both the last token and the original's fingerprint, and then writes its own token.
-//!    The original notices that within [`CHECK`], so a sweep deletes nothing until [`GRACE`] after its token, and only while the
-//!    store has one of its cluster's tokens and no stop.
+//! 1. A host leaves [`Record::Stop`] if it finds a token which its cluster does not know, or if the store does not know the
+//!    [fingerprint](super::fingerprint) of its data directory or database. That stops **all** sweeps, because nobody can tell
+//!    which cluster is to last, until an operator has one of them [`adopt`] the store.
+//! 2. A disk image under the original's names can have both the last token and the original's fingerprint, and then writes its
+//!    own token. The original notices that within [`CHECK`], so a sweep deletes nothing until [`GRACE`] after its token, and only
+//!    while the store has one of its cluster's tokens and no stop.
 //! 3. An original that is down notices nothing, and such an image looks just like the original after a reboot. The retention time
 //!    is what lets it come back, so a host that has just started may not [skip](check_unretained) that time.
 
@@ -18,7 +18,7 @@ use granary_core::api::{CallFailure, Code};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::fingerprint;
+use super::fingerprint::Original;
 use super::host::Host;
 use super::store::{Record, Reply, Store};
 use crate::rules::Rule;
@@ -109,7 +109,22 @@ async fn is_only_user(host: &dyn Host, tokens: &dyn Tokens, control: Option<Cont
     }
     // After the token, so that a copy which has missed an adoption does not record itself as the original.
     let adoption = control.map_or(0, |it| it.adoption);
-    Ok(fingerprint::is_original(host, adoption).await? || !Rule::StopOnCopy.holds())
+    Ok(is_original(host, adoption).await? || !Rule::StopOnCopy.holds())
+}
+
+/// Whether the host's state lies where it did at the last check since this `adoption`. Only then is the record updated, so
+/// that a copy never replaces the original's.
+async fn is_original(host: &dyn Host, adoption: u64) -> Result<bool, CallFailure> {
+    let Some((subject, fingerprint)) = host.fingerprint().await? else {
+        return Ok(true);
+    };
+    let stored = read::<Original>(host.store(), Record::Fingerprint(subject)).await?;
+    let known = stored.clone().filter(|it| it.adoption == adoption);
+    let next = known.map_or_else(|| Some(Original::new(adoption, fingerprint)), |it| it.with(fingerprint));
+    if next.is_some() && next != stored {
+        write(host.store(), Record::Fingerprint(subject), &next).await?;
+    }
+    Ok(next.is_some())
 }
 
 /// Fails unless a host that has run for `uptime` may sweep without the `retention` time.
@@ -147,7 +162,10 @@ pub async fn adopt(host: &dyn Host, tokens: &dyn Tokens) -> Result<(), CallFailu
     }
     (control.adopted_ms, control.adoption) = (control.at.wall_ms, control.token);
     write(host.store(), Record::Control, &control).await?;
-    fingerprint::adopt(host, control.adoption).await?;
+    if let Some((subject, fingerprint)) = host.fingerprint().await? {
+        let original = Original::new(control.adoption, fingerprint);
+        write(host.store(), Record::Fingerprint(subject), &original).await?;
+    }
     host.store().set_record(Record::Stop, None).await
 }
 
