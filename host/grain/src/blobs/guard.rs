@@ -3,8 +3,8 @@
 //! A copy has the original's configuration and knows none of its newer blobs. So the host that sweeps regularly adds a random
 //! token to its cluster's configuration, and then writes it to the store.
 //!
-//! 1. A host leaves [`Record::Stop`] if it finds a token which its cluster does not know, or if the store does not know the
-//!    [fingerprint](super::fingerprint) of its data directory or database. That stops **all** sweeps, because nobody can tell
+//! 1. A host leaves [`Record::Stop`] if it finds a token which its cluster does not know, or if the store has another
+//!    [fingerprint](super::fingerprint) for its data directory or database. That stops **all** sweeps, because nobody can tell
 //!    which cluster is to last, until an operator has one of them [`adopt`] the store.
 //! 2. A disk image under the original's names can have both the last token and the original's fingerprint, and then writes its
 //!    own token. The original notices that within [`CHECK`], so a sweep deletes nothing until [`GRACE`] after its token, and only
