@@ -178,6 +178,8 @@ codes! {
     PreconditionFailed = "precondition_failed", 412, retry false;
     /// A body, argument, reply or module exceeds its limit.
     TooLarge = "too_large", 413, retry false;
+    /// The request is for another host, whose address this one may have taken over.
+    WrongHost = "wrong_host", 421, retry false;
     /// The module can't be hosted; the detail names the construct.
     BadModule = "bad_module", 422, retry false;
     /// The grain's state could not be upgraded to its type's current revision. The grain stays on its own revision, and

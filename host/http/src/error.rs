@@ -290,6 +290,7 @@ fn title(code: Code) -> &'static str {
         Code::Incomplete => "Rows may be missing",
         Code::NoArchive => "No archive",
         Code::PreconditionFailed => "Precondition failed",
+        Code::WrongHost => "Wrong host",
         Code::ReplyNotKept => "Reply was not stored",
         Code::TooLarge => "Size limit exceeded",
         Code::BadModule => "Invalid module",

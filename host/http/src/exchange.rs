@@ -224,6 +224,8 @@ where
             return Ok(response);
         }
     }
+    // Before admission: a client would take another cluster's `forbidden` for its call's result.
+    headers::check_expected_host(&parts.headers, &api.host)?;
     let static_dir = api
         .config
         .static_dir

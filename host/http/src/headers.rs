@@ -42,6 +42,8 @@ pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
 pub(super) const HOST: HeaderName = HeaderName::from_static("granary-host");
 /// The host that a call was forwarded to. A client that sends the grain's next calls there saves that hop.
 pub(super) const GRAIN_HOST: HeaderName = HeaderName::from_static("granary-grain-host");
+/// The only host that may serve the request.
+const EXPECTED_HOST: HeaderName = HeaderName::from_static("granary-expected-host");
 
 /// Where the data folder's owner gets in without a token: in the refusal of a request from the same machine.
 /// Percent-encoded.
@@ -106,6 +108,17 @@ pub(super) fn refuse_compressed(headers: &HeaderMap) -> Result<(), CallFailure> 
         Err(bad(
             "compressed bodies are not supported: send the body without content-encoding".into(),
         ))
+    }
+}
+
+/// Refuses a direct call to an address that has passed to this host, which may belong to another cluster.
+pub(super) fn check_expected_host(headers: &HeaderMap, own: &HeaderValue) -> Result<(), CallFailure> {
+    match single(headers, &EXPECTED_HOST)? {
+        Some(expected) if expected != own => Err(CallFailure::before(
+            Code::WrongHost,
+            "this is not the host that the header granary-expected-host names: use the cluster's URL",
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -45,6 +45,24 @@ async fn a_call_reaches_its_grain_and_its_reply_the_caller() {
 }
 
 #[tokio::test]
+async fn a_call_for_another_host_does_not_run() {
+    let served = Served::start().await;
+    let mut wire = served.connect().await;
+    let (path, expecting) = ("/v1/grains/counter/a/add", |id: &str| {
+        format!("granary-expected-host: {}\r\n", id.repeat(16))
+    });
+    let refused = wire.ask("POST", path, &expecting("ab"), "[1]").await;
+    assert_eq!(refused.problem(421, "wrong_host")["committed"], "no");
+    let forbidden = |id| expecting(id) + "origin: https://other.example\r\n";
+    let refused = wire.ask("POST", path, &forbidden("cd"), "[1]").await;
+    refused.problem(403, "forbidden");
+    let refused = wire.ask("POST", path, &forbidden("ab"), "[1]").await;
+    refused.problem(421, "wrong_host");
+    assert!(served.calls().is_empty());
+    assert_eq!(wire.ask("POST", path, &expecting("cd"), "[1]").await.status, 200);
+}
+
+#[tokio::test]
 async fn a_key_is_what_the_path_says_to_the_byte() {
     let served = Served::start().await;
     let mut wire = served.connect().await;
