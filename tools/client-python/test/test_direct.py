@@ -122,6 +122,15 @@ class Blocking(unittest.TestCase):
                 self.assertEqual([self.call(), self.call(), self.asked(), len(logs.output)], ["front", "front", 2, 1])
         self.assertEqual([(path, headers["authorization"]) for path, headers in other.requests + self.b.requests], [("/healthz", None)] * 2)
 
+    def test_a_host_that_takes_over_an_address_refuses_its_calls(self):
+        self.connect()
+        self.call()
+        self.b.failure = (421, {"code": "wrong_host", "committed": "unknown"})
+        with self.assertLogs("granary_client", "WARNING"):
+            self.assertEqual([self.call(retry=False), self.call()], ["front", "front"])
+        self.assertEqual([headers["granary-expected-host"] for _, headers in self.b.requests], [None, "b"])
+        self.assertEqual({headers["granary-expected-host"] for _, headers in self.front.requests}, {None})
+
     def test_https_is_never_downgraded(self):
         # The second URL is never used, because the first does not fail.
         self.connect([self.front.url, self.front.url.replace("http:", "https:")])

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use hyper::header::HeaderValue;
 use hyper::{Method, Uri};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -53,6 +54,7 @@ struct Host {
 /// An address at which the expected host has answered.
 pub(crate) struct Address {
     host: Arc<str>,
+    pub(crate) expected_host: HeaderValue,
     /// Its own, because it may need TLS where the configured URLs do not, and so that its connections end with it.
     pub(crate) transport: Transport,
     /// The start of the first call that was cancelled since the last response.
@@ -167,6 +169,7 @@ impl Direct {
         let transport = transport.await.map_err(|error| error.to_string())?;
         Ok(Arc::new(Address {
             host: Arc::clone(host),
+            expected_host: HeaderValue::from_str(host).map_err(|error| error.to_string())?,
             transport: transport.map_err(|problem| problem.detail)?,
             silent_since: Mutex::default(),
         }))

@@ -28,7 +28,7 @@ const MAX_REFUSED_TOKENS: u32 = 3;
 /// These say nothing about an earlier request under the same key.
 const UNANSWERED_CODES: [&str; 4] = ["disconnected", "unauthenticated", "forbidden", "user_changed"];
 /// From a host's own address, these are about the address and not the call. A gateway at the configured URL may add the token.
-const ADDRESS_CODES: [&str; 3] = ["disconnected", "bad_reply", "unauthenticated"];
+const ADDRESS_CODES: [&str; 4] = ["disconnected", "bad_reply", "unauthenticated", "wrong_host"];
 /// Dots are encoded too, because proxies remove the segments `.` and `..`.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
@@ -219,7 +219,10 @@ impl Exchange {
         deadline: Instant,
     ) -> Result<Reply, Problem> {
         let (url, now) = (address.url(), Instant::now());
-        let request = self.request(url, self.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT).min(deadline - now))?;
+        let mut request = self.request(url, self.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT).min(deadline - now))?;
+        // The pool may open a new connection, to a host that has since taken over the address.
+        let headers = request.headers_mut();
+        headers.insert("granary-expected-host", address.expected_host.clone());
         let deadline = deadline.min(now + self.silence());
         let response = std::pin::pin!(address.transport.attempt(url, request, token, false, deadline));
         direct.wait(address, self.silence(), response).await

@@ -223,7 +223,8 @@ pub(crate) async fn read(url: &str, response: hyper::Response<Incoming>, is_stre
         problem.retry_after = value.to_str().ok().and_then(parse_retry_after).unwrap_or(0);
     }
     // A host says `unknown` of any keyed request that it refuses, since that may be a repeat. This attempt has not run.
-    if matches!(&*problem.code, "unauthenticated" | "forbidden") && problem.committed == Committed::Unknown {
+    let is_refusal = matches!(&*problem.code, "unauthenticated" | "forbidden" | "wrong_host");
+    if is_refusal && problem.committed == Committed::Unknown {
         problem.committed = Committed::No;
     }
     Err(problem)

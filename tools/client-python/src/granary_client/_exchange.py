@@ -40,7 +40,7 @@ MAX_RETRY_AFTER = 1e9
 """Does not overflow `time.sleep`."""
 UNANSWERED_CODES = ("disconnected", "unauthenticated", "forbidden", "closed", "user_changed")
 """These say nothing about an earlier request under the same key."""
-ADDRESS_CODES = ("disconnected", "bad_reply", "unauthenticated")
+ADDRESS_CODES = ("disconnected", "bad_reply", "unauthenticated", "wrong_host")
 """From a host's own address, these are about the address and not the call. A gateway at the configured URL may add the token."""
 FAILOVER_CODES = ("moved", "no_quorum", "incomplete")
 """A host sends `Retry-After: 1` with these while a grain changes hosts, however soon that ends. They are not about load."""
@@ -286,9 +286,12 @@ class Exchange:
         # The token source may have been slow, and a retry that is sent after its window could run a second time.
         if left <= 0:
             raise GranaryError("deadline", "no time was left for an attempt", retryable=True)
-        began = time.monotonic()
+        began, request = time.monotonic(), self._request(hosts, url, token, left)
+        if direct is not None:
+            # The pool may open a new connection, to a host that has since taken over the address.
+            request.headers["granary-expected-host"] = direct.id
         try:
-            response: httpx.Response = yield Send(url, self._request(hosts, url, token, left), self.is_stream, began + left)
+            response: httpx.Response = yield Send(url, request, self.is_stream, began + left)
         except GeneratorExit:
             if direct is not None:
                 direct.record_cancellation(began, self.host_timeout(hosts) + GRACE)
@@ -307,7 +310,7 @@ class Exchange:
             error = error_of(url, response)
             error.task, error._retry_after = response.headers.get("granary-task"), _retry_after(response)
             # A host says `unknown` of any keyed request that it refuses, since that may be a repeat. This attempt has not run.
-            is_refusal = error.code in ("unauthenticated", "forbidden") and error.committed == "unknown"
+            is_refusal = error.code in ("unauthenticated", "forbidden", "wrong_host") and error.committed == "unknown"
             error.committed = "no" if is_refusal else error.committed
             raise error
         if "granary-request-id" not in response.headers:

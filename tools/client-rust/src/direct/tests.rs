@@ -190,6 +190,20 @@ fn an_address_of_another_host_never_gets_the_token() {
 }
 
 #[test]
+fn a_host_that_takes_over_an_address_refuses_its_calls() {
+    let (front, b) = cluster();
+    let client = client_of(&front);
+    run(async {
+        call(&client).await;
+        b.script().failure = Some((421, r#"{"code": "wrong_host", "committed": "unknown"}"#));
+        assert_eq!(request(&client).without_retries().await.unwrap(), "front");
+        assert_eq!(call(&client).await, "front");
+    });
+    assert_eq!(b.requests("granary-expected-host: b\r\n").len(), 1);
+    assert_eq!(front.requests("granary-expected-host").len(), 0);
+}
+
+#[test]
 fn https_is_never_downgraded() {
     let (front, b) = cluster();
     // The second URL is never used, because the first does not fail.
