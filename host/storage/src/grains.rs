@@ -124,13 +124,14 @@ impl Sources<'_> {
         &self,
         grains: &[&GrainName],
         upto: Lsn,
-        give_way: impl FnMut(),
+        mut give_way: impl FnMut(),
     ) -> Result<(Records, usize), StorageError> {
         let (mut positions, mut bytes, mut count) = (Vec::new(), 0, 0);
         for grain in grains {
             if bytes >= GATHER_BYTES {
                 break;
             }
+            give_way();
             let entries = self.entries(grain, upto);
             let needed = entries[last_deletion(&entries).unwrap_or(0)..].iter();
             let short = needed.filter(|entry| entry.position.len <= GATHER_RECORD_BYTES);
