@@ -13,9 +13,10 @@ use crate::host::{Bound, Server, binary};
 use crate::load::{Call, Measured};
 use crate::open::{self, Keys, Offer};
 use crate::scale::{KEYS, load_all, random_calls};
-use crate::table::{median, thousands};
+use crate::table::{median, median_interval, thousands};
 
-const ROUNDS: usize = 8;
+/// A p99 can double from one round to the next, so it takes this many to tell a difference of a tenth.
+const ROUNDS: usize = 40;
 const RUN: Duration = Duration::from_secs(2);
 const CONNECTIONS: usize = 500;
 
@@ -31,8 +32,8 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
     let baseline = env::var_os(BASELINE_VARIABLE).map(|path| ("baseline", PathBuf::from(path)));
     let binaries: Vec<_> = baseline.into_iter().chain([("this one", binary()?)]).collect();
     let call = Call::add("counter", "key-");
-    println!("| hosts | binary | offered calls/s | p50 ms | p99 ms | p99 against the first row |");
-    println!("|---|---|--:|--:|--:|--:|");
+    println!("| hosts | binary | offered calls/s | p50 ms | p99 ms | p99 against the first row | 95 % interval |");
+    println!("|---|---|--:|--:|--:|--:|--:|");
     for count in [1, 3] {
         let systems = binaries.iter().map(|(_, binary)| start(binary, count, &call));
         let systems = systems.collect::<Outcome<Vec<_>>>()?;
@@ -49,12 +50,15 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
         let rounds = (0..rounds).map(round).collect::<Outcome<Vec<_>>>()?;
         let of = |figure: &dyn Fn(&[Run]) -> f64| median(rounds.iter().map(|runs| figure(runs)).collect());
         for (at, (name, _)) in binaries.iter().enumerate() {
+            let ratios: Vec<f64> = rounds.iter().map(|runs| runs[at].p99_ms / runs[0].p99_ms).collect();
+            let interval = median_interval(ratios.clone()).filter(|_| at > 0);
             println!(
-                "| {count} | {name} | {} | {:.2} | {:.2} | {:.2}x |",
+                "| {count} | {name} | {} | {:.2} | {:.2} | {:.2}x | {} |",
                 thousands(of(&|runs| runs[at].rate)),
                 of(&|runs| runs[at].p50_ms),
                 of(&|runs| runs[at].p99_ms),
-                of(&|runs| runs[at].p99_ms / runs[0].p99_ms),
+                median(ratios),
+                interval.map_or_else(|| "-".to_owned(), |(low, high)| format!("{low:.2}x to {high:.2}x")),
             );
         }
     }

@@ -67,9 +67,31 @@ pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
+/// A 95 % confidence interval of the median, by the sign test, which assumes no distribution. Fewer than six values have none.
+pub(crate) fn median_interval(mut values: Vec<f64>) -> Option<(f64, f64)> {
+    values.sort_unstable_by(f64::total_cmp);
+    let count = values.len();
+    // How many values are below the true median is binomial. Values are dropped from each end while the tail stays within 2.5 %.
+    let (mut chance, mut tail) = (0.5_f64.powf(count as f64), 0.0);
+    let unlikely = (0..count).take_while(|&below| {
+        tail += chance;
+        chance *= (count - below) as f64 / (below + 1) as f64;
+        tail <= 0.025
+    });
+    let dropped = unlikely.last()?;
+    Some((values[dropped], values[count - 1 - dropped]))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_interval_has_the_ranks_of_the_sign_test() {
+        let ranks = |count: u32| median_interval((1..=count).rev().map(f64::from).collect());
+        assert_eq!([ranks(0), ranks(5), ranks(6)], [None, None, Some((1.0, 6.0))]);
+        assert_eq!([ranks(20), ranks(40)], [Some((6.0, 15.0)), Some((14.0, 27.0))]);
+    }
 
     #[test]
     fn a_table_has_columns() {
