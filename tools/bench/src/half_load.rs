@@ -15,7 +15,7 @@ use crate::open::{self, Keys, Offer};
 use crate::scale::{KEYS, load_all, random_calls};
 use crate::table::{median, median_interval, thousands};
 
-/// A p99 can double from one round to the next, so it takes this many to tell a difference of a tenth.
+/// A p99 can double from one round to the next, so the median of a few rounds says little.
 const ROUNDS: usize = 40;
 const RUN: Duration = Duration::from_secs(2);
 const CONNECTIONS: usize = 500;
