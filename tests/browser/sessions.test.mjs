@@ -2,14 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Client } from '../../tools/client/dist/index.js';
 import { until } from '../dashboard/hosts.mjs';
+import { ownPort } from '../dashboard/ports.mjs';
 import { clientScript, eventually, Site, WebSocket } from './site.mjs';
 
 const site = new Site();
@@ -27,10 +26,7 @@ after(() => site.stop());
 
 /** Starts an nginx that keeps every response which does not forbid that, and returns its URL. */
 async function startCache(t) {
-  const probe = createServer().listen(0, '127.0.0.1');
-  await once(probe, 'listening');
-  const { port } = probe.address();
-  await new Promise((resolve) => probe.close(resolve));
+  const port = await ownPort();
   const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`);
   const config = site.write(
     'nginx.conf',

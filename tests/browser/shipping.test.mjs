@@ -3,9 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -13,6 +11,7 @@ import { promisify } from 'node:util';
 
 import { launch, open, sound } from '../dashboard/browser.mjs';
 import { Host, until } from '../dashboard/hosts.mjs';
+import { ownPort } from '../dashboard/ports.mjs';
 import { eventually, PIXEL, signIn } from './site.mjs';
 
 const CHANGES = process.env.GRANARY_SOAK_SIZE === '1' ? 20 : 4;
@@ -110,10 +109,7 @@ test('the four commands of the guide put the template on HTTPS', async (t) => {
 });
 
 async function startNginx(upstreams) {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address();
-  await promisify(server.close).call(server);
+  const port = await ownPort();
   const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((it) => `${it}_temp_path ${it};`);
   // Every request goes to the next host, and none is tried twice.
   const settings = `daemon off; master_process off; pid nginx.pid; events {}

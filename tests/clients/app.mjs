@@ -2,12 +2,11 @@
 
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { join } from 'node:path';
 
 import { Host } from '../dashboard/hosts.mjs';
+import { ownPort } from '../dashboard/ports.mjs';
 
 export class App {
   /** Builds the project in this directory, and deploys it to a new host. */
@@ -20,7 +19,7 @@ export class App {
 
     const app = new App();
     // A fixed port, so that clients find the host again after a crash.
-    const address = `127.0.0.1:${await freePort()}`;
+    const address = `127.0.0.1:${await ownPort()}`;
     const key = privateFile(randomBytes(32).toString('hex'));
     app.url = `http://${address}`;
     app.host = await Host.start('--alone', '--secret-key-file', key, '--app-listen', address, ...flags);
@@ -50,12 +49,4 @@ export function privateFile(content) {
   const path = join(mkdtempSync(join(process.cwd(), 'private-')), 'file');
   writeFileSync(path, content, { mode: 0o600 });
   return path;
-}
-
-export async function freePort() {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address();
-  await once(server.close(), 'close');
-  return port;
 }

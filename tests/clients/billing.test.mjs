@@ -9,7 +9,8 @@ import { after, before, test } from 'node:test';
 import Stripe from 'stripe';
 
 import { until } from '../dashboard/hosts.mjs';
-import { App, freePort } from './app.mjs';
+import { ownPort } from '../dashboard/ports.mjs';
+import { App } from './app.mjs';
 
 const PROJECT = join(import.meta.dirname, '../../examples/billing');
 const SECRET = 'whsec_test';
@@ -44,7 +45,7 @@ after(async () => {
 });
 
 async function startProvider() {
-  const args = [join(PROJECT, 'provider.mjs'), await freePort(), app.url];
+  const args = [join(PROJECT, 'provider.mjs'), await ownPort(), app.url];
   provider = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
   for await (const line of createInterface({ input: provider.stdout })) {
     if (line.startsWith('provider ready ')) return line.split(' ')[2];

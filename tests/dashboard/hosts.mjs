@@ -2,10 +2,11 @@
 
 import { execFileSync, spawn } from 'node:child_process';
 import { copyFileSync, linkSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+
+import { ownPort } from './ports.mjs';
 
 const GRANARY = process.env.GRANARY;
 const MODULES = process.env.GRANARY_MODULES;
@@ -31,7 +32,7 @@ export class Host {
     const host = new Host();
     host.folder = mkdtempSync(join(tmpdir(), 'granary-browser-'));
     if (COMPILED) copyMachineCode(join(host.folder, 'compiled'));
-    const listener = flags.includes('--alone') ? [] : ['--cluster-listen', `127.0.0.1:${await freePort()}`];
+    const listener = flags.includes('--alone') ? [] : ['--cluster-listen', `127.0.0.1:${await ownPort()}`];
     const own = ['--listen', '127.0.0.1:0', ...listener, '--data', host.folder];
     host.flags = [...own, ...flags];
     await host.startAgain();
@@ -114,13 +115,4 @@ async function ready(host) {
   // It ends one day, and nobody waits for that.
   early.catch(() => {});
   return url;
-}
-
-function freePort() {
-  return new Promise((found) => {
-    const server = createServer().listen(0, '127.0.0.1', () => {
-      const { port } = server.address();
-      server.close(() => found(port));
-    });
-  });
 }

@@ -12,6 +12,7 @@ import { isDeepStrictEqual, promisify } from 'node:util';
 import { bundleOptions } from '../../examples/bundle.mjs';
 import { launch, open, sound } from '../dashboard/browser.mjs';
 import { Host, until } from '../dashboard/hosts.mjs';
+import { ownPort } from '../dashboard/ports.mjs';
 
 const examples = join(import.meta.dirname, '../../examples');
 const project = join(examples, 'y-websocket/grain');
@@ -125,21 +126,17 @@ async function expectConvergence(t, viewers, host) {
   t.diagnostic(`converged on ${text.length} characters`);
 }
 
-/** The same port lets the pages reconnect. */
-async function restart(host) {
-  host.flags[host.flags.indexOf('--app-listen') + 1] = new URL(host.app).host;
-  await host.startAgain();
-}
-
 let ann;
 let bob;
 
 before(async () => {
   const page = join(examples, 'y-websocket/target/web');
   await createRequire(`${examples}/`)('esbuild').build(bundleOptions('y-websocket', page));
-  const flags = ['--cluster-join-after', '200ms', '--app-listen', '127.0.0.1:0', '--static', page];
-  hosts.push(await Host.start(...flags));
-  while (hosts.length < 3) hosts.push(await Host.start(...flags, '--join', hosts[0].granary('token').trim()));
+  const flags = ['--cluster-join-after', '200ms', '--static', page];
+  // A fixed port lets the pages reconnect after a restart.
+  const start = async (...more) => Host.start(...flags, '--app-listen', `127.0.0.1:${await ownPort()}`, ...more);
+  hosts.push(await start());
+  while (hosts.length < 3) hosts.push(await start('--join', hosts[0].granary('token').trim()));
   await settle();
   await granary(hosts[0], 'deploy');
   await granary(hosts[0], 'mount', '/rooms/{room}', 'room/{room}');
@@ -171,7 +168,7 @@ test("they keep their sockets while the grain's host is killed", async (t) => {
   await typeThrough(t, [ann, bob], () => hosts[0].kill());
   await expectConvergence(t, [ann, bob], hosts[1]);
   assert.deepEqual([ann.connections, bob.connections], [1, 1]);
-  await restart(hosts[0]);
+  await hosts[0].startAgain();
   await settle();
 });
 
@@ -210,7 +207,7 @@ test('a user whose host dies with the grain types offline, and loses nothing', a
     t.diagnostic(`the cursor was removed ${elapsed} ms after the kill`);
     // Bob has just moved it, so Ann's browser would keep it for nearly 30 s.
     assert.ok(elapsed < 20_000, 'the grain has removed the cursor');
-    await restart(hosts[2]);
+    await hosts[2].startAgain();
   });
   await expectConvergence(t, [ann, bob], hosts[0]);
   await eventually(() => Promise.all([ann, bob].map(cursorsOf)), [['Bob'], ['Ann']]);
@@ -221,7 +218,7 @@ test('a user whose host dies with the grain types offline, and loses nothing', a
 test('the document outlasts all browsers and hosts', async (t) => {
   await Promise.all([ann, bob].map(({ page }) => page.close()));
   await Promise.all(hosts.map((host) => host.kill()));
-  await Promise.all(hosts.map(restart));
+  await Promise.all(hosts.map((host) => host.startAgain()));
   await settle();
   await expectConvergence(t, [], hosts[0]);
   const text = await hosts[0].call(GRAIN, 'text');
