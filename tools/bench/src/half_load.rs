@@ -79,7 +79,7 @@ fn start(binary: &Path, count: usize, call: &Call) -> Outcome<Vec<Server>> {
 fn run(hosts: &[Server], call: &Call, time: Duration) -> Outcome<Run> {
     let highest = load_all(hosts, &random_calls(hosts, call, time / 2))?;
     let rate = highest.iter().map(Measured::rate).sum::<f64>() / 2.0;
-    let answered = open::run(&Offer {
+    let answered = open::run_spinning(&Offer {
         to: hosts.iter().map(Server::address).collect(),
         call: call.clone(),
         keys: Keys::Even(KEYS),

@@ -127,6 +127,15 @@ impl Answered {
 
 /// Makes the offered calls, and waits for all replies.
 pub(crate) fn run(offer: &Offer) -> Outcome<Answered> {
+    generate(offer, offer.rate < MANY)
+}
+
+/// Like [`run`], but never sleeps. Latencies at different rates are comparable only if the generator waits in the same way.
+pub(crate) fn run_spinning(offer: &Offer) -> Outcome<Answered> {
+    generate(offer, false)
+}
+
+fn generate(offer: &Offer, sleeps: bool) -> Outcome<Answered> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, async {
         let mut open = Vec::new();
@@ -147,7 +156,7 @@ pub(crate) fn run(offer: &Offer) -> Outcome<Answered> {
             .zip(1..)
             .map(|((to, connection), seed)| tokio::task::spawn_local(run.clone().calls(to, connection, seed)))
             .collect();
-        run.pace(counted_from + offer.time).await;
+        run.pace(counted_from + offer.time, sleeps).await;
         for task in tasks {
             task.await??;
         }
@@ -173,7 +182,7 @@ struct Run {
 
 impl Run {
     /// Makes calls due until `end`, by a Poisson process.
-    async fn pace(&self, end: Instant) {
+    async fn pace(&self, end: Instant, sleeps: bool) {
         let mut chance = Chance(0);
         let mut next = Instant::now();
         while next < end {
@@ -183,7 +192,7 @@ impl Run {
                 self.more.notify_one();
                 next += Duration::from_secs_f64(-chance.share().ln() / self.offer.rate);
             }
-            if self.offer.rate < MANY {
+            if sleeps {
                 tokio::time::sleep(next - now).await;
             } else {
                 tokio::task::yield_now().await;
