@@ -15,8 +15,9 @@ use crate::open::{self, Keys, Offer};
 use crate::scale::{KEYS, load_all, random_calls};
 use crate::table::{median, median_interval, thousands};
 
-/// A p99 can double from one round to the next, so the median of a few rounds says little.
-const ROUNDS: usize = 40;
+/// Hosts and rounds. A p99 can double from one round to the next, above all where hosts compete for their core, so the
+/// median of a few rounds says little.
+const SIZES: [(usize, usize); 2] = [(1, 40), (3, 160)];
 const RUN: Duration = Duration::from_secs(2);
 const CONNECTIONS: usize = 500;
 
@@ -28,13 +29,13 @@ struct Run {
 
 /// Prints a row for each size and binary. A ratio is the median of the rounds' ratios to the first row of its size.
 pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
-    let (rounds, time) = if is_quick { (1, RUN / 2) } else { (ROUNDS, RUN) };
     let baseline = env::var_os(BASELINE_VARIABLE).map(|path| ("baseline", PathBuf::from(path)));
     let binaries: Vec<_> = baseline.into_iter().chain([("this one", binary()?)]).collect();
     let call = Call::add("counter", "key-");
     println!("| hosts | binary | offered calls/s | p50 ms | p99 ms | p99 against the first row | 95 % interval |");
     println!("|---|---|--:|--:|--:|--:|--:|");
-    for count in [1, 3] {
+    for (count, rounds) in SIZES {
+        let (rounds, time) = if is_quick { (1, RUN / 2) } else { (rounds, RUN) };
         let systems = binaries.iter().map(|(_, binary)| start(binary, count, &call));
         let systems = systems.collect::<Outcome<Vec<_>>>()?;
         let _generator = Bound::to("1")?;
