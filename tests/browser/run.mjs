@@ -82,7 +82,9 @@ if (suite === 'scenarios') {
   process.env.CHROMIUM ??= candidates.find((path) => existsSync(path));
   if (process.env.GRANARY_SCREENSHOTS) mkdirSync(process.env.GRANARY_SCREENSHOTS, { recursive: true });
   if (suite !== 'agent') test(`tests/browser/${suite}.test.mjs`);
-  if (suite === 'short') for (const name of ['ports', 'direct', 'rows', 'indexes']) test(`tests/browser/${name}.test.mjs`);
+  if (suite === 'short') {
+    for (const name of ['ports', 'direct', 'rows', 'indexes']) test(`tests/browser/${name}.test.mjs`);
+  }
   if (suite === 'long' || suite === 'agent') {
     stage('guest-sdk/typescript/templates/agent');
     test('tests/browser/agent.test.mjs');
