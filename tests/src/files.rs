@@ -61,17 +61,31 @@ pub fn removal(key: &str, name: &str) -> Request<'static> {
 
 /// The names that a grain lists. Fails with the first that has the wrong contents or cannot be read.
 pub fn read_all(client: &mut Client, key: &str) -> Result<Vec<String>, String> {
-    let page = client.fetch(&format!("/v1/blobs/files/{key}"));
-    if page.status != 200 || !page.json()["next"].is_null() {
-        return Err(format!("cannot list the files of {key}: {:.300}", page.text()));
-    }
+    let blobs = list(client, key)?;
     let read = |blob: &serde_json::Value| {
         let name = blob["name"].as_str().unwrap();
         let (reply, expected) = (client.fetch(&format!("/v1/blobs/files/{key}/{name}")), contents(name));
         let is_right = reply.body == expected.as_bytes() && blob["hash"] == blake3::hash(&reply.body).to_hex().as_str();
         (is_right.then(|| name.to_owned())).ok_or_else(|| format!("{key}/{name} is wrong: {:.300}", reply.text()))
     };
-    page.json()["blobs"].as_array().unwrap().iter().map(read).collect()
+    blobs.iter().map(read).collect()
+}
+
+/// The entries of all pages. A grain has more than one page after a long run, or on a fast machine.
+fn list(client: &mut Client, key: &str) -> Result<Vec<serde_json::Value>, String> {
+    let (mut blobs, mut query) = (Vec::new(), String::new());
+    loop {
+        let reply = client.fetch(&format!("/v1/blobs/files/{key}{query}"));
+        if reply.status != 200 {
+            return Err(format!("cannot list the files of {key}: {:.300}", reply.text()));
+        }
+        let page = reply.json();
+        blobs.extend_from_slice(page["blobs"].as_array().unwrap());
+        match page["next"].as_str() {
+            Some(cursor) => query = format!("?cursor={cursor}"),
+            None => return Ok(blobs),
+        }
+    }
 }
 
 /// How a grain's names contradict what its clients were told.
