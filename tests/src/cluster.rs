@@ -97,6 +97,12 @@ impl Cluster {
             self.join();
         }
         self.settle();
+        // The voters agree that the slots have arrived up to seconds after the hosts have them. Until then the cluster
+        // follows the rules for moving slots, under which a new grain takes two rounds, for example.
+        wait::until("no slot is degraded", || {
+            let is_whole = |host: &Host| host.view()["cluster"]["slots_degraded"] == 0;
+            self.running().all(is_whole).then_some(())
+        });
         self
     }
 
