@@ -28,6 +28,7 @@ pub mod floors;
 pub mod grains;
 pub mod guest;
 pub mod layout;
+mod mutating;
 pub mod network;
 pub mod queue;
 pub mod replicated;

@@ -254,7 +254,10 @@ impl Subject for Replicated {
     type Authority = Layouts;
 
     fn start(start: Start<'_, (Slot, ReplicaRecord), Setup>, _: &mut Out) -> Replicated {
-        let rules = start.setup.mutation.map_or(Rules::default(), Rules::but);
+        let rules = start
+            .setup
+            .mutation
+            .map_or(Rules::default(), crate::mutating::rules_but);
         let (me, incarnation) = (start.host, start.incarnation);
         let mut host = Replicated {
             me,

@@ -1,7 +1,9 @@
 //! The rules that a run can break on purpose, each with a scenario and a seed that notice.
 
-use granary_grain::rules::{self as grain, Rule as Grain};
-use granary_protocol::rows::rules::{self as rows, Rule as Rows};
+use granary_grain::rules::Rule as Grain;
+use granary_protocol::rows::rules::Rule as Rows;
+
+use crate::mutating;
 
 /// A broken rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -347,6 +349,5 @@ pub(super) fn break_rule(mutation: Option<Mutation>) {
         Some(Mutation::Rows(rule)) => (None, Some(rule)),
         _ => (None, None),
     };
-    grain::BROKEN.set(of_grain);
-    rows::BROKEN.set(of_rows);
+    mutating::break_on_this_thread(of_grain, of_rows);
 }

@@ -2,6 +2,8 @@
 
 use granary_protocol::replication::mutation::{Mutation, Rules};
 
+use crate::mutating::rules_but;
+
 /// A rule that a run breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
@@ -54,16 +56,16 @@ impl Rule {
     /// The rule's part in core; the other rules are about files and settings.
     pub(super) fn of_core(self) -> Rules {
         match self {
-            Rule::JournalAhead => Rules::but(Mutation::JournalAhead),
-            Rule::TakenOutFirst => Rules::but(Mutation::TakenOutFirst),
-            Rule::UnreadDeletion => Rules::but(Mutation::UnreadDeletion),
-            Rule::UnaskedRead => Rules::but(Mutation::UnaskedRead),
-            Rule::StaleGroup => Rules::but(Mutation::StaleGroup),
-            Rule::StaleEpoch => Rules::but(Mutation::StaleEpoch),
-            Rule::EarlyEpoch => Rules::but(Mutation::EarlyEpoch),
-            Rule::OldImage => Rules::but(Mutation::OldImage),
-            Rule::NoRepair => Rules::but(Mutation::NoRepair),
-            Rule::Unthrottled => Rules::but(Mutation::NoWindow),
+            Rule::JournalAhead => rules_but(Mutation::JournalAhead),
+            Rule::TakenOutFirst => rules_but(Mutation::TakenOutFirst),
+            Rule::UnreadDeletion => rules_but(Mutation::UnreadDeletion),
+            Rule::UnaskedRead => rules_but(Mutation::UnaskedRead),
+            Rule::StaleGroup => rules_but(Mutation::StaleGroup),
+            Rule::StaleEpoch => rules_but(Mutation::StaleEpoch),
+            Rule::EarlyEpoch => rules_but(Mutation::EarlyEpoch),
+            Rule::OldImage => rules_but(Mutation::OldImage),
+            Rule::NoRepair => rules_but(Mutation::NoRepair),
+            Rule::Unthrottled => rules_but(Mutation::NoWindow),
             Rule::SameNumber | Rule::SharedSector | Rule::KeptIdentity => Rules::default(),
         }
     }

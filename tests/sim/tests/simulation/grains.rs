@@ -92,14 +92,25 @@ fn check_passes(scenario: Scenario, seed: u64) -> Coverage {
     report.coverage
 }
 
-#[test]
-fn effects_and_rows_keep_their_rules_under_random_faults() {
+/// Runs the first seeds of each storm, and returns what they have reached.
+fn check_storms(seeds: u64) -> Coverage {
     let (storms, mut coverage) = (Scenario::STORMS.len() as u64, Coverage::default());
     let run = |at| check_passes(Scenario::STORMS[(at % storms) as usize], at / storms);
-    seeds::each(0..storms * SEEDS_OF_A_STORM, run, |_, reached| {
+    seeds::each(0..storms * seeds, run, |_, reached| {
         coverage.add(&reached);
         ControlFlow::Continue(())
     });
+    coverage
+}
+
+#[test]
+fn effects_and_rows_keep_their_rules_under_random_faults() {
+    check_storms(2);
+}
+
+#[test]
+fn slow_storms_reach_every_event() {
+    let coverage = check_storms(SEEDS_OF_A_STORM);
     println!("{}", coverage.table());
     assert_eq!(coverage.missed(FLOORS), [""; 0], "{}", coverage.table());
 }
@@ -119,7 +130,7 @@ fn a_seed_gives_the_same_run_again() {
 }
 
 #[test]
-fn each_mutation_is_found() {
+fn slow_each_mutation_is_found() {
     let find = |at: u64| {
         let (_, mutation, scenario, first) = Mutation::ALL[at as usize];
         let scenario = Scenario::named(scenario).unwrap();

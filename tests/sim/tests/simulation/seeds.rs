@@ -42,11 +42,11 @@ fn first_found(mutation: Mutation, outside_only: bool) -> u64 {
     seed
 }
 
-#[test]
-fn nothing_is_found_and_all_is_reached() {
+/// Runs the first seeds without a broken rule, and returns what they have reached.
+fn check_seeds(count: u64) -> Coverage {
     let mut coverage = Coverage::default();
     seeds::each(
-        0..floors::SEEDS,
+        0..count,
         |seed| run(seed, None, false),
         |seed, report| {
             assert_eq!(
@@ -59,6 +59,17 @@ fn nothing_is_found_and_all_is_reached() {
             ControlFlow::Continue(())
         },
     );
+    coverage
+}
+
+#[test]
+fn nothing_is_found_in_a_few_seeds() {
+    check_seeds(10);
+}
+
+#[test]
+fn slow_nothing_is_found_and_all_is_reached() {
+    let coverage = check_seeds(floors::SEEDS);
     assert_eq!(coverage.missed(floors::FLOORS), [""; 0], "{}", coverage.table());
 }
 
@@ -83,14 +94,14 @@ fn a_seed_repeats_its_run() {
 }
 
 #[test]
-fn each_broken_rule_is_found_by_looking_into_hosts() {
+fn slow_each_broken_rule_is_found_by_looking_into_hosts() {
     for mutation in Mutation::ALL {
         first_found(mutation, false);
     }
 }
 
 #[test]
-fn clients_alone_notice_broken_rules() {
+fn slow_clients_alone_notice_broken_rules() {
     // A forgotten promise takes hundreds of seeds to do harm; the command line can show it.
     for mutation in Mutation::ALL
         .into_iter()

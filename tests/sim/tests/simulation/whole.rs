@@ -63,11 +63,11 @@ const FLOORS: &[(&str, &str, u64)] = &[
     ("way", "serve", 20_000),
 ];
 
-#[test]
-fn whole_clusters_lose_nothing_and_come_together_again() {
+/// Runs the first seeds without a broken rule, and returns what they have reached.
+fn check_seeds(count: u64) -> Coverage {
     let mut coverage = Coverage::default();
     let run = |seed| Whole::run(seed, None);
-    seeds::each(0..SEEDS, run, |seed, report| {
+    seeds::each(0..count, run, |seed, report| {
         assert_eq!(
             report.broken, None,
             "repeat with: cargo xtask simulate --whole --seed {seed}"
@@ -79,6 +79,17 @@ fn whole_clusters_lose_nothing_and_come_together_again() {
         coverage.add(&report.coverage);
         ControlFlow::Continue(())
     });
+    coverage
+}
+
+#[test]
+fn whole_clusters_lose_nothing_and_come_together_again() {
+    check_seeds(2);
+}
+
+#[test]
+fn slow_whole_clusters_reach_every_event() {
+    let coverage = check_seeds(SEEDS);
     println!("{}", coverage.table());
     assert_eq!(coverage.missed(FLOORS), [""; 0], "{}", coverage.table());
 }
@@ -126,18 +137,22 @@ fn a_replica_catches_up_although_summaries_were_skipped() {
     for (seed, is_isolated) in [(0, true), (1, false), (2, false)] {
         assert_eq!(Whole::miss_commits_while_idle(seed, is_isolated, None), Ok(1), "{seed}");
     }
+}
+
+#[test]
+fn slow_a_replica_that_misses_commits_while_idle_is_found() {
     let broken = Whole::miss_commits_while_idle(1, false, Some(Rule::NoRepair)).unwrap_err();
     assert!(broken.starts_with("replicas catch up"), "{broken}");
 }
 
 #[test]
-fn a_storm_of_configurations_is_found() {
+fn slow_a_storm_of_configurations_is_found() {
     let broken = Whole::join_past_a_member(0, Some(Rule::Unthrottled)).unwrap_err();
     assert!(broken.starts_with("no storms"), "{broken}");
 }
 
 #[test]
-fn a_replica_that_stays_behind_is_found() {
+fn slow_a_replica_that_stays_behind_is_found() {
     let broken = Whole::run(0, Some(Rule::NoRepair)).broken.unwrap();
     assert!(broken.starts_with("replicas catch up"), "{broken}");
 }
@@ -163,17 +178,17 @@ fn check_script_finds(rule: Rule, script: fn(u64, Option<Rule>) -> Result<(), Br
 }
 
 #[test]
-fn a_journal_that_is_ahead_of_the_log_is_found() {
+fn slow_a_journal_that_is_ahead_of_the_log_is_found() {
     check_script_finds(Rule::JournalAhead, Whole::crash_after_a_rewrite);
 }
 
 #[test]
-fn grains_that_are_taken_out_before_the_journal_says_so_are_found() {
+fn slow_grains_that_are_taken_out_before_the_journal_says_so_are_found() {
     check_script_finds(Rule::TakenOutFirst, Whole::crash_while_discarding);
 }
 
 #[test]
-fn a_write_that_shares_a_sector_with_durable_commits_is_found() {
+fn slow_a_write_that_shares_a_sector_with_durable_commits_is_found() {
     check_script_finds(Rule::SharedSector, Whole::cut_power_while_writing);
 }
 
@@ -190,41 +205,41 @@ fn power_cuts_of_three_hosts_lose_no_acknowledged_write() {
 }
 
 #[test]
-fn a_start_that_does_not_see_deletions_is_found() {
+fn slow_a_start_that_does_not_see_deletions_is_found() {
     check_found(Rule::UnreadDeletion, 0);
 }
 
 #[test]
-fn answers_that_no_quorum_has_confirmed_are_found() {
+fn slow_answers_that_no_quorum_has_confirmed_are_found() {
     check_script_finds(Rule::UnaskedRead, Whole::read_after_a_takeover);
 }
 
 #[test]
-fn a_group_of_ballots_that_is_believed_for_too_long_is_found() {
+fn slow_a_group_of_ballots_that_is_believed_for_too_long_is_found() {
     check_script_finds(Rule::StaleGroup, Whole::read_after_a_takeover);
 }
 
 #[test]
-fn an_epoch_that_survives_a_takeover_is_found() {
+fn slow_an_epoch_that_survives_a_takeover_is_found() {
     check_script_finds(Rule::StaleEpoch, Whole::read_by_epoch_after_a_takeover);
 }
 
 #[test]
-fn an_epoch_that_is_newer_than_the_last_confirmation_is_found() {
+fn slow_an_epoch_that_is_newer_than_the_last_confirmation_is_found() {
     check_script_finds(Rule::EarlyEpoch, Whole::read_by_epoch_after_a_takeover);
 }
 
 #[test]
-fn a_straggler_that_is_given_an_outdated_state_is_found() {
+fn slow_a_straggler_that_is_given_an_outdated_state_is_found() {
     check_script_finds(Rule::OldImage, Whole::serve_on_a_former_replica);
 }
 
 #[test]
-fn an_image_that_is_taken_for_another_of_the_same_number_is_found() {
+fn slow_an_image_that_is_taken_for_another_of_the_same_number_is_found() {
     check_found(Rule::SameNumber, 1);
 }
 
 #[test]
-fn a_vote_with_a_part_of_its_memory_is_found() {
+fn slow_a_vote_with_a_part_of_its_memory_is_found() {
     check_found(Rule::KeptIdentity, 11);
 }
