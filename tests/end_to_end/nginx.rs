@@ -83,9 +83,6 @@ impl Drop for Nginx {
 
 #[test]
 fn an_application_works_behind_nginx() {
-    if tool::is_left_out("nginx") {
-        return;
-    }
     let keys = Keys::generate();
     let public_key = keys.path("public.pem");
     let users = user_flags("--users-public-key", &public_key);

@@ -214,7 +214,9 @@ impl Postgres {
     }
 
     fn prepared() -> Postgres {
-        assert!(!crate::tool::is_left_out("initdb"), "ask `postgres::is_there` first");
+        // xtask hides outside programs from the smoke tier, but only those on the `PATH`.
+        let is_smoke = std::env::var_os("GRANARY_TEST_RUST_ONLY").is_some();
+        assert!(!is_smoke, "the smoke tier has no PostgreSQL");
         // Not below `TMPDIR`, which another user may be unable to enter.
         let directory = tempfile::Builder::new()
             .prefix("granary-pg-")

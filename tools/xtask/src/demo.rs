@@ -10,7 +10,7 @@ use std::time::Instant;
 use crate::host::{self, DataFolder, Host};
 use crate::work::in_words;
 use crate::workspace::Workspace;
-use crate::{guests, http};
+use crate::{cpu_time, guests, http};
 
 /// See "Build times" in docs/reference/benchmarks.md.
 const FIRST_BUILD_CPU_MINUTES: usize = 24;
@@ -21,7 +21,8 @@ const USEFUL_CORES: usize = 4;
 pub(crate) fn run(once: bool) -> Result<(), String> {
     let workspace = Workspace::find()?;
     println!("\nGranary: stateful functions that outlive their host");
-    build(&workspace)?;
+    let is_first = !workspace.granary().exists();
+    build(&workspace, is_first)?;
 
     let folder = DataFolder::create()?;
     let mut host = start_first(&workspace, folder.path(), once)?;
@@ -29,6 +30,9 @@ pub(crate) fn run(once: bool) -> Result<(), String> {
     let mut known = call_by_hand(&host)?;
     kill_in_a_burst(&workspace, &mut host, folder.path(), &mut known)?;
     show_that_all_is_there(&host, &known)?;
+    if is_first {
+        cpu_time::record_demo(&workspace)?;
+    }
     if once {
         host.stop();
         return Ok(());
@@ -36,9 +40,9 @@ pub(crate) fn run(once: bool) -> Result<(), String> {
     serve(&workspace, host)
 }
 
-fn build(workspace: &Workspace) -> Result<(), String> {
+fn build(workspace: &Workspace, is_first: bool) -> Result<(), String> {
     headline("Build");
-    if !workspace.granary().exists() {
+    if is_first {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let minutes = FIRST_BUILD_CPU_MINUTES.div_ceil(cores.min(USEFUL_CORES));
         println!("  The first build compiles wasmtime, and takes about {minutes} minutes on {cores} cores of 2 GHz.");

@@ -7,6 +7,7 @@ mod bench;
 mod browser;
 mod check;
 mod counts;
+mod cpu_time;
 mod dashboard;
 mod demo;
 mod features;
@@ -38,10 +39,10 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   demo [--once]   start a host, call a counter, kill -9 the host and verify the state (alias: `cargo demo`)
-  test            run the tests that need only Rust and a C compiler; --left-out runs the others, and --all both
-                  (--virtual: only the scenarios, without a host)
+  test            run the smoke tier, which needs only Rust and a C compiler; --ci and --slow run the other tiers,
+                  --all runs all three, and --virtual only the scenarios, without a host
   test NAME...    run the tests whose name contains NAME: -p PACKAGE, --test BINARY, --jobs N
-  quick           run the check before a commit: format, tidy, import cycles, goldens, generated references
+  quick           run the check before a commit: format, tidy, goldens, generated references, the ceilings on tests
   test-shipped    run the `faults` and `cluster` tests against the `dist` binary
   guests          build the example and test guests for wasm32-wasip1
   check           run the pre-merge checks: format, tidy, lint, licences, clippy, rustdoc, bindings, counts

@@ -18,7 +18,8 @@ pub(crate) fn run() -> Result<(), String> {
     std::thread::scope(|scope| {
         let sources = scope.spawn(|| sources(workspace));
         let goldens = test::run_named(workspace, GOLDEN);
-        all([sources.join().expect("a check does not panic"), goldens])
+        let ceilings = test::ceilings::check(workspace);
+        all([sources.join().expect("a check does not panic"), goldens, ceilings])
     })?;
     println!("  the quick check passed in {}", in_words(started.elapsed()));
     Ok(())

@@ -4,7 +4,7 @@
 //! One host gets all guests. Hosts that tests start begin with a copy of the compiled modules, as if they had had them
 //! before. Tests of compiling say that they want no copy.
 //!
-//! The modules in the releases' fixtures are among them. A host names machine code by everything that it depends on, so
+//! The modules in the releases' fixtures are among them, except in the smoke tier. A host names machine code by everything that it depends on, so
 //! the code outlives a change of the binary, as it does in an upgrade.
 
 use std::collections::BTreeSet;
@@ -25,19 +25,22 @@ const VARIANTS: [(&str, &[u8]); 2] = [("probe_relaxed", &[]), ("values", &[0, 3,
 
 /// The directory of compiled modules that hosts begin with. It is updated when the binary, a guest or a fixture has
 /// changed.
-pub(super) fn folder(workspace: &Workspace) -> Result<PathBuf, String> {
+pub(super) fn folder(workspace: &Workspace, with_releases: bool) -> Result<PathBuf, String> {
     let data = workspace.target.join("test-machine-code");
     let made = data.join("compiled");
     let modules = modules(workspace)?;
-    let fixtures = fixtures(workspace)?;
-    let (mark, content) = (
-        data.join("made-of"),
-        content(workspace, &[&modules[..], &fixtures].concat())?,
-    );
-    if fs::read_to_string(&mark).is_ok_and(|of| of == content) {
+    let fixtures = if with_releases {
+        fixtures(workspace)?
+    } else {
+        Vec::new()
+    };
+    let marks = [data.join("made-of-guests"), data.join("made-of-all")];
+    let mark = &marks[usize::from(with_releases)];
+    let content = content(workspace, &[&modules[..], &fixtures].concat())?;
+    if fs::read_to_string(mark).is_ok_and(|of| of == content) {
         return Ok(made);
     }
-    remove_entries(&data, |path| path != made)?;
+    remove_entries(&data, |path| path != made && !marks.iter().any(|mark| mark == path))?;
     remove_entries(&made, |path| !is_code(path) && !path.ends_with("key"))?;
     let began = SystemTime::now();
     let mut host = Host::start(&workspace.granary(), &data, "127.0.0.1:0")?;
@@ -65,8 +68,8 @@ pub(super) fn folder(workspace: &Workspace) -> Result<PathBuf, String> {
             .and_then(|file| file.modified())
             .is_ok_and(|time| time < began)
     };
-    remove_entries(&made, |path| is_code(path) && is_unused(path))?;
-    fs::write(&mark, content).map_err(|error| said(&mark, error))?;
+    remove_entries(&made, |path| with_releases && is_code(path) && is_unused(path))?;
+    fs::write(mark, content).map_err(|error| said(mark, error))?;
     Ok(made)
 }
 

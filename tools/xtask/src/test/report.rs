@@ -5,7 +5,6 @@
 
 use super::costs::{Cost, Costs};
 use super::runner::CPU_LINE;
-use super::suites::LeftOut;
 use crate::work::Failed;
 
 #[derive(Debug, Default)]
@@ -13,7 +12,6 @@ pub(super) struct Report {
     passed: usize,
     failed: usize,
     skipped: Vec<String>,
-    pub(super) left_out: LeftOut,
     pub(super) costs: Costs,
 }
 
@@ -27,16 +25,14 @@ impl Report {
                     .find_map(|line| line.strip_prefix(start))
             };
             let name = attribute(case, "name").unwrap_or_default().to_owned();
-            let left_out = line("left out: ").map(|program| (name.clone(), program.to_owned()));
             if case.contains("<failure") || case.contains("<error") {
                 self.failed += 1;
             } else if let Some(reason) = line("skipped: ") {
                 let reason = reason.replace("&gt;", ">").replace("&apos;", "'");
                 self.skipped.push(format!("skipped: {reason}"));
-            } else if left_out.is_none() {
+            } else {
                 self.passed += 1;
             }
-            self.left_out.0.extend(left_out);
             self.costs.add(Cost {
                 binary: attribute(case, "classname").unwrap_or_default().to_owned(),
                 name,
@@ -102,17 +98,6 @@ mod tests {
         report.add_doctests(Ok("test a.rs - (line 1) ... ok\n\ntest result: ok. 1 passed".to_owned()));
         assert_eq!((report.passed, report.failed), (2, 1));
         assert_eq!(report.skipped, ["skipped: b wants Linux >= 6.7"]);
-    }
-
-    #[test]
-    fn a_test_that_is_left_out_is_recorded_and_has_not_passed() {
-        let mut report = Report::default();
-        report.add_junit(
-            "<testcase name=\"a\"><system-out>\nleft out: node\n</system-out></testcase>\
-             <testcase name=\"b\"><failure/><system-out>\nleft out: initdb\n</system-out></testcase>",
-        );
-        assert_eq!((report.passed, report.failed), (0, 1));
-        assert_eq!(Vec::from_iter(report.left_out.0.keys()), ["a", "b"]);
     }
 
     #[test]

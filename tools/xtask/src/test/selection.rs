@@ -4,23 +4,31 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use super::tiers::Tier;
 use crate::workspace::{Package, Workspace};
 
-/// Built separately, because it enables the `mutations` features of `grain` and `protocol`, which no host may get.
+/// Its mutation searches need a build of their own, with features of `grain` and `protocol` that no host may get.
 const SIMULATOR: &str = "granary-sim";
+/// The searches are also CPU-bound, and need a fully optimized core.
+pub(crate) const WITH_MUTATIONS: [&str; 2] = ["--release", "--features=granary-sim/mutations"];
 /// Has no tests, and enables additional features of shared dependencies.
 const BINDINGS: &str = "bindings";
-/// The packages whose tests start hosts.
-const WITH_HOSTS: [&str; 3] = ["granary-tests", "granary-scenarios", "granary-stored-states"];
+/// The test binaries that start hosts, with their packages.
+pub(super) const HOST_BINARIES: [(&str, &str); 4] = [
+    ("granary-scenarios", "--test=scenarios"),
+    ("granary-tests", "--test=end_to_end"),
+    ("granary-tests", "--test=faults"),
+    ("granary-tests", "--test=cluster"),
+];
 /// The packages that are built together.
-pub(crate) const TOGETHER: [&str; 5] = ["--workspace", "--exclude", SIMULATOR, "--exclude", BINDINGS];
+pub(crate) const TOGETHER: [&str; 3] = ["--workspace", "--exclude", BINDINGS];
 /// Cargo resolves features over the selected packages, so testing one crate alone would recompile its dependencies with
 /// fewer features. Selecting this package as well prevents that. It has no library, so `--lib` builds nothing of it.
 pub(crate) const ANCHOR: &str = "--package=granary";
 
 /// The tests to run. An empty list matches everything.
 #[derive(Debug, Default)]
-pub(crate) struct Selection {
+pub(super) struct Selection {
     /// Package names; the prefix `granary-` is optional.
     pub(super) packages: Vec<String>,
     /// Names of integration test binaries.
@@ -35,7 +43,7 @@ pub(super) struct Build {
     pub(super) args: Vec<String>,
     /// Whether its tests need the host binary and the guests.
     pub(super) starts_hosts: bool,
-    pub(super) is_simulator: bool,
+    pub(super) has_mutations: bool,
 }
 
 impl Selection {
@@ -43,7 +51,8 @@ impl Selection {
         self.packages.is_empty() && self.binaries.is_empty() && self.names.is_empty()
     }
 
-    pub(super) fn builds(&self, workspace: &Workspace) -> Result<Vec<Build>, String> {
+    /// The builds for the selected tests of one tier, or of any.
+    pub(super) fn builds(&self, workspace: &Workspace, tier: Option<Tier>) -> Result<Vec<Build>, String> {
         let all = &workspace.packages;
         if let Some(name) = self
             .packages
@@ -58,41 +67,40 @@ impl Selection {
         }) {
             return Err(format!("the workspace has no test binary `{name}`"));
         }
-        let selected = all.iter().filter(|package| self.includes(package));
+        let needs_mutations = tier.is_none_or(|tier| tier == Tier::Slow);
+        let selected = all.iter().filter(|package| self.includes(package, tier));
         let (simulator, others): (Vec<&Package>, Vec<&Package>) =
-            selected.partition(|package| package.name == SIMULATOR);
-        // The simulator is CPU-bound and needs a fully optimized core.
-        let builds = [self.build(&others, ANCHOR), self.build(&simulator, "--release")];
+            selected.partition(|package| package.name == SIMULATOR && needs_mutations);
+        let builds = [self.build(&others, tier, false), self.build(&simulator, tier, true)];
         Ok(builds.into_iter().flatten().collect())
     }
 
-    fn build(&self, packages: &[&Package], extra: &str) -> Option<Build> {
-        let mut args = BTreeSet::from([extra.to_owned()]);
+    fn build(&self, packages: &[&Package], tier: Option<Tier>, has_mutations: bool) -> Option<Build> {
+        let flags: &[&str] = if has_mutations { &WITH_MUTATIONS } else { &[ANCHOR] };
+        let mut args: BTreeSet<String> = flags.iter().map(|&flag| flag.to_owned()).collect();
         for package in packages {
             args.insert(format!("--package={}", package.name));
-            args.extend(self.targets(package).cloned());
+            args.extend(self.targets(package, tier).cloned());
         }
         (!packages.is_empty()).then(|| Build {
+            starts_hosts: HOST_BINARIES.iter().any(|(_, binary)| args.contains(*binary)),
             args: args.into_iter().collect(),
-            starts_hosts: packages.iter().any(|package| WITH_HOSTS.contains(&&*package.name)),
-            is_simulator: packages.iter().any(|package| package.name == SIMULATOR),
+            has_mutations,
         })
     }
 
-    fn includes(&self, package: &Package) -> bool {
+    fn includes(&self, package: &Package, tier: Option<Tier>) -> bool {
         package.name != BINDINGS
             && (self.packages.is_empty() || self.packages.iter().any(|name| is_named(package, name)))
-            && self.targets(package).next().is_some()
+            && self.targets(package, tier).next().is_some()
             && (self.names.is_empty() || self.names.iter().any(|name| may_contain(package, name)))
     }
 
-    fn targets<'a>(&self, package: &'a Package) -> impl Iterator<Item = &'a String> {
-        package.test_targets.iter().filter(|flag| {
-            self.binaries.is_empty()
-                || self
-                    .binaries
-                    .iter()
-                    .any(|name| flag.strip_prefix("--test=") == Some(name))
+    fn targets<'a>(&self, package: &'a Package, tier: Option<Tier>) -> impl Iterator<Item = &'a String> {
+        package.test_targets.iter().filter(move |flag| {
+            let is_named = |name: &String| flag.strip_prefix("--test=") == Some(name);
+            (self.binaries.is_empty() || self.binaries.iter().any(is_named))
+                && tier.is_none_or(|tier| tier.builds(&package.name, flag))
         })
     }
 }
@@ -120,11 +128,12 @@ fn mentions(directory: &Path, text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::test::parse;
+    use crate::test::options::Options;
     use crate::workspace::Workspace;
 
     fn builds(args: &[&str]) -> Result<Vec<(String, bool)>, String> {
-        let builds = parse(args)?.selection.builds(&Workspace::find()?)?;
+        let options = Options::parse(args)?;
+        let builds = (options.selection).builds(&Workspace::find()?, options.tiers.first().copied())?;
         Ok(builds
             .iter()
             .map(|build| (build.args.join(" "), build.starts_hosts))
@@ -160,9 +169,20 @@ mod tests {
     }
 
     #[test]
-    fn the_simulator_is_built_separately() {
-        let builds = builds(&[]).unwrap();
-        assert!(!builds[0].0.contains("granary-sim") && builds[1].0.contains("granary-sim"));
+    fn only_the_slow_tier_builds_mutations_and_never_with_the_host() {
+        let [(ci, _)] = &builds(&["--ci"]).unwrap()[..] else {
+            panic!("the CI tier is one build");
+        };
+        assert!(ci.contains("granary-sim") && !ci.contains("mutations"));
+        let slow = builds(&["--slow"]).unwrap();
+        assert!(!slow[0].0.contains("granary-sim") && slow[1].0.contains("granary-sim/mutations"));
+    }
+
+    #[test]
+    fn the_smoke_tier_builds_no_other_tests() {
+        let (args, starts_hosts) = &builds(&[]).unwrap()[0];
+        assert!(*starts_hosts && args.contains("granary-grain") && args.contains("--test=cluster"));
+        assert!(!args.contains("granary-runtime") && !args.contains("--test=faults") && !args.contains("--bin"));
     }
 
     #[test]
