@@ -10,7 +10,10 @@ fn a_counter_counts_and_survives_a_kill() {
     let mut client = host.client();
     assert_eq!(client.call("counter/alice/add", r#"{"n": 5}"#).integer(), 5);
     assert_eq!(client.call("counter/alice/add", "[37]").integer(), 42);
-    assert_eq!(client.call("counter/bob/add", r#"{"n": -1}"#).integer(), -1);
+    // `curl -d` labels its body as a form.
+    let form = Request::new("POST", "/v1/grains/counter/bob/add").body(r#"{"n": -1}"#);
+    let form = form.header("content-type", "application/x-www-form-urlencoded");
+    assert_eq!(client.send(&form).integer(), -1);
     assert_eq!(client.fetch("/v1/grains/counter/alice/get").integer(), 42);
 
     host.kill();

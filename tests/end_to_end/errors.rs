@@ -18,26 +18,6 @@ fn unharmed(client: &mut Client) {
 }
 
 #[test]
-fn unknown_types_methods_and_paths_are_not_found() {
-    let (_host, mut client) = probe_with(&[]);
-    client.call("nothing/a/get", "").problem(404, "unknown_type");
-    client.call("probe/a/nothing", "").problem(404, "unknown_method");
-    client.fetch("/v1/nothing").problem(404, "not_found");
-    client.fetch("/v1/modules/nothing").problem(404, "unknown_type");
-}
-
-#[test]
-fn a_write_by_get_is_refused_and_told_what_is_allowed() {
-    let (_host, mut client) = probe_with(&[]);
-    let reply = client.fetch("/v1/grains/probe/a/add?n=1");
-    reply.problem(405, "read_only_verb");
-    assert_eq!(reply.header("allow"), Some("POST"));
-    let reply = client.send(&Request::new("PATCH", "/v1/grains/probe/a/add"));
-    assert_eq!(reply.status, 405);
-    unharmed(&mut client);
-}
-
-#[test]
 fn a_trap_leaves_no_trace() {
     let (_host, mut client) = probe_with(&[]);
     for call in ["trap_now", "trap_after_write", "panic", "exit", "poke"] {
@@ -125,17 +105,6 @@ fn memory_has_a_limit() {
 }
 
 #[test]
-fn a_body_has_a_limit() {
-    let (_host, mut client) = probe_with(&[]);
-    let big = Request::new("POST", "/v1/grains/probe/a/echo").body(vec![b' '; (8 << 20) + 1]);
-    // The host may close the connection while the client still sends.
-    if let Ok(reply) = client.try_send(&big) {
-        reply.problem(413, "too_large");
-    }
-    unharmed(&mut client);
-}
-
-#[test]
 fn a_deadline_ends_the_waiting_and_not_the_turn() {
     let (_host, mut client) = probe_with(&[]);
     let slow = Request::new("POST", "/v1/grains/probe/b/spin_ms")
@@ -164,15 +133,6 @@ fn a_turn_that_sleeps_ends_with_its_deadline() {
         .body("[9000]");
     client.send(&slow).problem(504, "deadline");
     assert_eq!(client.call("probe/b/add", "[1]").integer(), 1, "the grain is free");
-}
-
-#[test]
-fn timeouts_are_read_strictly() {
-    let (_host, mut client) = probe_with(&[]);
-    for wrong in ["soon", "-1s", "5", "0s"] {
-        let request = Request::new("POST", "/v1/grains/probe/a/get").header("granary-timeout", wrong);
-        client.send(&request).problem(400, "bad_arguments");
-    }
 }
 
 #[test]

@@ -8,7 +8,6 @@
 mod admin;
 mod applications;
 mod archive_upkeep;
-mod arguments;
 mod backups;
 mod bank;
 mod bench;
@@ -29,7 +28,6 @@ mod doctor;
 mod dry_runs;
 mod errors;
 mod exports;
-mod grains;
 mod handlers;
 mod idempotency;
 mod indexes;

@@ -4,6 +4,7 @@
 
 use granary_tests::cli::granary;
 use granary_tests::{Client, Cluster, Host, Reply, Request, built, wait};
+use serde_json::json;
 
 /// Sends requests for `signatures` grains to each host in turn.
 struct Callers {
@@ -110,6 +111,38 @@ fn in_a_cluster() {
     let cluster = Cluster::start(3);
     cluster.deploy("signatures");
     run_scenarios(cluster.running().map(Host::client).collect());
+}
+
+#[test]
+fn a_reply_that_may_be_old_is_an_earlier_one() {
+    let host = Host::start();
+    host.deploy("probe");
+    let mut client = host.client();
+    let mut read = |query: &str, freshness: Option<&str>| {
+        let get = Request::new("GET", format!("/v1/grains/probe/a/recent{query}"));
+        let reply = client.send(&match freshness {
+            Some(freshness) => get.header("granary-read", freshness),
+            None => get,
+        });
+        (reply.integer(), reply.header("granary-read").map(str::to_owned))
+    };
+    let kept = Some("kept".to_owned());
+    assert_eq!(read("", None), (0, None));
+    host.client().call("probe/a/add", "[1]").expect(200);
+    assert_eq!(read("", None), (0, kept));
+    assert_eq!(read("", Some("fresh")), (1, None));
+    assert_eq!(read("?n=5", None), (6, None), "another question");
+    // Callers that are grains get kept replies, too, and theirs are kept for others.
+    let ask = |key: &str| {
+        let asked = json!(["probe", key, "recent"]).to_string();
+        host.client().call("probe/asker/ask", &asked).value()["value"].take()
+    };
+    assert_eq!(ask("a"), 0);
+    host.client().call("probe/b/add", "[1]").expect(200);
+    assert_eq!(ask("b"), 1);
+    host.client().call("probe/b/add", "[1]").expect(200);
+    let b = host.client().fetch("/v1/grains/probe/b/recent");
+    assert_eq!((b.integer(), b.header("granary-read")), (1, Some("kept")));
 }
 
 /// However the calls interleave, each either shares the first one's turn or finds its reply in the cache.

@@ -1,5 +1,6 @@
 //! Calls: what a failure leaves behind, and how it reaches clients and other grains.
 
+use granary_core::rng::Rng;
 use serde_json::{Value, json};
 
 use crate::world::World;
@@ -12,6 +13,7 @@ scenarios! {
         stateless_calls,
         refusals_keep_their_code,
         failures_are_values,
+        floats_keep_their_bits,
     ],
     virtual_only: [read_commits_nothing, replies_keep_their_order, depth_is_limited, callee_outlasts_a_trap],
 }
@@ -125,4 +127,33 @@ fn callee_outlasts_a_trap(world: &mut dyn World) {
     let args = json!([5, "probe", "b", "add", [3]]);
     world.fail("probe/a/call_then_trap", args, (500, "trap"));
     assert_eq!([world.read("probe/a/get"), world.read("probe/b/get")], [0, 3]);
+}
+
+/// Only the guest on a host has the JSON parser of a user's build.
+fn floats_keep_their_bits(world: &mut dyn World) {
+    world.deploy("probe");
+    let mut rng = Rng::new(1);
+    let edges = [
+        9_007_199_254_740_991.0,
+        -0.0,
+        0.1,
+        f64::MIN_POSITIVE,
+        f64::MAX,
+        5e-324,
+        2.225_073_858_507_201e-308,
+    ];
+    let random = std::iter::repeat_with(|| f64::from_bits(rng.below(u64::MAX))).filter(|float| float.is_finite());
+    let floats = json!(Vec::from_iter(edges.into_iter().chain(random).take(5000)));
+    let bits = |array: &Value| {
+        Vec::from_iter(
+            array
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| it.as_f64().unwrap().to_bits()),
+        )
+    };
+    assert!(bits(&world.call("probe/a/echo", json!([floats]))) == bits(&floats));
+    let passed_on = world.call("probe/a/call", json!(["probe", "b", "echo", [floats]]));
+    assert!(bits(&passed_on["value"]) == bits(&floats));
 }

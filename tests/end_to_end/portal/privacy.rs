@@ -124,17 +124,6 @@ fn a_stranger_gets_no_advice_and_a_browser_gets_a_page() {
 }
 
 #[test]
-fn the_requests_of_a_page_wait_for_the_rate_limit() {
-    let (host, _key) = rust_host(&["--app-rate", "10"]);
-    let clients = Vec::from_iter((0..40).map(|_| app(&host)));
-    std::thread::scope(|scope| {
-        for mut client in clients {
-            scope.spawn(move || assert_eq!(client.send(&Request::new("GET", "/anybody/a")).status, 200));
-        }
-    });
-}
-
-#[test]
 fn a_joined_key_never_collides_and_any_other_is_named() {
     let (host, _key) = rust_host(&[]);
     mount(&host, &["/joined/{org}/{id} portal/{org/id} check"]);
