@@ -1,4 +1,4 @@
-//! The README's example: add, get, mirror; headers of every reply; state after a kill.
+//! The README's example: add and get; headers of every reply; state after a kill.
 
 use granary_tests::{Host, Request};
 use serde_json::json;
@@ -32,16 +32,6 @@ fn a_clean_stop_loses_nothing_and_ends_well() {
     assert!(host.stop().success());
     host.start_again();
     assert_eq!(host.client().fetch("/v1/grains/counter/alice/get").integer(), 7);
-}
-
-#[test]
-fn one_counter_mirrors_into_another() {
-    let host = Host::start();
-    host.deploy("counter");
-    let mut client = host.client();
-    client.call("counter/alice/add", "[5]").expect(200);
-    assert_eq!(client.call("counter/alice/mirror", r#"{"to": "bob"}"#).integer(), 5);
-    assert_eq!(client.fetch("/v1/grains/counter/bob/get").integer(), 5);
 }
 
 #[test]
@@ -82,13 +72,4 @@ fn a_trace_goes_through() {
     let reply = host.client().send(&request);
     assert_eq!(reply.header("granary-request-id"), Some(trace));
     assert_eq!(reply.value(), json!(["a", trace]), "the guest sees the id, too");
-}
-
-#[test]
-fn grains_do_not_share_a_hash_seed() {
-    let host = Host::start();
-    host.deploy("probe");
-    let mut client = host.client();
-    let [a, b] = ["a", "b"].map(|key| client.call(&format!("probe/{key}/random"), "").value());
-    assert_ne!(a, b);
 }

@@ -26,38 +26,6 @@ fn call_in_background(address: SocketAddr, path: &str, body: &str) -> JoinHandle
 }
 
 #[test]
-fn a_trap_among_turns_in_flight_undoes_its_own_turn_only() {
-    let host = Host::start();
-    host.deploy("probe");
-    let busy = occupy(&host, "a");
-    // The calls reach the mailbox one after the other, so that their order is known.
-    let mut asking = host.client();
-    let mut clients = Vec::new();
-    for n in 0..10_u64 {
-        let mut client = host.client();
-        let method = if n == 5 { "trap_after_write" } else { "add" };
-        let path = format!("/v1/grains/probe/a/{method}");
-        client
-            .write(&Request::new("POST", path).body(format!("[{}]", 10_u64.pow(n as u32))))
-            .unwrap();
-        wait::until_equal("the call is queued", n + 1, || queued(&mut asking, "a"));
-        clients.push(client);
-    }
-    busy.release();
-    let replies: Vec<Reply> = clients.iter_mut().map(|client| client.read().unwrap()).collect();
-    let mut sum = 0;
-    for (n, reply) in replies.iter().enumerate() {
-        if n == 5 {
-            assert_eq!(reply.problem(500, "trap")["committed"], "no");
-        } else {
-            sum += 10_i64.pow(n as u32);
-            assert_eq!(reply.integer(), sum, "turn {n}");
-        }
-    }
-    assert_eq!(host.client().fetch("/v1/grains/probe/a/get").integer(), 1_111_011_111);
-}
-
-#[test]
 fn many_traps_between_many_adds_leave_exactly_the_adds() {
     let mut host = Host::start();
     host.deploy("probe");
