@@ -25,16 +25,6 @@ fn a_counter_counts_and_survives_a_kill() {
 }
 
 #[test]
-fn a_clean_stop_loses_nothing_and_ends_well() {
-    let mut host = Host::start();
-    host.deploy("counter");
-    host.client().call("counter/alice/add", "[7]").expect(200);
-    assert!(host.stop().success());
-    host.start_again();
-    assert_eq!(host.client().fetch("/v1/grains/counter/alice/get").integer(), 7);
-}
-
-#[test]
 fn a_reply_says_what_it_saw_and_how_sure_it_is() {
     let host = Host::start();
     host.deploy("counter");

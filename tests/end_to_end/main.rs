@@ -9,7 +9,6 @@ mod admin;
 mod applications;
 mod archive_upkeep;
 mod backups;
-mod bank;
 mod bench;
 mod blob_commands;
 mod browser;

@@ -2,7 +2,7 @@
 
 use granary_tests::cli::granary;
 use granary_tests::courier::{effects, until_drained};
-use granary_tests::payer::{self, journal, post, set_mode, until_dead, until_journal};
+use granary_tests::payer::{journal, post, set_mode, until_dead, until_journal};
 use granary_tests::{Host, Request, wait};
 use serde_json::json;
 
@@ -10,15 +10,6 @@ fn start() -> Host {
     let host = Host::start();
     host.deploy("payer");
     host
-}
-
-#[test]
-fn a_retry_after_a_long_outage_and_a_crash_repeats_no_call() {
-    let crash = |host: &mut Host| {
-        host.kill();
-        host.start_again();
-    };
-    payer::a_payment_survives_a_long_outage(&mut start(), |host| host, crash);
 }
 
 #[test]

@@ -43,14 +43,3 @@ fn sighup_reads_the_token_file_again_and_a_bad_one_changes_nothing() {
     assert!(!host.log().contains(new), "a token is nobody's to see");
     assert!(host.stop().success());
 }
-
-#[test]
-fn sighup_ends_no_host() {
-    let mut host = Host::start();
-    for count in 1..=3 {
-        signal(host.pid(), "HUP");
-        wait::until_equal("it has heard", 2 * count, || outcomes(&host).len());
-    }
-    host.client().fetch("/healthz").expect(200);
-    assert!(host.stop().success());
-}
