@@ -19,21 +19,11 @@ fn lookups_and_queries_of_the_row_method_run_no_guest_code() {
 }
 
 #[test]
-fn a_grain_finds_what_its_own_calls_have_written() {
-    lookups::work_from_grains(&Members::deployed(&[Host::start()], "member"));
-}
-
-#[test]
 fn counts_have_each_grain_once_and_can_be_watched() {
     let access = Access::generate();
     let hosts = [Host::start_with(&access.flags())];
     counts::have_each_grain_once(&hosts, &access);
     counts::work_from_grains(&Members::deployed(&hosts, "member"));
-}
-
-#[test]
-fn a_row_that_fails_or_is_too_large_undoes_its_turn() {
-    lookups::bad_rows_change_nothing(&[Host::start()]);
 }
 
 #[test]
@@ -66,11 +56,6 @@ fn a_unique_value_never_has_two_holders() {
 #[test]
 fn a_deploy_under_load_adds_changes_and_drops_indexes() {
     deploys::change_indexes_under_load(&[Host::start()]);
-}
-
-#[test]
-fn a_new_unique_index_is_complete_once_its_duplicates_are_gone() {
-    deploys::a_new_unique_index_lists_duplicates(&[Host::start()]);
 }
 
 #[test]

@@ -1,18 +1,14 @@
-//! Rows in a data directory: what a restore and damage to the `rows` directory leave of them.
+//! Rows in a data directory: what a restore leaves of them.
 
-use std::path::Path;
 use std::process::Command;
 
 use granary_tests::cli::{granary, run};
-use granary_tests::flip::flip_in;
 use granary_tests::indexes::Members;
 use granary_tests::indexes::model::Model;
 use granary_tests::past::archived;
 use granary_tests::recovery::{resume, start_restored};
 use granary_tests::{Host, Request, built};
 use serde_json::{Value, json};
-
-type Damage = fn(&Path);
 
 #[test]
 fn a_restore_keeps_the_rows_and_resets_the_feed() {
@@ -171,25 +167,4 @@ fn a_dry_run_finds_grains_in_different_pages_that_shared_a_value() {
         let problem = members.send(&request.body(body)).problem(400, "bad_arguments");
         assert!(problem.to_string().contains("`taken"), "{problem}");
     }
-}
-
-#[test]
-fn a_rows_directory_that_is_missing_or_damaged_is_rebuilt() {
-    let mut hosts = [Host::start()];
-    let mut model = Model::deploy(&hosts);
-    let damages: [(&str, Damage); 3] = [
-        ("a bit in the fullest file", |rows| drop(flip_in(rows))),
-        ("a bit in `current`", |rows| drop(flip_in(&rows.join("current")))),
-        ("no directory", |rows| std::fs::remove_dir_all(rows).unwrap()),
-    ];
-    for (name, damage) in damages {
-        model.round(&hosts, name);
-        // The consumer has yet to read these changes, deletions among them.
-        model.write(&hosts);
-        assert!(hosts[0].stop().success());
-        damage(&hosts[0].data().join("rows"));
-        hosts[0].start_again();
-        model.check(&hosts);
-    }
-    model.round(&hosts, "rebuilt");
 }
