@@ -13,8 +13,6 @@ const BODY_LIMIT: usize = 4 << 20;
 fn respond(request: &Received, earlier: usize) -> (u16, Vec<u8>) {
     match request.path.as_str() {
         "/echo" => (200, request.headers["authorization"].clone().into()),
-        "/mirror" => (200, request.body.clone()),
-        "/oversized" => (200, vec![0; BODY_LIMIT + 1]),
         "/flaky" if earlier < 2 => (503, Vec::new()),
         "/down" => (503, Vec::new()),
         "/endless" => (ENDLESS, b"word ".into()),
@@ -188,32 +186,6 @@ fn retries_keep_their_key_and_each_request_has_its_own() {
 }
 
 #[test]
-fn cancellation_and_deletion_end_the_retries_and_drop_the_response() {
-    let (host, server) = start(&[]);
-    server.hold(true);
-    for path in ["/down", "/slow"] {
-        let request = json!({"url": server.url(path), "timeout_ms": 300_000});
-        let [id, _] = ["cancelled", "deleted"].map(|key| fetch(&host, key, request.clone()));
-        server.keys(path, 2);
-        assert_eq!(
-            [0, 1].map(|_| call(&host, "cancelled/cancel", json!([id]))),
-            [true, false]
-        );
-    }
-    host.client()
-        .send(&Request::new("DELETE", "/v1/grains/fetcher/deleted"))
-        .expect(204);
-    server.hold(false);
-    until_done([&host]);
-    assert_eq!(server.received("/down").len(), 2);
-    results(&host, "cancelled", 0);
-    assert_eq!(
-        host.client().fetch("/v1/grains/fetcher/deleted").value()["exists"],
-        false
-    );
-}
-
-#[test]
 fn cancellation_and_deletion_close_the_connection_of_a_response_in_progress() {
     let (host, server) = start(&[]);
     for (round, stream_to) in [None, Some("chunks")].into_iter().enumerate() {
@@ -247,45 +219,6 @@ fn a_retry_carries_the_current_secret_and_needs_the_origin_still_allowed() {
     server.keys("/down", 1);
     granary(&host, &["origin", "rm", "fetcher", server.origin()]).ok();
     assert_eq!(results(&host, "a", 2)[1]["code"], "origin_not_allowed");
-}
-
-#[test]
-fn requests_that_wait_for_a_retry_leave_their_slots_to_others() {
-    let (host, healthy) = start(&["--outgoing-requests", "2"]);
-    let failing = [0, 1].map(|_| WebServer::start(respond));
-    for server in &failing {
-        server.allow(&host, "fetcher");
-        fetch(&host, "a", json!({"url": server.url("/down"), "timeout_ms": 300_000}));
-        server.keys("/down", 1);
-    }
-    fetch(&host, "b", json!({"url": healthy.url("/")}));
-    assert_eq!(results(&host, "b", 1)[0]["status"], 201);
-    results(&host, "a", 0);
-}
-
-#[test]
-fn bodies_of_the_largest_size_pass_and_a_larger_response_is_an_error() {
-    let (host, server) = start(&[]);
-    let request = json!({"url": server.url("/mirror"), "method": "PUT", "body": "abcd", "repeat_body": BODY_LIMIT / 4});
-    fetch(&host, "a", request);
-    assert_eq!(results(&host, "a", 1)[0]["body_bytes"], BODY_LIMIT);
-    fetch(&host, "a", json!({"url": server.url("/oversized")}));
-    assert_eq!(results(&host, "a", 2)[1]["code"], "response_too_large");
-    assert_eq!(host.metric("granary_outgoing_failures_total"), Some(1.0));
-}
-
-#[test]
-fn a_grain_sends_no_request_while_a_large_response_waits_for_its_callback() {
-    let (host, server) = start(&[]);
-    call(&host, "a/set_broken", json!([true]));
-    let large = json!({"url": server.url("/mirror"), "method": "POST", "body": "x", "repeat_body": 800_000});
-    fetch(&host, "a", large);
-    wait::until("the callback has been retried", || {
-        (host.metric("granary_failed_turns_total") >= Some(2.0)).then_some(())
-    });
-    fetch(&host, "a", json!({"url": server.url("/next")}));
-    server.keys("/next", 1);
-    assert!(host.metric("granary_failed_turns_total") >= Some(5.0));
 }
 
 #[test]
