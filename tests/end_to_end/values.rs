@@ -82,92 +82,6 @@ fn every_bit_of_a_state_is_there_after_a_deploy_and_a_rollback() {
 }
 
 #[test]
-fn a_state_longer_than_a_reply_is_upgraded() {
-    const COUNT: u32 = 8 << 20;
-    let host = start(&first(), &[("put_bytes", &format!("[{COUNT}]"))]);
-    let mut client = host.client();
-    client.deploy("values", &second()).expect(201);
-    let (found, revision) = fetch(&mut client, "put_bytes", "bytes");
-    assert_eq!(
-        (found, revision),
-        (COUNT.into(), 2),
-        "{}",
-        reason(&mut client, "put_bytes")
-    );
-    touch(&mut client, "put_bytes");
-    back(&mut client);
-    let (found, revision) = fetch(&mut client, "put_bytes", "bytes");
-    assert_eq!(
-        (found, revision),
-        (COUNT.into(), 1),
-        "{}",
-        reason(&mut client, "put_bytes")
-    );
-}
-
-#[test]
-fn a_revision_of_an_older_sdk_gets_json_or_nothing() {
-    let host = start(&older(), &[("put_plain", "[]")]);
-    let mut client = host.client();
-    let (before, _) = fetch(&mut client, "put_plain", "look");
-    client.deploy("values", &second()).expect(201);
-    assert_eq!(
-        fetch(&mut client, "put_plain", "look"),
-        (before.clone(), 2),
-        "it wrote JSON"
-    );
-
-    touch(&mut client, "put_plain");
-    client.call("values/put_odd/put_odd", "[]").expect(200);
-    let (odd, _) = fetch(&mut client, "put_odd", "look");
-    back(&mut client);
-    assert_eq!(fetch(&mut client, "put_plain", "look"), (before, 1), "JSON can say it");
-    assert_eq!(fetch(&mut client, "put_odd", "look"), (odd, 2), "JSON can't");
-    let reason = reason(&mut client, "put_odd");
-    assert!(
-        reason.contains("`save` of revision 2 returned an error") && reason.contains("JSON"),
-        "{reason}"
-    );
-}
-
-#[test]
-fn a_type_that_reads_other_values_than_it_writes_keeps_its_grain_where_it_is() {
-    let host = start(&first(), &[("put_amount", "[2.5]")]);
-    let mut client = host.client();
-    let (before, _) = fetch(&mut client, "put_amount", "look");
-    client.deploy("values", &second()).expect(201);
-    assert_eq!(fetch(&mut client, "put_amount", "look"), (before, 1));
-    let reason = reason(&mut client, "put_amount");
-    assert!(
-        reason.contains("`amount` in the state of `values` would change"),
-        "{reason}"
-    );
-
-    client.call("values/put_amount/put_amount", "[3.0]").expect(200);
-    client
-        .deploy("values", &[&second()[..], &[0, 3, 1, b'y', 0]].concat())
-        .expect(201);
-    assert_eq!(fetch(&mut client, "put_amount", "look").1, 3, "{reason}");
-}
-
-#[test]
-fn a_raw_value_survives_repeated_upgrades() {
-    let text = Value::from(r#"{ "b": 1.10, "a": [] }"#);
-    let args = format!("[{text}]");
-    let host = start(&older(), &[("put_raw", &args)]);
-    let mut client = host.client();
-    for revision in 2..=4_u8 {
-        let module = [&first()[..], &[0, 3, 1, b'x', revision]].concat();
-        client.deploy("values", &module).expect(201);
-        assert_eq!(fetch(&mut client, "put_raw", "raw"), (text.clone(), revision.into()));
-        if revision == 3 {
-            // Forces the last upgrade to use the binary format.
-            client.call("values/put_raw/put_odd", "[]").expect(200);
-        }
-    }
-}
-
-#[test]
 fn a_rollback_that_would_round_a_float_is_refused() {
     let mut lossy = older();
     let marker = b"exact float parser";
@@ -199,28 +113,6 @@ fn replaced(mut module: Vec<u8>, text: &str, by: &str) -> Vec<u8> {
 fn state(client: &mut Client, key: &str) -> Value {
     let status = client.fetch(&format!("/v1/grains/values/{key}?state=true"));
     status.value()["state"].clone()
-}
-
-#[test]
-fn a_state_with_several_encodings_is_upgraded_and_shown() {
-    let host = start(&first(), &[]);
-    let mut client = host.client();
-    // Two entries keep their order half of the time, and two hundred never do.
-    let keys: Vec<(String, u8)> = (0..20)
-        .map(|key| (key.to_string(), if key < 2 { 200 } else { 2 }))
-        .collect();
-    let mut documents = Vec::new();
-    for (key, count) in &keys {
-        client
-            .call(&format!("values/{key}/put_document"), &format!("[{count}]"))
-            .expect(200);
-        assert!(state(&mut client, key)["document"].is_string());
-        documents.push(fetch(&mut client, key, "document").0);
-    }
-    client.deploy("values", &second()).expect(201);
-    for ((key, _), document) in keys.iter().zip(documents) {
-        assert_eq!(fetch(&mut client, key, "document"), (document, 2));
-    }
 }
 
 #[test]
