@@ -8,9 +8,7 @@ use granary_tests::bucket::text;
 use granary_tests::cli::{Ended, granary, granary_in};
 use granary_tests::keys::{Keys, user_flags};
 use granary_tests::streams::Socket;
-use granary_tests::tasks::{
-    break_upgrade_cycles, control, read, result, start, survive_migration_and_fail_over, until_waiting, view,
-};
+use granary_tests::tasks::{control, read, result, start, survive_migration_and_fail_over, until_waiting, view};
 use granary_tests::web_server::WebServer;
 use granary_tests::{Client, Cluster, Host, Reply, Request, built, postgres, recovery, wait};
 use serde_json::{Value, json};
@@ -301,12 +299,6 @@ fn a_task_awaits_every_kind_of_thing() {
 }
 
 #[test]
-fn a_call_fails_only_if_the_upgrade_that_it_needs_waits_for_it() {
-    let host = rust_host();
-    break_upgrade_cycles(&[&host]);
-}
-
-#[test]
 fn operators_cancel_kill_and_retry_tasks() {
     let host = rust_host();
     operators(&host);
@@ -367,15 +359,6 @@ fn workflows_release_their_marks_without_being_loaded() {
 fn a_waiting_task_finishes_on_its_code() {
     let host = rust_host();
     deploys(&host, |flags| deploy_rust(&host, flags));
-}
-
-#[test]
-fn ended_tasks_leave_room_for_new_ones() {
-    let host = rust_host();
-    let args = json!(["x".repeat(1_000_000), "get"]).to_string();
-    for _ in 0..40 {
-        call(&host, "worker/a/relay_error", &args).expect(200);
-    }
 }
 
 #[test]

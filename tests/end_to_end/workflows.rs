@@ -3,7 +3,7 @@
 //! **Not here:** the rules that need no operator (`scenarios/workflows.rs`).
 
 use granary_tests::cli::{Ended, granary};
-use granary_tests::tasks::{result, start, until_waiting, view};
+use granary_tests::tasks::{result, start, view};
 use granary_tests::web_server::WebServer;
 use granary_tests::{Host, built, wait};
 use serde_json::{Value, json};
@@ -77,41 +77,6 @@ fn a_stalled_task_shows_its_cause_and_relatives() {
 }
 
 #[test]
-fn a_rerun_replaces_a_stalled_call() {
-    let host = host();
-    call(&host, "machine/bank/set_broken", "[true]");
-    let task = run(
-        &host,
-        "saga/a",
-        json!([{"call": ["machine", "bank", "charge", [5], null]}]),
-    );
-    wait::until("it is stalled", || {
-        view(&host, &task)["stalled_since"].as_str().map(drop)
-    });
-    command(&host, "rerun", &task, &["--repeat-effects"]).ok();
-    call(&host, "machine/bank/set_broken", "[false]");
-    result(&host, &task).expect(200);
-    granary(&host, &["dead-letters", "retry", "machine", "--all"]).ok();
-    assert_eq!(call(&host, "machine/bank/notes", "[]"), json!([5]));
-}
-
-#[test]
-fn a_rerun_attaches_to_its_child_workflow() {
-    let host = host();
-    call(&host, "machine/a/set_broken", "[true]");
-    let child = json!([{"call": ["saga", "child", "run", [["signal"]], null]}]);
-    let task = run(&host, "machine/a", json!([{"all": [child, [{"sleep": 1}, "check"]]}]));
-    until_state(&host, &task, "paused");
-    call(&host, "machine/a/set_broken", "[false]");
-    command(&host, "rerun", &task, &["--repeat-effects"]).ok();
-    wait::until_equal("the child has both calls", json!(0), || {
-        granary_tests::courier::effects(&host, "machine/a")["message_count"].take()
-    });
-    call(&host, "saga/child/paid", "[7]");
-    assert_eq!(result(&host, &task).value(), json!([[[7]]]));
-}
-
-#[test]
 fn a_paused_task_compensates_or_runs_again() {
     let host = host();
     let refund = json!({"call": ["machine", "bank", "charge", [-1], null]});
@@ -145,7 +110,7 @@ fn a_paused_task_compensates_or_runs_again() {
     assert_has(command(&host, "show", charged, &[]).ok(), &["withheld"]);
     assert_eq!(call(&host, "machine/bank/notes", "[]"), json!([1, -1, -1]));
 
-    deploy_second(&host);
+    assert_has(&deploy_second(&host), &["granary tasks drain machine"]);
     let args = ["--args", r#"[["version"]]"#];
     assert_has(
         &command(&host, "rerun", again, &args).expect(1).stderr,
@@ -153,44 +118,6 @@ fn a_paused_task_compensates_or_runs_again() {
     );
     command(&host, "rerun", again, &[args[0], args[1], "--repeat-effects"]).ok();
     assert_eq!(result(&host, again).value(), json!([2]));
-}
-
-#[test]
-fn a_restart_that_would_charge_again_is_paused() {
-    let host = host();
-    let charge = json!({"call": ["saga", "bank", "charge", [5], null]});
-    let early = run(&host, "machine/a", json!([{"restart": ["signal", [charge, "signal"]]}]));
-    let right = run(
-        &host,
-        "machine/b",
-        json!([{"restart": ["signal", ["signal", "version"]]}]),
-    );
-    deploy_second(&host);
-    until_state(&host, &early, "paused");
-    assert_eq!(call(&host, "saga/bank/notes", "[]"), json!([]));
-    call(&host, "machine/b/paid", "[7]");
-    assert_eq!(result(&host, &right).value(), json!([7, 2]));
-}
-
-#[test]
-fn a_drain_upgrades_a_grain_whose_tasks_overlap() {
-    let host = host();
-    let first = run(&host, "machine/a", json!(["pass"]));
-    assert_has(&deploy_second(&host), &["granary tasks drain machine"]);
-    let second = run(&host, "machine/a", json!(["signal", "version"]));
-    until_waiting(&host, &second, "signal");
-    assert_has(&granary(&host, &["status"]).stdout, &["granary tasks drain machine"]);
-
-    granary(&host, &["tasks", "drain", "machine"]).ok();
-    let held = run(&host, "machine/a", json!(["version"]));
-    call(&host, "machine/a/open", "[]");
-    result(&host, &first).expect(200);
-    assert_eq!(view(&host, &held)["state"], "queued");
-    call(&host, "machine/a/paid", "[7]");
-    assert_eq!(
-        [second, held].map(|it| result(&host, &it).value()),
-        [json!([7, 1]), json!([2])]
-    );
 }
 
 #[test]

@@ -269,6 +269,15 @@ impl World for Hosts {
         tasks::control(self.host(), task, "kill").expect(200);
     }
 
+    fn rerun(&self, task: &str) {
+        let (grain, id) = task.rsplit_once('/').unwrap();
+        self.cli(&["tasks", "rerun", grain, id, "--repeat-effects"]).ok();
+    }
+
+    fn drain(&self, grain: &str) {
+        self.cli(&["tasks", "drain", grain]).ok();
+    }
+
     fn serve(&self, kind: &str) -> String {
         self.server.allow(self.host(), kind);
         self.server.origin().to_owned()

@@ -12,7 +12,7 @@ use courier::Courier;
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId};
 use granary_core::identity::Identity;
 use granary_core::message::Work;
-use granary_core::system::{Control, Resolution, Resolved, SystemWork, TaskRequest, TaskView};
+use granary_core::system::{Control, Resolution, Resolved, SystemWork, TaskRequest, TaskRerun, TaskView};
 use granary_local::{Call, Local};
 use granary_sdk::effects::Response;
 use granary_sdk::http::Request;
@@ -192,6 +192,25 @@ impl World for Virtual {
 
     fn kill(&self, task: &str) {
         self.task_request(task, Some(Control::Kill));
+    }
+
+    fn rerun(&self, task: &str) {
+        let (grain, id) = split(task);
+        let work = SystemWork::Rerun(TaskRerun {
+            id: id.parse().unwrap(),
+            args: None,
+            revision: self.engine().current(&grain.kind).unwrap().revision,
+            repeats_effects: true,
+        });
+        self.engine().system::<Vec<TaskView>>(&grain, work).unwrap();
+    }
+
+    fn drain(&self, grain: &str) {
+        let work = SystemWork::Tasks(TaskRequest {
+            control: Some(Control::Drain),
+            ..TaskRequest::default()
+        });
+        self.engine().system::<Vec<TaskView>>(&name(grain), work).unwrap();
     }
 
     fn serve(&self, _kind: &str) -> String {

@@ -13,7 +13,7 @@ scenarios! {
         restarted_task_sees_its_cancellation,
         workflow_starts_once,
     ],
-    virtual_only: [new_task_waits_for_the_upgrade, own_upgrade_is_not_awaited],
+    virtual_only: [new_task_waits_for_the_upgrade, own_upgrade_is_not_awaited, ended_tasks_leave_room],
 }
 
 fn stateless_callee_writes_once(world: &mut dyn World) {
@@ -103,5 +103,19 @@ fn workflow_starts_once(world: &mut dyn World) {
     if let Some(hosts) = world.hosts() {
         assert!(hosts.cli(&["dead-letters"]).ok().contains("runs once per key"));
         assert_eq!(hosts.cli(&["tasks", "list", "job"]).ok().lines().count(), 1);
+    }
+}
+
+/// Together their arguments are larger than a grain's table of tasks.
+fn ended_tasks_leave_room(world: &mut dyn World) {
+    world.deploy("machine");
+    let padding = "x".repeat(1_000_000);
+    for _ in 0..40 {
+        // The step never runs, because the one before it ends the task.
+        let script = json!([["fail", {"cancel": padding}]]);
+        assert_eq!(
+            world.invoke("machine/a/run", script, None).unwrap_err().code,
+            "unknown_method"
+        );
     }
 }

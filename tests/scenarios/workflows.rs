@@ -1,6 +1,6 @@
 //! Tasks of edition 3: what makes them wait, and their signals, children, groups, keys and restart points.
 //!
-//! **Not here:** what needs a step that traps, or an operator's commands (`end_to_end/workflows.rs`).
+//! **Not here:** a step that runs again after a trap, and most of what an operator sees (`end_to_end/workflows.rs`).
 
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ scenarios! {
         group_runs_in_order,
         large_result_reaches_the_parent,
         key_lasts_as_long_as_its_task,
+        drain_holds_new_tasks_back,
     ],
     virtual_only: [
         missing_type_is_awaited,
@@ -34,6 +35,9 @@ scenarios! {
         unheard_failure_is_reported,
         raced_sleep_restarts_when_it_ends,
         restart_keeps_its_timeout,
+        rerun_replaces_a_stalled_call,
+        rerun_attaches_to_its_child,
+        restart_that_would_charge_again_is_paused,
     ],
 }
 
@@ -316,4 +320,67 @@ fn restart_keeps_its_timeout(world: &mut dyn World) {
     world.deploy("machine-2");
     assert_eq!(world.result(&task).unwrap(), json!(["timeout", 2]));
     assert!(world.elapsed() - began < Duration::from_secs(16));
+}
+
+fn rerun_replaces_a_stalled_call(world: &mut dyn World) {
+    deploy(world);
+    break_bank(world, true);
+    let task = world.start("saga/a/run", json!([[charge(5)]]));
+    world.until_dead("saga/a");
+    world.rerun(&task);
+    break_bank(world, false);
+    assert_eq!(world.result(&task).unwrap(), json!([null]));
+    world.retry_all("machine");
+    let_pass(world, Duration::from_secs(10));
+    assert_eq!(world.read("machine/bank/notes"), json!([5]));
+}
+
+fn rerun_attaches_to_its_child(world: &mut dyn World) {
+    deploy(world);
+    world.call("machine/a/set_broken", json!([true]));
+    let child = call("saga/child", "run", json!([["signal"]]));
+    let task = world.start("machine/a/run", json!([[{"all": [[child], [{"sleep": 1}, "check"]]}]]));
+    world.until_equal(vec!["paused".to_owned()], || states(world, "machine/a"));
+    world.call("machine/a/set_broken", json!([false]));
+    world.rerun(&task);
+    world.until_equal(vec!["waiting".to_owned()], || states(world, "machine/a"));
+    world.until_drained("machine/a");
+    world.call("saga/child/paid", json!([7]));
+    assert_eq!(world.result(&task).unwrap(), json!([[[7]]]));
+}
+
+fn restart_that_would_charge_again_is_paused(world: &mut dyn World) {
+    deploy(world);
+    let start = |method, again: Value| world.start(method, json!([[{"restart": ["signal", again]}]]));
+    start(
+        "machine/a/run",
+        json!([call("saga/bank", "charge", json!([5])), "signal"]),
+    );
+    let right = start("machine/b/run", json!(["signal", "version"]));
+    world.deploy_now("machine-2");
+    world.until_equal(vec!["paused".to_owned()], || states(world, "machine/a"));
+    assert_eq!(world.read("saga/bank/notes"), json!([]));
+    world.call("machine/b/paid", json!([7]));
+    assert_eq!(world.result(&right).unwrap(), json!([7, 2]));
+}
+
+/// The grain's tasks overlap, so it would never be upgraded otherwise.
+fn drain_holds_new_tasks_back(world: &mut dyn World) {
+    deploy(world);
+    let first = world.start("machine/a/run", json!([["pass"]]));
+    world.deploy_now("machine-2");
+    let second = world.start("machine/a/run", json!([["signal", "version"]]));
+    world.until_equal(vec!["waiting".to_owned(); 2], || states(world, "machine/a"));
+    if let Some(hosts) = world.hosts() {
+        assert!(hosts.cli(&["status"]).stdout.contains("granary tasks drain machine"));
+    }
+
+    world.drain("machine/a");
+    let held = world.start("machine/a/run", json!([["version"]]));
+    world.call("machine/a/open", json!([]));
+    world.result(&first).unwrap();
+    assert!(world.tasks("machine/a").contains(&(held.clone(), "queued".to_owned())));
+    world.call("machine/a/paid", json!([7]));
+    let outputs = [second, held].map(|task| world.result(&task).unwrap());
+    assert_eq!(outputs, [json!([7, 1]), json!([2])]);
 }

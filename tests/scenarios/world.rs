@@ -63,6 +63,12 @@ pub(crate) trait World {
     fn cancel(&self, task: &str);
     fn kill(&self, task: &str);
 
+    /// Starts a stalled or paused task again, and lets it repeat its effects.
+    fn rerun(&self, task: &str);
+
+    /// Holds a grain's new tasks back until those that keep it on its old code have ended.
+    fn drain(&self, grain: &str);
+
     /// Lets a type send requests to the world's HTTP server, and returns its origin.
     fn serve(&self, kind: &str) -> String;
     /// How many requests for a path that server has received.
