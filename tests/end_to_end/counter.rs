@@ -27,18 +27,18 @@ fn a_counter_counts_and_survives_a_kill() {
 #[test]
 fn a_reply_says_what_it_saw_and_how_sure_it_is() {
     let host = Host::start();
-    host.deploy("counter");
+    host.deploy("probe");
     let mut client = host.client();
-    let first = client.call("counter/alice/add", "[1]");
+    let first = client.call("probe/a/add", "[1]");
     assert_eq!(first.header("content-type"), Some("application/json"));
     assert_eq!(first.header("granary-seq"), Some("1"));
     assert_eq!(first.header("granary-revision"), Some("1"));
     assert_eq!(first.header("granary-durability"), Some("committed"));
     let host_id = first.header("granary-host").unwrap().to_owned();
     assert!(!host_id.is_empty());
-    let second = client.call("counter/alice/add", "[1]");
+    let second = client.call("probe/a/add", "[1]");
     assert_eq!(second.header("granary-seq"), Some("2"));
-    let read = client.fetch("/v1/grains/counter/alice/get");
+    let read = client.fetch("/v1/grains/probe/a/get");
     assert_eq!(
         read.header("granary-seq"),
         Some("2"),
@@ -50,16 +50,11 @@ fn a_reply_says_what_it_saw_and_how_sure_it_is() {
         ids[0] != ids[1] && ids[1] != ids[2],
         "each request has an id of its own: {ids:?}"
     );
-}
 
-#[test]
-fn a_trace_goes_through() {
-    let host = Host::start();
-    host.deploy("probe");
     let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
     let request = Request::new("POST", "/v1/grains/probe/a/whoami")
         .header("traceparent", &format!("00-{trace}-00f067aa0ba902b7-01"));
-    let reply = host.client().send(&request);
+    let reply = client.send(&request);
     assert_eq!(reply.header("granary-request-id"), Some(trace));
     assert_eq!(reply.value(), json!(["a", trace]), "the guest sees the id, too");
 }

@@ -74,13 +74,19 @@ fn a_deleted_type_stays_gone_and_its_name_starts_empty() {
 }
 
 #[test]
-fn a_volatile_grain_that_was_never_stored_is_deleted_too() {
+fn a_deletion_takes_all_that_it_names_and_no_more() {
     let host = Host::start();
+    a_volatile_grain_that_was_never_stored_is_deleted_too(&host);
+    rm_refuses_a_pattern_unless_a_grain_has_that_very_key(&host);
+    a_deleted_type_takes_its_effects_along_and_blocks_no_sender(&host);
+}
+
+fn a_volatile_grain_that_was_never_stored_is_deleted_too(host: &Host) {
     host.deploy("probe-volatile");
     assert_eq!(host.client().call("probe-volatile/a/add", "[5]").integer(), 5);
-    granary(&host, &["rm", "--type", "probe-volatile", "--yes"]).ok();
+    granary(host, &["rm", "--type", "probe-volatile", "--yes"]).ok();
     host.deploy("probe-volatile");
-    assert_eq!(granary(&host, &["ls", "probe-volatile"]).ok(), "");
+    assert_eq!(granary(host, &["ls", "probe-volatile"]).ok(), "");
     assert_eq!(host.client().call("probe-volatile/a/add", "[1]").integer(), 1);
 }
 
@@ -108,37 +114,34 @@ fn a_crash_during_the_deletion_brings_no_grain_back() {
     assert_eq!(host.client().call("counter/99/get", "[]").integer(), 0);
 }
 
-#[test]
-fn rm_refuses_a_pattern_unless_a_grain_has_that_very_key() {
-    let host = Host::start();
+fn rm_refuses_a_pattern_unless_a_grain_has_that_very_key(host: &Host) {
     host.deploy("counter");
-    let refused = granary(&host, &["rm", "counter/*"]);
+    let refused = granary(host, &["rm", "counter/*"]);
     assert!(
         refused.expect(2).stderr.contains("granary rm --type counter"),
         "{refused:?}"
     );
-    granary(&host, &["call", "counter/*", "add", "n=1"]).ok();
-    granary(&host, &["rm", "counter/*"]).ok();
-    assert_eq!(granary(&host, &["ls", "counter"]).ok(), "");
+    granary(host, &["call", "counter/*", "add", "n=1"]).ok();
+    granary(host, &["rm", "counter/*"]).ok();
+    assert_eq!(granary(host, &["ls", "counter"]).ok(), "");
 }
 
-#[test]
-fn a_deleted_type_takes_its_effects_along_and_blocks_no_sender() {
-    let host = courier::start(&[]);
+fn a_deleted_type_takes_its_effects_along_and_blocks_no_sender(host: &Host) {
+    host.deploy("courier");
     host.deploy("counter");
-    let send = |delay_ms: u64| courier::call(&host, "a", "send", json!(["counter", "b", "add", [1], delay_ms]));
+    let send = |delay_ms: u64| courier::call(host, "a", "send", json!(["counter", "b", "add", [1], delay_ms]));
     send(1_000).expect(200);
-    granary(&host, &["rm", "--type", "counter", "--yes"]).ok();
+    granary(host, &["rm", "--type", "counter", "--yes"]).ok();
     assert_eq!(send(0).problem(422, "guest_error")["error"]["code"], "unknown_type");
-    courier::until_drained(&host, "courier/a");
+    courier::until_drained(host, "courier/a");
     host.deploy("counter");
     assert_eq!(host.client().call("counter/b/get", "[]").integer(), 0);
 
     send(3_600_000).expect(200);
-    courier::call(&host, "a", "expire_after", json!([3_600_000])).expect(200);
-    granary(&host, &["rm", "--type", "courier", "--yes"]).ok();
+    courier::call(host, "a", "expire_after", json!([3_600_000])).expect(200);
+    granary(host, &["rm", "--type", "courier", "--yes"]).ok();
     host.deploy("courier");
-    courier::call(&host, "a", "record", json!([1])).expect(200);
-    let effects = courier::effects(&host, "courier/a");
+    courier::call(host, "a", "record", json!([1])).expect(200);
+    let effects = courier::effects(host, "courier/a");
     assert_eq!((&effects["messages"], &effects["schedules"]), (&json!([]), &json!([])));
 }

@@ -17,12 +17,11 @@ fn unharmed(client: &mut Client) {
 }
 
 #[test]
-fn a_trap_leaves_no_trace() {
+fn a_trap_leaves_no_trace_and_a_panic_is_reported() {
     let (_host, mut client) = probe_with(&[]);
-    for call in ["trap_now", "trap_after_write", "panic", "exit", "poke"] {
+    for call in ["trap_now", "trap_after_write", "exit", "poke"] {
         let body = match call {
             "trap_after_write" => "[5]",
-            "panic" => r#"["on purpose"]"#,
             "exit" => "[0]",
             "poke" => "[5, 1]",
             _ => "",
@@ -31,11 +30,7 @@ fn a_trap_leaves_no_trace() {
         assert_eq!(problem["committed"], "no", "{call}");
         unharmed(&mut client);
     }
-}
 
-#[test]
-fn a_panic_is_told_to_its_caller_and_kept_in_the_grains_status() {
-    let (_host, mut client) = probe_with(&[]);
     let problem = client.call("probe/a/panic", r#"["no shelf"]"#).problem(500, "trap");
     let detail = problem["detail"].as_str().unwrap();
     assert!(detail.starts_with("the guest trapped: panicked at "), "{detail}");
@@ -43,6 +38,8 @@ fn a_panic_is_told_to_its_caller_and_kept_in_the_grains_status() {
     let status = client.fetch("/v1/grains/probe/a").value();
     let kept = status["last_error"].as_str().unwrap();
     assert!(kept.contains(": no shelf, in <probe::Probe as "), "{kept}");
+    assert_eq!(problem["committed"], "no");
+    unharmed(&mut client);
 }
 
 #[test]

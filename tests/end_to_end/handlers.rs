@@ -118,9 +118,15 @@ fn a_bad_request_or_response_changes_nothing() {
 }
 
 #[test]
-fn a_handlers_tasks_leave_nothing_behind() {
-    let (host, mut app) = site(&[]);
-    mount(&host, &["/ site/a slow"]);
+fn a_handler_can_be_a_task() {
+    let (host, _) = site(&[]);
+    a_handlers_tasks_leave_nothing_behind(&host);
+    a_task_goes_on_after_its_response(&host);
+}
+
+fn a_handlers_tasks_leave_nothing_behind(host: &Host) {
+    let mut app = Client::new(address(host));
+    mount(host, &["/ site/a slow"]);
     let tasks = || {
         host.client().fetch("/v1/tasks/site/a").value()["tasks"]
             .as_array()
@@ -132,7 +138,7 @@ fn a_handlers_tasks_leave_nothing_behind() {
     assert_eq!(app.fetch("/?trap").problem(500, "trap")["committed"], "yes");
     wait::until_equal("the paused task is gone", 0, tasks);
 
-    let mut leaving = Client::new(address(&host));
+    let mut leaving = Client::new(address(host));
     leaving.write(&Request::new("GET", "/")).unwrap();
     leaving.close();
     wait::until_equal("the task ends", 2, || {
@@ -141,16 +147,15 @@ fn a_handlers_tasks_leave_nothing_behind() {
     wait::until_equal("nobody's response is dropped", 0, tasks);
 }
 
-#[test]
-fn a_task_goes_on_after_its_response() {
-    let (host, mut app) = site(&[]);
-    mount(&host, &["/slow/{key} site/{key} slow", "/store/{key} site/{key} store"]);
+fn a_task_goes_on_after_its_response(host: &Host) {
+    let mut app = Client::new(address(host));
+    mount(host, &["/slow/{key} site/{key} slow", "/store/{key} site/{key} store"]);
     for size in [10, 600_000] {
         let body = vec![b'x'; size];
         let reply = app.send(&Request::new("POST", format!("/slow/{size}?early")).body(body.clone()));
         assert!(reply.expect(200).body == body, "{size}");
         assert_eq!(reply.header("content-length"), (size == 10).then_some("10"));
-        app = Client::new(address(&host));
+        app = Client::new(address(host));
         app.fetch(&format!("/store/{size}")).expect(201);
         wait::until_equal("the work is done", 2, || {
             host.client().call(&format!("site/{size}/writes"), "[]").integer()

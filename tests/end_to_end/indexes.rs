@@ -9,38 +9,26 @@ use granary_tests::indexes::{EVICTING, Members, counts, deploys, feed, lists, lo
 use granary_tests::{Host, Request, built, releases, wait};
 
 #[test]
-fn lookups_select_order_and_page_rows_and_refuse_what_does_not_fit() {
-    lookups::select_and_order_rows(&[Host::start()]);
+fn lookups_and_the_feed_have_the_rows_until_their_type_is_deleted() {
+    let hosts = [Host::start()];
+    lookups::select_and_order_rows(&hosts);
+    feed::scans_and_then_follows(&hosts);
+    deploys::a_deleted_type_leaves_no_row(&hosts);
+}
+
+#[test]
+fn lookups_counts_and_live_lists_show_each_caller_what_it_may_see() {
+    let access = Access::generate();
+    let hosts = [Host::start_with(&access.flags())];
+    users::see_only_what_the_rule_names(&hosts, &access);
+    counts::have_each_grain_once(&hosts, &access);
+    counts::work_from_grains(&Members::deployed(&hosts, "member"));
+    lists::follow_their_first_page(&hosts);
 }
 
 #[test]
 fn lookups_and_queries_of_the_row_method_run_no_guest_code() {
     lookups::run_no_guest_code(&[Host::start_with(&EVICTING)]);
-}
-
-#[test]
-fn counts_have_each_grain_once_and_can_be_watched() {
-    let access = Access::generate();
-    let hosts = [Host::start_with(&access.flags())];
-    counts::have_each_grain_once(&hosts, &access);
-    counts::work_from_grains(&Members::deployed(&hosts, "member"));
-}
-
-#[test]
-fn the_feed_scans_and_then_follows_changes() {
-    feed::scans_and_then_follows(&[Host::start()]);
-}
-
-#[test]
-fn live_lists_follow_their_first_page_across_a_deploy() {
-    let access = Access::generate();
-    lists::follow_their_first_page(&[Host::start_with(&access.flags())]);
-}
-
-#[test]
-fn users_see_only_what_an_index_opens_to_them() {
-    let access = Access::generate();
-    users::see_only_what_the_rule_names(&[Host::start_with(&access.flags())], &access);
 }
 
 #[test]
@@ -54,18 +42,11 @@ fn a_unique_value_never_has_two_holders() {
 }
 
 #[test]
-fn a_deploy_under_load_adds_changes_and_drops_indexes() {
-    deploys::change_indexes_under_load(&[Host::start()]);
-}
-
-#[test]
-fn only_a_changed_row_upgrades_idle_grains() {
-    deploys::only_a_changed_row_upgrades_idle_grains(&[Host::start()]);
-}
-
-#[test]
-fn a_new_version_waits_for_rows_that_were_null() {
-    deploys::a_new_version_waits_for_rows_that_were_null(&[Host::start()]);
+fn deploys_change_rows_and_indexes() {
+    let hosts = [Host::start()];
+    deploys::only_a_changed_row_upgrades_idle_grains(&hosts);
+    deploys::a_new_version_waits_for_rows_that_were_null(&hosts);
+    deploys::change_indexes_under_load(&hosts);
 }
 
 #[test]
@@ -127,11 +108,6 @@ fn a_dry_run_finds_unique_values_that_would_collide() {
         said.contains("1 would fail to roll back") && said.contains("`name` differently, but"),
         "{said}"
     );
-}
-
-#[test]
-fn a_type_that_is_deleted_and_deployed_again_has_no_old_row() {
-    deploys::a_deleted_type_leaves_no_row(&[Host::start()]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use granary_tests::cli::granary_in;
 use granary_tests::mounts::APP;
 use granary_tests::portal::{publish, refuses_or_closes_for_another_state};
 use granary_tests::secrets::Key;
-use granary_tests::{Host, built, cli};
+use granary_tests::{Host, built};
 use tempfile::TempDir;
 
 use crate::own_crate::new_script_of_edition_2;
@@ -75,15 +75,4 @@ fn typescript_does_the_same() {
         .replace("  count: number;", "  count: number;\n  color: string;")
         .replace("count: 0 }", "count: 0, color: 'red' }");
     refuses_or_closes_for_another_state(&host, |flags| deploy_with(&host, &changed, flags));
-}
-
-#[test]
-fn a_deploy_that_removes_a_handler_names_its_mount() {
-    let (host, _key) = rust_host(&[]);
-    let counter = built::module("counter");
-    let refused = cli::granary(&host, &["deploy", counter.to_str().unwrap(), "--type", "portal"]);
-    let says = "`stripe` was removed, and is mounted at `/stripe/{key}`";
-    assert!(refused.code != 0 && refused.stderr.contains(says), "{}", refused.stderr);
-    let unclear = cli::granary(&host, &["secret", "set", "portal", "stripe"]);
-    assert!(unclear.expect(2).stderr.contains("--crypto"), "{}", unclear.stderr);
 }

@@ -32,8 +32,13 @@ fn column(rows: &[Value], name: &str) -> Value {
 }
 
 #[test]
-fn values_are_summed_ordered_and_grouped_by_meaning() {
+fn results_are_aggregated_and_mistakes_are_reported() {
     let host = outlets();
+    values_are_summed_ordered_and_grouped_by_meaning(&host);
+    mistakes_and_limits_are_reported(&host);
+}
+
+fn values_are_summed_ordered_and_grouped_by_meaning(host: &Host) {
     for (options, field, expected) in [
         ("reduce=sum&path=/total", "value", json!(["159.28"])),
         ("reduce=min&path=/total", "value", json!(["0.10"])),
@@ -55,16 +60,14 @@ fn values_are_summed_ordered_and_grouped_by_meaning() {
             json!([1_000_000_000_000_000_000_u64]),
         ),
     ] {
-        let (rows, completeness) = summaries(&host, options);
+        let (rows, completeness) = summaries(host, options);
         assert_eq!(column(&rows, field), expected, "{options}");
         let end = (&completeness["per_cent"], &completeness["warnings"]);
         assert_eq!(end, (&json!(100.0), &json!([])), "{options}");
     }
 }
 
-#[test]
-fn mistakes_and_limits_are_reported() {
-    let host = outlets();
+fn mistakes_and_limits_are_reported(host: &Host) {
     for (options, codes) in [
         ("reduce=sum&path=/zip", json!(["no_numbers"])),
         ("reduce=sum&path=/totl", json!(["path_not_found", "no_numbers"])),
@@ -73,7 +76,7 @@ fn mistakes_and_limits_are_reported() {
         ("where=/zip%3D12345", json!(["not_comparable"])),
         ("where=/zip%3D%2212345%22", json!([])),
     ] {
-        let warnings = summaries(&host, options).1["warnings"].clone();
+        let warnings = summaries(host, options).1["warnings"].clone();
         assert_eq!(column(warnings.as_array().unwrap(), "code"), codes, "{options}");
     }
     for (options, rows, cut) in [
@@ -83,7 +86,7 @@ fn mistakes_and_limits_are_reported() {
         ("limit=5&reduce=count&group=/total", 5, Value::Null),
         ("limit=1&reduce=top&path=/total", 1, json!("limit")),
     ] {
-        let (lines, completeness) = summaries(&host, options);
+        let (lines, completeness) = summaries(host, options);
         assert_eq!((lines.len(), &completeness["cut"]), (rows, &cut), "{options}");
     }
     let wrong = Request::new("POST", "/v1/query/outlet/summary?where=/visits%3D%3E2");
@@ -92,7 +95,7 @@ fn mistakes_and_limits_are_reported() {
 
     let query = |more: &[&str]| {
         cli::granary(
-            &host,
+            host,
             &[&["query", "outlet", "summary", "--require-complete"], more].concat(),
         )
     };
@@ -107,10 +110,15 @@ fn mistakes_and_limits_are_reported() {
 }
 
 #[test]
-fn a_busy_grain_is_waited_for_until_the_deadline() {
+fn a_query_ends_at_its_deadline_and_says_what_it_lacks() {
     let host = Host::start();
+    short_deadlines_never_overstate_the_share(&host);
+    a_busy_grain_is_waited_for_until_the_deadline(&host);
+}
+
+fn a_busy_grain_is_waited_for_until_the_deadline(host: &Host) {
     host.deploy("probe");
-    let busy = occupied::occupy(&host, "busy");
+    let busy = occupied::occupy(host, "busy");
     // Its first turn makes the grain exist, and the second one keeps it busy.
     let gate = busy.gate().to_owned();
     busy.release();
@@ -121,7 +129,7 @@ fn a_busy_grain_is_waited_for_until_the_deadline() {
     waiting.write(&wait_at.body(json!([gate]).to_string())).unwrap();
     let words = ["query", "probe", "get", "--deadline", "500ms", "--require-complete"];
     wait::until("the query names the busy grain", || {
-        let ended = cli::granary(&host, &words);
+        let ended = cli::granary(host, &words);
         ended.stderr.contains("busy: ").then(|| assert_eq!(ended.code, 1))
     });
     std::thread::scope(|scope| {
@@ -159,10 +167,8 @@ fn stored_grains_answer_with_the_code_that_a_call_runs() {
     );
 }
 
-#[test]
-fn short_deadlines_never_overstate_the_share() {
+fn short_deadlines_never_overstate_the_share(host: &Host) {
     const GRAINS: u32 = 100;
-    let host = Host::start();
     host.deploy("counter");
     let mut client = host.client();
     for key in 0..GRAINS {

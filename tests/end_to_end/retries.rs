@@ -12,23 +12,21 @@ fn start() -> Host {
     host
 }
 
-#[test]
-fn a_misspelt_method_does_not_look_like_success() {
-    let host = start();
+fn a_misspelt_method_does_not_look_like_success(host: &Host) {
     for command in [
         &["dead-letters", "payer"][..],
         &["dead-letters", "retry", "payer", "--all"],
         &["dead-letters", "drop", "payer/order", "--all"],
     ] {
-        let misspelt = granary(&host, &[command, &["--method", "pya"]].concat());
+        let misspelt = granary(host, &[command, &["--method", "pya"]].concat());
         assert!(
             misspelt.expect(1).stderr.contains("matches --method pya"),
             "{misspelt:?}"
         );
     }
-    let dropped = granary(&host, &["deliveries", "drop", "payer/order", "--method", "pya"]);
+    let dropped = granary(host, &["deliveries", "drop", "payer/order", "--method", "pya"]);
     assert!(dropped.expect(0).stderr.contains("matches --method pya"), "{dropped:?}");
-    let unmatched = granary(&host, &["dead-letters", "drop", "payer", "--all", "--method", "pay"]);
+    let unmatched = granary(host, &["dead-letters", "drop", "payer", "--all", "--method", "pay"]);
     assert_eq!(unmatched.ok(), "dropped 0 dead letters");
 }
 
@@ -83,6 +81,7 @@ fn dead_letters_are_retried_and_dropped_across_pages_of_grains() {
 #[test]
 fn a_loop_of_messages_can_be_paused_and_ended() {
     let mut host = start();
+    a_misspelt_method_does_not_look_like_success(&host);
     let deliveries = |host: &Host, verb| granary(host, &["deliveries", verb, "payer/p"]).ok().to_owned();
     post(&host, "p/spin", json!([]));
     assert_eq!(deliveries(&host, "pause"), "paused");

@@ -88,11 +88,16 @@ fn json_lines(text: &str) -> Vec<Value> {
 }
 
 #[test]
-fn find_looks_up_values_prefixes_and_ranges() {
+fn find_and_count_look_rows_up_and_watch_them() {
     let host = host_with_members();
+    find_looks_up_values_prefixes_and_ranges(&host);
+    count_prints_a_number_and_marks_one_that_has_reached_its_limit(&host);
+}
+
+fn find_looks_up_values_prefixes_and_ranges(host: &Host) {
     let find = |words: &str| {
         granary(
-            &host,
+            host,
             &Vec::from_iter(["find", "member"].into_iter().chain(words.split(' '))),
         )
     };
@@ -151,12 +156,10 @@ fn find_looks_up_values_prefixes_and_ranges() {
     assert_eq!(watch.exit_code(), Some(0));
 }
 
-#[test]
-fn count_prints_a_number_and_marks_one_that_has_reached_its_limit() {
-    let host = host_with_members();
+fn count_prints_a_number_and_marks_one_that_has_reached_its_limit(host: &Host) {
     let count = |words: &str| {
         let words = Vec::from_iter(["count", "member"].into_iter().chain(words.split(' ')));
-        granary(&host, &words)
+        granary(host, &words)
     };
     for (words, expected) in [
         ("by_team red", "3\n"),

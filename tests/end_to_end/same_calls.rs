@@ -145,10 +145,15 @@ fn a_reply_that_may_be_old_is_an_earlier_one() {
     assert_eq!((b.integer(), b.header("granary-read")), (1, Some("kept")));
 }
 
-/// However the calls interleave, each either shares the first one's turn or finds its reply in the cache.
 #[test]
-fn concurrent_misses_share_a_turn() {
+fn concurrent_reads_share_a_turn() {
     let host = start();
+    concurrent_misses_share_a_turn(&host);
+    a_shared_read_outlives_the_deadline_of_its_first_caller(&host);
+}
+
+/// However the calls interleave, each either shares the first one's turn or finds its reply in the cache.
+fn concurrent_misses_share_a_turn(host: &Host) {
     let mut clients: Vec<Client> = (0..20).map(|_| host.client()).collect();
     let slow = Request::new("GET", "/v1/grains/signatures/a/slow?ms=300");
     clients.iter_mut().for_each(|client| client.write(&slow).unwrap());
@@ -159,9 +164,7 @@ fn concurrent_misses_share_a_turn() {
     assert_eq!(host.metric("granary_read_cache_hits_total"), Some(19.0));
 }
 
-#[test]
-fn a_shared_read_outlives_the_deadline_of_its_first_caller() {
-    let host = start();
+fn a_shared_read_outlives_the_deadline_of_its_first_caller(host: &Host) {
     let (mut first, mut second) = (host.client(), host.client());
     let slow = |timeout| Request::new("GET", "/v1/grains/signatures/a/slow?ms=600").header("granary-timeout", timeout);
     first.write(&slow("300ms")).unwrap();

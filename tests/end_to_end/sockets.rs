@@ -11,12 +11,17 @@ use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
 #[test]
-fn a_socket_that_is_too_busy_to_read_a_ping_sends_heartbeats() {
+fn a_busy_grain_does_not_silence_a_socket() {
     let host = Host::start();
     host.deploy("probe");
-    let mut socket = Socket::open(&host);
-    socket.request("call", 0, "probe/busy/sleep_ms", json!({"args": [3000]}));
-    (1..1024).for_each(|id| socket.request("call", id, "probe/busy/add", json!({"args": [1]})));
+    live_reads_of_a_busy_grain_do_not_hold_up_those_of_others(&host);
+    a_socket_that_is_too_busy_to_read_a_ping_sends_heartbeats(&host);
+}
+
+fn a_socket_that_is_too_busy_to_read_a_ping_sends_heartbeats(host: &Host) {
+    let mut socket = Socket::open(host);
+    socket.request("call", 0, "probe/other/sleep_ms", json!({"args": [3000]}));
+    (1..1024).for_each(|id| socket.request("call", id, "probe/other/add", json!({"args": [1]})));
     socket.send(&json!({"op": "ping", "id": 1024}));
     let mut texts = std::iter::repeat_with(|| socket.0.read().unwrap()).filter(Message::is_text);
     assert_eq!(texts.next(), Some(Message::text(r#"{"op":"heartbeat"}"#)));
@@ -249,12 +254,9 @@ fn a_call_does_not_overtake_the_refused_one_that_it_names() {
     });
 }
 
-#[test]
-fn live_reads_of_a_busy_grain_do_not_hold_up_those_of_others() {
-    let host = Host::start();
-    host.deploy("probe");
+fn live_reads_of_a_busy_grain_do_not_hold_up_those_of_others(host: &Host) {
     let backlog = || host.metric("granary_backlog_requests").unwrap();
-    let mut socket = Socket::open(&host);
+    let mut socket = Socket::open(host);
     let sleep = json!({"args": [50_000], "timeout": "60s"});
     socket.request("call", 1000, "probe/busy/sleep_ms", sleep);
     wait::until("the long turn is queued", || (backlog() >= 1.0).then_some(()));

@@ -306,34 +306,39 @@ fn operators_cancel_kill_and_retry_tasks() {
 }
 
 #[test]
-fn a_killed_task_is_freed_and_its_destructors_cannot_harm_the_grain() {
+fn ended_and_waiting_tasks_leak_nothing() {
     let host = rust_host();
+    workflows_release_their_marks_without_being_loaded(&host);
+    a_killed_task_is_freed_and_its_destructors_cannot_harm_the_grain(&host);
+}
+
+fn a_killed_task_is_freed_and_its_destructors_cannot_harm_the_grain(host: &Host) {
     let kill_a_lease = || {
-        control(&host, &start(&host, "worker/a/lease", "[]"), "kill")
+        control(host, &start(host, "worker/b/lease", "[]"), "kill")
             .expect(200)
             .status
     };
     let memory = || {
-        host.client().fetch("/v1/grains/worker/a").json()["memory_bytes"]
+        host.client().fetch("/v1/grains/worker/b").json()["memory_bytes"]
             .as_u64()
             .unwrap()
     };
     kill_a_lease();
     let before = memory();
     (0..10).for_each(|_| _ = kill_a_lease());
-    assert_eq!(read(&host, "a", "get"), 0);
+    assert_eq!(read(host, "b", "get"), 0);
     assert!(memory() < before + (1 << 20), "{before} then {}", memory());
 
-    call(&host, "worker/a/set_broken", "[true]").expect(200);
+    call(host, "worker/b/set_broken", "[true]").expect(200);
     kill_a_lease();
-    assert_eq!(read(&host, "a", "get"), 1, "the destructor's turn was undone");
-    assert_eq!(call(&host, "worker/a/nap", "[0]").integer(), 1);
+    assert_eq!(read(host, "b", "get"), 1, "the destructor's turn was undone");
+    assert_eq!(call(host, "worker/b/nap", "[0]").integer(), 1);
     assert!(
-        granary(&host, &["logs", "worker/a"])
+        granary(host, &["logs", "worker/b"])
             .ok()
             .contains("the worker is broken")
     );
-    call(&host, "worker/a/%23task", "[]").problem(404, "unknown_method");
+    call(host, "worker/b/%23task", "[]").problem(404, "unknown_method");
 }
 
 #[test]
@@ -343,16 +348,14 @@ fn a_workflow_runs_once_per_key_and_tasks_survive_a_kill() {
     kill(&mut host);
 }
 
-#[test]
-fn workflows_release_their_marks_without_being_loaded() {
-    let host = rust_host();
+fn workflows_release_their_marks_without_being_loaded(host: &Host) {
     // An ordinary sender keeps its mark.
-    call(&host, "worker/a/launch", r#"["shared", 0]"#).expect(200);
-    (0..20).for_each(|n| drop(start(&host, &format!("job/{n}/run"), r#"["shared", 3600000]"#)));
+    call(host, "worker/a/launch", r#"["shared", 0]"#).expect(200);
+    (0..20).for_each(|n| drop(start(host, &format!("job/{n}/run"), r#"["shared", 3600000]"#)));
     wait::until_equal("the marks are gone", Some(20.0), || {
         host.metric("granary_message_marks_dropped_total")
     });
-    assert_eq!(read(&host, "shared", "get"), 11 + 20);
+    assert_eq!(read(host, "shared", "get"), 11 + 20);
 }
 
 #[test]
@@ -362,28 +365,31 @@ fn a_waiting_task_finishes_on_its_code() {
 }
 
 #[test]
-fn a_caller_gets_the_id_of_its_task_when_the_host_restarts() {
+fn callers_are_answered_when_the_host_restarts_or_the_type_is_deleted() {
     let host = rust_host();
+    a_caller_gets_the_id_of_its_task_when_the_host_restarts(&host);
+    deleting_a_type_ends_the_tasks_that_wait_for_it(&host);
+}
+
+fn a_caller_gets_the_id_of_its_task_when_the_host_restarts(host: &Host) {
     let (request, mut client) = (Request::new("POST", "/v1/grains/worker/a/nap"), host.client());
     client
         .write(&request.header("granary-timeout", "60s").body(HOUR))
         .unwrap();
-    wait::until_equal("the task has started", 1, || read(&host, "a", "get"));
-    granary(&host, &["restart"]).ok();
+    wait::until_equal("the task has started", 1, || read(host, "a", "get"));
+    granary(host, &["restart"]).ok();
     assert!(client.read().unwrap().expect(202).json()["task"].is_string());
 }
 
-#[test]
-fn deleting_a_type_ends_the_tasks_that_wait_for_it() {
-    let host = rust_host();
+fn deleting_a_type_ends_the_tasks_that_wait_for_it(host: &Host) {
     host.client()
         .deploy("other", &built::module_bytes("worker"))
         .expect(201);
-    let parent = start(&host, "other/a/child", r#"["b", 3600000]"#);
-    wait::until_equal("the child has started", 1, || read(&host, "b", "get"));
+    let parent = start(host, "other/a/child", r#"["b", 3600000]"#);
+    wait::until_equal("the child has started", 1, || read(host, "b", "get"));
     let deletion = Request::new("DELETE", "/v1/modules/worker?confirm=worker");
     assert!(host.client().send(&deletion).status < 300);
-    result(&host, &parent).problem(409, "killed");
+    result(host, &parent).problem(409, "killed");
 }
 
 #[test]

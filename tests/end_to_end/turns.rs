@@ -58,9 +58,15 @@ fn forward(key: &str, method: &str, args: Value) -> Value {
 }
 
 #[test]
-fn a_call_that_comes_back_is_a_deadlock_at_once() {
+fn a_call_to_a_waiting_caller_is_a_deadlock() {
     let host = Host::start();
     host.deploy("probe");
+    a_call_that_comes_back_is_a_deadlock_at_once(&host);
+    a_deadlock_that_is_passed_on_keeps_its_code(&host);
+    a_circle_of_suspended_turns_is_found_once(&host);
+}
+
+fn a_call_that_comes_back_is_a_deadlock_at_once(host: &Host) {
     let mut client = host.client();
     let back = forward("a", "add", json!([1]));
     let body = forward(
@@ -77,9 +83,7 @@ fn a_call_that_comes_back_is_a_deadlock_at_once() {
     assert_eq!(client.call("probe/b/add", "[1]").integer(), 1);
 }
 
-#[test]
-fn a_deadlock_that_is_passed_on_keeps_its_code() {
-    let host = Host::start();
+fn a_deadlock_that_is_passed_on_keeps_its_code(host: &Host) {
     host.deploy("counter");
     let started = Instant::now();
     host.client()
@@ -121,13 +125,10 @@ fn crossing_transfers_do_not_wait_for_each_other() {
 
 /// a waits for m1, b for m2; then m1 calls b, and m2 calls a. The middle grains are busy until a and b wait for them,
 /// so the circle closes every time. The call that closes it fails.
-#[test]
-fn a_circle_of_suspended_turns_is_found_once() {
-    let host = Host::start();
-    host.deploy("probe");
+fn a_circle_of_suspended_turns_is_found_once(host: &Host) {
     for round in 0..5 {
         let key = |name: &str| format!("{name}-{round}");
-        let busy = ["m1", "m2"].map(|middle| occupy(&host, &key(middle)));
+        let busy = ["m1", "m2"].map(|middle| occupy(host, &key(middle)));
         let through = |from: &str, middle: &str, to: &str| {
             let call = json!(["probe", key(to), "add", [1]]);
             let body = forward(&key(middle), "call", call);

@@ -4,7 +4,7 @@ use granary_tests::mounts::mount;
 use granary_tests::portal::{app, deliver, login, read, until_logged, webhook};
 use granary_tests::secrets::{self, SECRET};
 use granary_tests::web_server::WebServer;
-use granary_tests::{Host, Request, cli};
+use granary_tests::{Host, Request, built, cli};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -16,6 +16,7 @@ const FORM: &str = "application/x-www-form-urlencoded";
 #[test]
 fn nothing_personal_is_cached_or_stored() {
     let (host, _key) = rust_host(&RATES);
+    a_stranger_gets_no_advice_and_a_browser_gets_a_page(&host);
     SCENARIOS.iter().for_each(|scenario| scenario(&host));
 }
 
@@ -100,9 +101,7 @@ fn undecoded_webhook_secret(host: &Host) {
     assert_eq!(deliver(host, &delivery).status, 200);
 }
 
-#[test]
-fn a_stranger_gets_no_advice_and_a_browser_gets_a_page() {
-    let (host, _key) = rust_host(&[]);
+fn a_stranger_gets_no_advice_and_a_browser_gets_a_page(host: &Host) {
     let get = |path| Request::new("GET", path);
     for (request, status, advice) in [
         (get("/login/a?name=ann"), 403, "granary config set"),
@@ -112,43 +111,57 @@ fn a_stranger_gets_no_advice_and_a_browser_gets_a_page() {
             "--allow-origin",
         ),
     ] {
-        let refusal = app(&host).send(&request).problem(status, "forbidden").to_string();
+        let refusal = app(host).send(&request).problem(status, "forbidden").to_string();
         assert!(!refusal.contains(advice), "{refusal}");
         host.has_logged(advice);
     }
     for (path, heading) in [("/members/a", "401 Unauthorized"), ("/missing", "404 Not Found")] {
-        let page = app(&host).send(&get(path).header("accept", "text/html,*/*;q=0.8"));
+        let page = app(host).send(&get(path).header("accept", "text/html,*/*;q=0.8"));
         assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
         assert!(page.text().contains(&format!("<h1>{heading}</h1>")), "{}", page.text());
     }
 }
 
 #[test]
-fn a_joined_key_never_collides_and_any_other_is_named() {
+fn mistakes_with_mounts_are_named() {
     let (host, _key) = rust_host(&[]);
-    mount(&host, &["/joined/{org}/{id} portal/{org/id} check"]);
+    a_joined_key_never_collides_and_any_other_is_named(&host);
+    a_deploy_that_removes_a_handler_names_its_mount(&host);
+}
+
+fn a_joined_key_never_collides_and_any_other_is_named(host: &Host) {
+    mount(host, &["/joined/{org}/{id} portal/{org/id} check"]);
     let post = |path| {
-        app(&host).send(
+        app(host).send(
             &Request::new("POST", path)
                 .header("content-type", FORM)
                 .body("password=a"),
         )
     };
     assert_eq!(post("/joined/acme/plan").status, 200);
-    assert_eq!(read(&host, "acme%2Fplan", "log"), json!(["1"]));
+    assert_eq!(read(host, "acme%2Fplan", "log"), json!(["1"]));
     post("/joined/acme%2Flabs/plan").problem(400, "bad_key");
-    assert!(!cli::granary(&host, &["status"]).ok().contains("mount"));
+    assert!(!cli::granary(host, &["status"]).ok().contains("mount"));
 
-    let mounted = cli::granary(&host, &["mount", "/old/{org}/{id}", "portal/{org}-{id}", "check"]);
+    let mounted = cli::granary(host, &["mount", "/old/{org}/{id}", "portal/{org}-{id}", "check"]);
     assert!(
         mounted.expect(0).stderr.contains("`portal/{org/id}` cannot collide"),
         "{mounted:?}"
     );
     assert_eq!(post("/old/acme/plan").status, 200);
-    assert_eq!(read(&host, "acme-plan", "log"), json!(["1"]));
+    assert_eq!(read(host, "acme-plan", "log"), json!(["1"]));
     assert!(
-        cli::granary(&host, &["status"])
+        cli::granary(host, &["status"])
             .ok()
             .contains("the mount /old/{org}/{id}")
     );
+}
+
+fn a_deploy_that_removes_a_handler_names_its_mount(host: &Host) {
+    let counter = built::module("counter");
+    let refused = cli::granary(host, &["deploy", counter.to_str().unwrap(), "--type", "portal"]);
+    let says = "`stripe` was removed, and is mounted at `/stripe/{key}`";
+    assert!(refused.code != 0 && refused.stderr.contains(says), "{}", refused.stderr);
+    let unclear = cli::granary(host, &["secret", "set", "portal", "stripe"]);
+    assert!(unclear.expect(2).stderr.contains("--crypto"), "{}", unclear.stderr);
 }

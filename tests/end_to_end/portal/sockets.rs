@@ -230,23 +230,27 @@ fn an_idle_socket_keeps_no_grain_in_memory() {
 }
 
 #[test]
-fn a_client_that_does_not_read_is_closed_and_holds_up_no_other() {
+fn clients_learn_why_their_socket_is_closed() {
     let (host, _key) = rust_host(&RATES);
-    let (mut slow, mut quick) = (Peer::join(&host, "a", "slow"), Peer::join(&host, "a", "quick"));
+    a_client_that_does_not_read_is_closed_and_holds_up_no_other(&host);
+    a_client_that_pauses_still_gets_the_messages_before_the_close(&host);
+    a_planned_restart_tells_clients_to_reconnect(&host);
+}
+
+fn a_client_that_does_not_read_is_closed_and_holds_up_no_other(host: &Host) {
+    let (mut slow, mut quick) = (Peer::join(host, "a", "slow"), Peer::join(host, "a", "quick"));
     let text = "x".repeat(1 << 20);
     for _ in 0..30 {
         assert!(quick.ask(&format!("all:{text}")) == text);
     }
     assert_eq!(slow.closed(), (1008, "slow_client".into()));
-    until_logged(&host, "a", &["slow 1008 slow_client"]);
+    until_logged(host, "a", &["slow 1008 slow_client"]);
 }
 
-#[test]
-fn a_client_that_pauses_still_gets_the_messages_before_the_close() {
-    let (host, _key) = rust_host(&RATES);
-    let (mut peer, text) = (Peer::join(&host, "a", "ann"), format!("last:{}", "x".repeat(1 << 20)));
+fn a_client_that_pauses_still_gets_the_messages_before_the_close(host: &Host) {
+    let (mut peer, text) = (Peer::join(host, "b", "ann"), format!("last:{}", "x".repeat(1 << 20)));
     peer.send(&[&text]);
-    until_logged(&host, "a", &["ann 4000 bye"]);
+    until_logged(host, "b", &["ann 4000 bye"]);
     // The pause is the input. A host that had dropped the connection by now would answer the next frame with a reset.
     std::thread::sleep(Duration::from_millis(2500));
     peer.send(&["late"]);
@@ -271,12 +275,10 @@ fn unfinished_messages_share_the_memory_for_bodies_and_give_it_back() {
     wait::until_equal("a socket finds no room", true, is_refused);
 }
 
-#[test]
-fn a_planned_restart_tells_clients_to_reconnect() {
-    let (host, _key) = rust_host(&[]);
-    let mut peer = Peer::join(&host, "a", "ann");
+fn a_planned_restart_tells_clients_to_reconnect(host: &Host) {
+    let mut peer = Peer::join(host, "c", "ann");
     host.restart();
     assert_eq!(peer.closed().0, 1012);
-    wait::until_equal("its hook runs", 1, || read(&host, "a", "log").as_array().unwrap().len());
-    assert_eq!(Peer::join(&host, "a", "again").ask("list"), "1");
+    wait::until_equal("its hook runs", 1, || read(host, "c", "log").as_array().unwrap().len());
+    assert_eq!(Peer::join(host, "c", "again").ask("list"), "1");
 }
