@@ -5,14 +5,8 @@ use serde_json::{Value, json};
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [
-        puts_commit_with_their_method,
-        ranges_survive_a_crash,
-        log_spans_segments,
-        quota_counts_segments_and_reservations,
-        deleting_a_grain_deletes_its_blobs,
-    ],
-    virtual_only: [],
+    on_hosts: [puts_commit_with_their_method, ranges_survive_a_crash, log_spans_segments],
+    virtual_only: [quota_counts_segments_and_reservations, deleting_a_grain_deletes_its_blobs],
 }
 
 /// Half of the default quota.

@@ -6,16 +6,17 @@ use serde_json::{Value, json};
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [
+    on_hosts: [stateless_calls, failures_are_values, floats_keep_their_bits],
+    virtual_only: [
         own_error_commits,
         errors_have_statuses,
         read_creates_no_grain,
-        stateless_calls,
         refusals_keep_their_code,
-        failures_are_values,
-        floats_keep_their_bits,
+        read_commits_nothing,
+        replies_keep_their_order,
+        depth_is_limited,
+        callee_outlasts_a_trap,
     ],
-    virtual_only: [read_commits_nothing, replies_keep_their_order, depth_is_limited, callee_outlasts_a_trap],
 }
 
 fn own_error_commits(world: &mut dyn World) {

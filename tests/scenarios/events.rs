@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [only_commits_publish],
+    smoke_on_hosts: [only_commits_publish],
     virtual_only: [],
 }
 

@@ -5,8 +5,14 @@ use serde_json::json;
 use crate::world::{Reply, World, failure};
 
 scenarios! {
-    on_hosts: [repeat_gets_the_stored_reply, reply_outlasts_a_deletion, passed_on_failure_is_stored, trap_is_not_stored],
-    virtual_only: [other_call_is_refused, no_reply_is_evicted, order_of_calls_is_free],
+    smoke_on_hosts: [repeat_gets_the_stored_reply, reply_outlasts_a_deletion],
+    virtual_only: [
+        passed_on_failure_is_stored,
+        trap_is_not_stored,
+        other_call_is_refused,
+        no_reply_is_evicted,
+        order_of_calls_is_free,
+    ],
 }
 
 const MISMATCH: (u16, &str) = (422, "idempotency_mismatch");

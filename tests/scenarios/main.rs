@@ -8,15 +8,17 @@
     reason = "tests fail by panicking, and print which scenario runs"
 )]
 
-/// Declares a feature's tests: one for each scenario in virtual time, and one that runs those after `on_hosts` on a shared host.
+/// Declares a feature's tests: one for each scenario in virtual time, and one that runs the first list on a shared host.
+///
+/// That test has the list's name: `on_hosts`, or `smoke_on_hosts` if a plain `cargo xtask test` should run it.
 macro_rules! scenarios {
-    (on_hosts: [$($real:ident),+ $(,)?], virtual_only: [$($local:ident),* $(,)?] $(,)?) => {
+    ($test:ident: [$($real:ident),+ $(,)?], virtual_only: [$($local:ident),* $(,)?] $(,)?) => {
         mod local {
             scenarios!(@tests $($real)+ $($local)*);
         }
 
         #[test]
-        fn on_hosts() {
+        fn $test() {
             crate::hosts::run_feature(&[$((stringify!($real), $real)),+], &[$((stringify!($local), $local)),*]);
         }
     };

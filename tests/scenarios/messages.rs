@@ -5,14 +5,8 @@ use serde_json::{Value, json};
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [
-        sent_only_by_a_commit,
-        bad_message_is_refused,
-        delay_decides_order,
-        deletion_keeps_messages,
-        transfer_survives_a_crash,
-    ],
-    virtual_only: [],
+    smoke_on_hosts: [sent_only_by_a_commit, bad_message_is_refused, delay_decides_order, deletion_keeps_messages],
+    virtual_only: [transfer_survives_a_crash],
 }
 
 fn sent_only_by_a_commit(world: &mut dyn World) {

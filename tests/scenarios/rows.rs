@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [message_waits_for_a_name, stored_refusal_leaves_no_row],
+    smoke_on_hosts: [message_waits_for_a_name, stored_refusal_leaves_no_row],
     virtual_only: [],
 }
 

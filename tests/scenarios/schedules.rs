@@ -5,13 +5,8 @@ use serde_json::{Value, json};
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [
-        every_kind_runs_on_time,
-        replaced_listed_and_checked,
-        grain_deletes_itself,
-        standing_order_survives_a_crash,
-    ],
-    virtual_only: [],
+    smoke_on_hosts: [replaced_listed_and_checked, grain_deletes_itself, standing_order_survives_a_crash],
+    virtual_only: [every_kind_runs_on_time],
 }
 
 const HOUR_MS: u64 = 3_600_000;

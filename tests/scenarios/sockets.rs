@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [trap_closes_only_its_socket],
+    smoke_on_hosts: [trap_closes_only_its_socket],
     virtual_only: [],
 }
 

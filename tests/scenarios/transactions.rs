@@ -10,18 +10,14 @@ use crate::retries::set_mode;
 use crate::world::{World, failure};
 
 scenarios! {
-    on_hosts: [
-        error_undoes_every_grain,
+    smoke_on_hosts: [error_undoes_every_grain, keyed_error_is_final, crossing_transfers_keep_the_total],
+    virtual_only: [
         scripts_match_a_model,
-        keyed_error_is_final,
-        crossing_transfers_keep_the_total,
         write_after_a_read_loses_nothing,
         reads_never_deadlock,
         participants_claim_names,
         failed_message_is_undone,
         older_callee_joins,
-    ],
-    virtual_only: [
         marked_method_commits_separately,
         separate_calls_cross_transactions,
         participant_deletes_itself,

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::world::World;
 
 scenarios! {
-    on_hosts: [id_is_spent_by_success],
+    smoke_on_hosts: [id_is_spent_by_success],
     virtual_only: [],
 }
 

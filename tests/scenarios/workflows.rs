@@ -9,19 +9,15 @@ use serde_json::{Value, json};
 use crate::world::{World, failure};
 
 scenarios! {
-    on_hosts: [
-        rollback_repairs_a_callee,
+    smoke_on_hosts: [rollback_repairs_a_callee, group_runs_in_order, drain_holds_new_tasks_back],
+    virtual_only: [
         decided_failures_reach_the_code,
         call_never_runs_after_retry_for,
         request_outlasts_a_busy_server,
         signals_wait_and_are_harmless,
         cancellation_reaches_only_children,
-        group_runs_in_order,
         large_result_reaches_the_parent,
         key_lasts_as_long_as_its_task,
-        drain_holds_new_tasks_back,
-    ],
-    virtual_only: [
         missing_type_is_awaited,
         cancellation_drops_a_repeated_call,
         killed_task_leaves_a_dead_letter,
