@@ -101,7 +101,7 @@ fn an_operator_lists_downloads_and_deletes_blobs() {
 }
 
 #[test]
-fn missing_pieces_a_stopped_sweep_and_a_failing_store_are_named() {
+fn slow_missing_pieces_a_stopped_sweep_and_a_failing_store_are_named() {
     let host = started();
     put(&host, "a", "kept", "1");
     let (lost, all_lost) = (put(&host, "a", "lost", "2"), put(&host, "b", "only", "3"));

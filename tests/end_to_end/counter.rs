@@ -4,7 +4,7 @@ use granary_tests::{Host, Request};
 use serde_json::json;
 
 #[test]
-fn a_counter_counts_and_survives_a_kill() {
+fn smoke_a_counter_counts_and_survives_a_kill() {
     let mut host = Host::start();
     host.deploy("counter");
     let mut client = host.client();

@@ -16,7 +16,7 @@ fn until_listed(host: &Host, query: &str, count: usize) -> Vec<Value> {
 }
 
 #[test]
-fn what_keeps_trapping_becomes_a_dead_letter_that_can_be_retried_or_dropped() {
+fn smoke_what_keeps_trapping_becomes_a_dead_letter_that_can_be_retried_or_dropped() {
     let mut host = courier::start(&[]);
     for key in ["b", "c"] {
         call(&host, key, "set_broken", json!([true])).expect(200);
@@ -72,7 +72,7 @@ fn what_keeps_trapping_becomes_a_dead_letter_that_can_be_retried_or_dropped() {
 }
 
 #[test]
-fn a_message_that_no_longer_fits_is_a_dead_letter_at_once_and_survives_a_rollback() {
+fn slow_a_message_that_no_longer_fits_is_a_dead_letter_at_once_and_survives_a_rollback() {
     let host = Host::start();
     let mut client = host.client();
     client.deploy("t", &built::module_bytes("courier")).expect(201);

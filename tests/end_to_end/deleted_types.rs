@@ -74,7 +74,7 @@ fn a_deleted_type_stays_gone_and_its_name_starts_empty() {
 }
 
 #[test]
-fn a_deletion_takes_all_that_it_names_and_no_more() {
+fn slow_a_deletion_takes_all_that_it_names_and_no_more() {
     let host = Host::start();
     a_volatile_grain_that_was_never_stored_is_deleted_too(&host);
     rm_refuses_a_pattern_unless_a_grain_has_that_very_key(&host);
@@ -91,7 +91,7 @@ fn a_volatile_grain_that_was_never_stored_is_deleted_too(host: &Host) {
 }
 
 #[test]
-fn a_crash_during_the_deletion_brings_no_grain_back() {
+fn slow_a_crash_during_the_deletion_brings_no_grain_back() {
     let mut host = Host::start();
     host.deploy("counter");
     let mut client = host.client();

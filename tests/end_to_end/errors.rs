@@ -17,7 +17,7 @@ fn unharmed(client: &mut Client) {
 }
 
 #[test]
-fn a_trap_leaves_no_trace_and_a_panic_is_reported() {
+fn smoke_a_trap_leaves_no_trace_and_a_panic_is_reported() {
     let (_host, mut client) = probe_with(&[]);
     for call in ["trap_now", "trap_after_write", "exit", "poke"] {
         let body = match call {

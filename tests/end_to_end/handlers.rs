@@ -31,7 +31,7 @@ fn has_header(seen: &Value, start: &str) -> bool {
 }
 
 #[test]
-fn a_handler_is_public_only_while_it_is_mounted_and_keeps_what_it_has_acknowledged() {
+fn smoke_a_handler_is_public_only_while_it_is_mounted_and_keeps_what_it_has_acknowledged() {
     let (mut host, mut app) = site(&[]);
     let bytes = Vec::from_iter((0..=255).cycle().take(100_000));
     let put = Request::new("PUT", "/files/a%2Fb/more").body(bytes.clone());
@@ -58,7 +58,7 @@ fn a_handler_is_public_only_while_it_is_mounted_and_keeps_what_it_has_acknowledg
 }
 
 #[test]
-fn a_mount_that_could_not_work_is_refused() {
+fn slow_a_mount_that_could_not_work_is_refused() {
     let (host, mut app) = site(&[]);
     host.deploy("counter");
     for (words, says) in [
@@ -92,7 +92,7 @@ fn a_mount_that_could_not_work_is_refused() {
 }
 
 #[test]
-fn a_bad_request_or_response_changes_nothing() {
+fn slow_a_bad_request_or_response_changes_nothing() {
     let (host, mut app) = site(&["--http-body-limit", "4000"]);
     mount(&host, &["/ site/a store"]);
     let post = |path: &str, body: &[u8]| Request::new("POST", path).body(body);
@@ -118,7 +118,7 @@ fn a_bad_request_or_response_changes_nothing() {
 }
 
 #[test]
-fn a_handler_can_be_a_task() {
+fn slow_a_handler_can_be_a_task() {
     let (host, _) = site(&[]);
     a_handlers_tasks_leave_nothing_behind(&host);
     a_task_goes_on_after_its_response(&host);
@@ -167,7 +167,7 @@ fn a_task_goes_on_after_its_response(host: &Host) {
 }
 
 #[test]
-fn the_largest_request_comes_back_from_a_handler_and_from_a_task() {
+fn slow_the_largest_request_comes_back_from_a_handler_and_from_a_task() {
     for (flags, size) in [(&[][..], 6 << 20), (&["--http-body-limit", "12MiB"], 9 << 20)] {
         let (host, mut app) = site(flags);
         mount(&host, &["/slow site/a slow", "/store site/b store"]);
@@ -297,7 +297,7 @@ fn a_page_from_a_handler_cannot_use_an_api_that_needs_no_token() {
 }
 
 #[test]
-fn anonymous_requests_are_limited_by_address() {
+fn slow_anonymous_requests_are_limited_by_address() {
     let (host, mut app) = site(&["--app-rate", "1", "--app-proxy", "127.0.0.1"]);
     mount(&host, &["/ site/a show"]);
     let from = |address: &str| Request::new("GET", "/").header("x-forwarded-for", address);

@@ -27,7 +27,7 @@ fn lookups_counts_and_live_lists_show_each_caller_what_it_may_see() {
 }
 
 #[test]
-fn lookups_and_queries_of_the_row_method_run_no_guest_code() {
+fn slow_lookups_and_queries_of_the_row_method_run_no_guest_code() {
     lookups::run_no_guest_code(&[Host::start_with(&EVICTING)]);
 }
 
@@ -42,7 +42,7 @@ fn a_unique_value_never_has_two_holders() {
 }
 
 #[test]
-fn deploys_change_rows_and_indexes() {
+fn slow_deploys_change_rows_and_indexes() {
     let hosts = [Host::start()];
     deploys::only_a_changed_row_upgrades_idle_grains(&hosts);
     deploys::a_new_version_waits_for_rows_that_were_null(&hosts);
@@ -50,7 +50,7 @@ fn deploys_change_rows_and_indexes() {
 }
 
 #[test]
-fn a_rollback_rewrites_its_rows_after_a_crash() {
+fn slow_a_rollback_rewrites_its_rows_after_a_crash() {
     const GRAINS: usize = 100;
     let mut hosts = [Host::start()];
     let parcels = Members::on(&hosts, "parcel");
@@ -75,7 +75,7 @@ fn a_rollback_rewrites_its_rows_after_a_crash() {
 }
 
 #[test]
-fn a_lost_module_with_generations_is_restored_by_its_upload() {
+fn slow_a_lost_module_with_generations_is_restored_by_its_upload() {
     let mut hosts = [Host::start()];
     let parcels = Members::on(&hosts, "parcel");
     parcels.deploy("parcel", "").expect(201);
@@ -91,7 +91,7 @@ fn a_lost_module_with_generations_is_restored_by_its_upload() {
 }
 
 #[test]
-fn a_dry_run_finds_unique_values_that_would_collide() {
+fn slow_a_dry_run_finds_unique_values_that_would_collide() {
     let hosts = [Host::start()];
     deploys::a_changed_computation_makes_a_new_property(&hosts);
     deploys::a_deploy_names_the_rows_that_do_not_fit(&hosts);

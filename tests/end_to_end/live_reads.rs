@@ -24,7 +24,7 @@ fn a_live_read_follows_everything_that_it_has_read() {
 }
 
 #[test]
-fn followed_grains_leave_memory_and_are_still_followed() {
+fn smoke_followed_grains_leave_memory_and_are_still_followed() {
     let host = Host::start_with(&["--idle-timeout", "300ms"]);
     host.deploy("board");
     live_reads::set(&[&host], "a", Some("open"), 1);
@@ -63,7 +63,7 @@ fn a_user_learns_no_more_from_a_live_read_than_from_a_call() {
 }
 
 #[test]
-fn a_typescript_page_follows_all_that_it_shows() {
+fn slow_a_typescript_page_follows_all_that_it_shows() {
     if !typescript::has_tools("live_reads::a_typescript_page") {
         return;
     }

@@ -27,7 +27,7 @@ fn internal_methods_are_for_grains_only() {
 }
 
 #[test]
-fn one_turn_reaches_many_recipients() {
+fn slow_one_turn_reaches_many_recipients() {
     let host = courier::start(&[]);
     let count = soak::or(300, 10_000);
     call(&host, "a", "fan_out", json!(["r", count, "news"])).expect(200);
@@ -141,7 +141,7 @@ fn a_message_to_a_volatile_or_relaxed_grain_is_durable_once_acknowledged() {
 }
 
 #[test]
-fn a_trace_follows_a_message() {
+fn slow_a_trace_follows_a_message() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let collector = Collector::start();
     let host = courier::start(&["--otlp", collector.url(), "--traced-share", "0"]);

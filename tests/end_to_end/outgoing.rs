@@ -137,7 +137,7 @@ fn a_request_that_is_refused_or_not_committed_never_leaves() {
 }
 
 #[test]
-fn a_slow_request_blocks_nothing_and_lets_its_grain_leave_memory() {
+fn slow_a_slow_request_blocks_nothing_and_lets_its_grain_leave_memory() {
     let (host, server) = start(&["--idle-timeout", "100ms"]);
     server.hold(true);
     fetch(
@@ -155,7 +155,7 @@ fn a_slow_request_blocks_nothing_and_lets_its_grain_leave_memory() {
 }
 
 #[test]
-fn retries_keep_their_key_and_each_request_has_its_own() {
+fn smoke_retries_keep_their_key_and_each_request_has_its_own() {
     let (host, server) = start(&[]);
     fetch(&host, "a", json!({"url": server.url("/flaky"), "method": "POST"}));
     assert_eq!(results(&host, "a", 1)[0]["status"], 201);
@@ -251,7 +251,7 @@ fn after_a_crash_or_restart_a_request_is_repeated_unless_it_is_at_most_once() {
 }
 
 #[test]
-fn a_dry_run_counts_the_callbacks_that_a_module_lacks() {
+fn slow_a_dry_run_counts_the_callbacks_that_a_module_lacks() {
     let (host, server) = start(&[]);
     server.hold(true);
     fetch(&host, "a", json!({"url": server.url("/slow"), "timeout_ms": 300_000}));
@@ -265,7 +265,7 @@ fn a_dry_run_counts_the_callbacks_that_a_module_lacks() {
 }
 
 #[test]
-fn a_request_gets_a_new_key_after_the_data_has_gone_back_in_time() {
+fn slow_a_request_gets_a_new_key_after_the_data_has_gone_back_in_time() {
     let (mut host, server) = start(&[]);
     let pay = |host: &Host, count| {
         fetch(host, "a", json!({"url": server.url("/pay")}));

@@ -40,7 +40,7 @@ fn rust_host(flags: &[&str]) -> (Host, Key) {
 
 /// One test, because each build and each host that compiles the engine takes seconds.
 #[test]
-fn typescript_does_the_same() {
+fn slow_typescript_does_the_same() {
     if !has_tools("portal::typescript") {
         return;
     }

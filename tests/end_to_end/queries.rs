@@ -40,7 +40,7 @@ fn a_method_of_the_type_reduces_values() {
 }
 
 #[test]
-fn a_stored_grain_answers_like_one_in_memory_and_stays_out_of_it() {
+fn smoke_a_stored_grain_answers_like_one_in_memory_and_stays_out_of_it() {
     let mut host = Host::start();
     host.deploy("probe");
     let mut client = host.client();
@@ -66,7 +66,7 @@ fn a_stored_grain_answers_like_one_in_memory_and_stays_out_of_it() {
 
 /// A query's threads get a processor last. A call that comes while such a thread reads the grain mustn't wait for that.
 #[test]
-fn a_read_that_a_call_waits_for_goes_on_at_the_calls_priority() {
+fn slow_a_read_that_a_call_waits_for_goes_on_at_the_calls_priority() {
     /// Some 200 ms of processor time.
     const ROUNDS: &str = "[80000000]";
     let host = Host::start();

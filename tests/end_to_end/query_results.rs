@@ -110,7 +110,7 @@ fn mistakes_and_limits_are_reported(host: &Host) {
 }
 
 #[test]
-fn a_query_ends_at_its_deadline_and_says_what_it_lacks() {
+fn slow_a_query_ends_at_its_deadline_and_says_what_it_lacks() {
     let host = Host::start();
     short_deadlines_never_overstate_the_share(&host);
     a_busy_grain_is_waited_for_until_the_deadline(&host);
@@ -147,7 +147,7 @@ fn a_busy_grain_is_waited_for_until_the_deadline(host: &Host) {
 }
 
 #[test]
-fn stored_grains_answer_with_the_code_that_a_call_runs() {
+fn slow_stored_grains_answer_with_the_code_that_a_call_runs() {
     let mut host = Host::start();
     host.client()
         .deploy("shape", &built::module_bytes("shape-1"))

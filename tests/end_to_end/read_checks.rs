@@ -39,7 +39,7 @@ export class Tally {
 ";
 
 #[test]
-fn only_granary_dev_fails_a_read_that_changes_the_state() {
+fn slow_only_granary_dev_fails_a_read_that_changes_the_state() {
     if !has_tools("read_checks::only_granary_dev") {
         return;
     }

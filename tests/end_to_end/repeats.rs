@@ -192,7 +192,7 @@ fn whatever_step_a_host_is_killed_at_a_repeat_finds_one_effect() {
 }
 
 #[test]
-fn whichever_host_of_three_is_killed_at_whatever_step_a_repeat_finds_one_effect() {
+fn slow_whichever_host_of_three_is_killed_at_whatever_step_a_repeat_finds_one_effect() {
     let name = "whichever_host_of_three_is_killed_at_whatever_step_a_repeat_finds_one_effect";
     if !tool::is_there(name, "strace") {
         return;

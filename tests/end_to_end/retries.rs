@@ -31,7 +31,7 @@ fn a_misspelt_method_does_not_look_like_success(host: &Host) {
 }
 
 #[test]
-fn dead_letters_and_pauses_of_a_deleted_type_can_be_removed() {
+fn slow_dead_letters_and_pauses_of_a_deleted_type_can_be_removed() {
     let host = start();
     set_mode(&host, "bank", "declines");
     for key in ["a", "b"] {
@@ -56,7 +56,7 @@ fn dead_letters_and_pauses_of_a_deleted_type_can_be_removed() {
 }
 
 #[test]
-fn dead_letters_are_retried_and_dropped_across_pages_of_grains() {
+fn slow_dead_letters_are_retried_and_dropped_across_pages_of_grains() {
     let host = start();
     for key in 0..130 {
         post(&host, &format!("{key}/tick_too_fast"), json!([]));

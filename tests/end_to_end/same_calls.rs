@@ -107,7 +107,7 @@ fn on_one_host() {
 }
 
 #[test]
-fn in_a_cluster() {
+fn slow_in_a_cluster() {
     let cluster = Cluster::start(3);
     cluster.deploy("signatures");
     run_scenarios(cluster.running().map(Host::client).collect());
@@ -173,7 +173,7 @@ fn a_shared_read_outlives_the_deadline_of_its_first_caller(host: &Host) {
 }
 
 #[test]
-fn a_type_chooses_its_idempotency_window() {
+fn slow_a_type_chooses_its_idempotency_window() {
     let host = start();
     let clients = vec![host.client()];
     let callers = &mut Callers { clients };
@@ -202,7 +202,7 @@ fn a_type_chooses_its_idempotency_window() {
 
 /// Requests between these hosts use the messages of 8bdc53f, which have neither aliases nor conditions.
 #[test]
-fn with_the_older_wire_version_retries_match_and_no_deletion_loses_its_condition() {
+fn slow_with_the_older_wire_version_retries_match_and_no_deletion_loses_its_condition() {
     let cluster = Cluster::start_sabotaged(3, "older-wire");
     cluster.deploy("signatures");
     let clients = cluster.running().map(Host::client).collect();

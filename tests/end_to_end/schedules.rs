@@ -61,7 +61,7 @@ fn a_sleeping_schedule_outlasts_eviction_restarts_and_clock_jumps() {
 }
 
 #[test]
-fn repeating_schedules_resume_after_a_clock_that_was_ahead_is_corrected() {
+fn slow_repeating_schedules_resume_after_a_clock_that_was_ahead_is_corrected() {
     let host = with_clock();
     schedule(&host, "a", "often", json!({ "every": 100 }));
     schedule(&host, "b", "hourly", json!({ "every": HOUR_MS }));
@@ -83,7 +83,7 @@ fn repeating_schedules_resume_after_a_clock_that_was_ahead_is_corrected() {
 }
 
 #[test]
-fn a_planned_restart_keeps_the_memory_and_the_schedules_of_a_grain() {
+fn slow_a_planned_restart_keeps_the_memory_and_the_schedules_of_a_grain() {
     let host = courier::start(&[]);
     let before = schedule(&host, "a", "hourly", json!({ "every": HOUR_MS }));
     schedule(&host, "b", "often", json!({ "every": 100 }));
@@ -94,7 +94,7 @@ fn a_planned_restart_keeps_the_memory_and_the_schedules_of_a_grain() {
 }
 
 #[test]
-fn a_deleted_receiver_leaves_storage_once_its_senders_are_done() {
+fn slow_a_deleted_receiver_leaves_storage_once_its_senders_are_done() {
     let host = with_clock();
     call(&host, "a", "forward", json!(["b", 1])).expect(200);
     wait::until_equal("the sender has removed the message", Some(1.0), || {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
 #[test]
-fn a_busy_grain_does_not_silence_a_socket() {
+fn slow_a_busy_grain_does_not_silence_a_socket() {
     let host = Host::start();
     host.deploy("probe");
     live_reads_of_a_busy_grain_do_not_hold_up_those_of_others(&host);
@@ -28,7 +28,7 @@ fn a_socket_that_is_too_busy_to_read_a_ping_sends_heartbeats(host: &Host) {
 }
 
 #[test]
-fn one_socket_carries_ordered_calls_watches_and_subscriptions() {
+fn smoke_one_socket_carries_ordered_calls_watches_and_subscriptions() {
     let host = Host::start();
     host.deploy("counter");
     host.deploy("courier");
@@ -142,7 +142,7 @@ fn foreign_origins_bad_frames_and_revoked_tokens_are_refused() {
 }
 
 #[test]
-fn handshakes_and_text_are_checked_as_rfc_6455_requires() {
+fn slow_handshakes_and_text_are_checked_as_rfc_6455_requires() {
     let host = Host::start();
     let response_head = |version: &str, keys: &[&str]| {
         let mut stream = TcpStream::connect(host.address()).unwrap();
@@ -187,7 +187,7 @@ fn handshakes_and_text_are_checked_as_rfc_6455_requires() {
 }
 
 #[test]
-fn a_token_that_does_not_arrive_in_time_is_a_retryable_error() {
+fn slow_a_token_that_does_not_arrive_in_time_is_a_retryable_error() {
     let tokens = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(tokens.path(), "app 0123456789abcdef call:counter\n").unwrap();
     let host = Host::start_with(&[
@@ -200,7 +200,7 @@ fn a_token_that_does_not_arrive_in_time_is_a_retryable_error() {
 }
 
 #[test]
-fn a_call_does_not_overtake_the_refused_one_that_it_names() {
+fn slow_a_call_does_not_overtake_the_refused_one_that_it_names() {
     let keys = Keys::generate();
     let public_key = keys.path("public.pem");
     let host = Host::start_with(

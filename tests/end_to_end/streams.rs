@@ -114,7 +114,7 @@ fn a_subscriber_resumes_without_a_gap_or_is_told_what_is_gone() {
 }
 
 #[test]
-fn bad_requests_slow_clients_and_surplus_streams_get_a_reason() {
+fn slow_bad_requests_slow_clients_and_surplus_streams_get_a_reason() {
     let host = Host::start_with(&["--http-streams", "2", "--http-reply-timeout", "2m"]);
     host.deploy("courier");
     for (path, status, code) in [
@@ -159,7 +159,7 @@ fn bad_requests_slow_clients_and_surplus_streams_get_a_reason() {
 }
 
 #[test]
-fn a_streamed_response_reaches_subscribers_and_the_callback() {
+fn slow_a_streamed_response_reaches_subscribers_and_the_callback() {
     let (host, server) = (
         Host::start(),
         WebServer::start(|_, earlier| match earlier {

@@ -111,7 +111,7 @@ fn a_response_is_never_spliced(mut cluster: Cluster, server: &WebServer) {
 
 /// One test, because the build and each host that compiles the engine take seconds.
 #[test]
-fn a_task_reads_responses_in_parts() {
+fn slow_a_task_reads_responses_in_parts() {
     if !has_tools("task_fetches") {
         return;
     }

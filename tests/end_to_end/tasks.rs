@@ -291,7 +291,7 @@ fn deploy_rust(host: &Host, flags: &[&str]) -> Ended {
 }
 
 #[test]
-fn a_task_awaits_every_kind_of_thing() {
+fn smoke_a_task_awaits_every_kind_of_thing() {
     let host = rust_host();
     every_kind_of_wait(&host);
     signals(&host);
@@ -306,7 +306,7 @@ fn operators_cancel_kill_and_retry_tasks() {
 }
 
 #[test]
-fn ended_and_waiting_tasks_leak_nothing() {
+fn slow_ended_and_waiting_tasks_leak_nothing() {
     let host = rust_host();
     workflows_release_their_marks_without_being_loaded(&host);
     a_killed_task_is_freed_and_its_destructors_cannot_harm_the_grain(&host);
@@ -365,7 +365,7 @@ fn a_waiting_task_finishes_on_its_code() {
 }
 
 #[test]
-fn callers_are_answered_when_the_host_restarts_or_the_type_is_deleted() {
+fn slow_callers_are_answered_when_the_host_restarts_or_the_type_is_deleted() {
     let host = rust_host();
     a_caller_gets_the_id_of_its_task_when_the_host_restarts(&host);
     deleting_a_type_ends_the_tasks_that_wait_for_it(&host);
@@ -393,7 +393,7 @@ fn deleting_a_type_ends_the_tasks_that_wait_for_it(host: &Host) {
 }
 
 #[test]
-fn a_backup_keeps_tasks_and_a_fork_or_an_import_does_not() {
+fn slow_a_backup_keeps_tasks_and_a_fork_or_an_import_does_not() {
     let (host, directory) = (rust_host(), TempDir::new().unwrap());
     let [gate, replaced] = ["a", "b"].map(|key| start(&host, &format!("worker/{key}/gate"), "[]"));
     let forked = granary(&host, &["fork", "worker/a", "copy"]);
@@ -451,7 +451,7 @@ fn a_backup_keeps_tasks_and_a_fork_or_an_import_does_not() {
 
 /// One test, because each build and each host that compiles the engine takes seconds.
 #[test]
-fn typescript_tasks_do_the_same() {
+fn slow_typescript_tasks_do_the_same() {
     if !has_tools("tasks::typescript") {
         return;
     }

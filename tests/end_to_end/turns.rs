@@ -58,7 +58,7 @@ fn forward(key: &str, method: &str, args: Value) -> Value {
 }
 
 #[test]
-fn a_call_to_a_waiting_caller_is_a_deadlock() {
+fn slow_a_call_to_a_waiting_caller_is_a_deadlock() {
     let host = Host::start();
     host.deploy("probe");
     a_call_that_comes_back_is_a_deadlock_at_once(&host);
@@ -94,7 +94,7 @@ fn a_deadlock_that_is_passed_on_keeps_its_code(host: &Host) {
 }
 
 #[test]
-fn crossing_transfers_do_not_wait_for_each_other() {
+fn slow_crossing_transfers_do_not_wait_for_each_other() {
     let host = Host::start();
     host.deploy("sync-bank");
     let mut client = host.client();

@@ -79,7 +79,7 @@ fn a_renamed_field_is_not_taken_for_an_added_one() {
 }
 
 #[test]
-fn a_deploy_after_a_rollback_strips_only_what_the_undone_revision_added() {
+fn slow_a_deploy_after_a_rollback_strips_only_what_the_undone_revision_added() {
     let host = undone(["title|id|", "title visits|id tax|"], &["title", "visits"]);
     deploy(&host, "guests|id tax|");
     assert_eq!(touch(&host), 2);
@@ -139,7 +139,7 @@ fn deploy_script(host: &Host, project: &Path, script: &str) {
 
 /// One test, because each build and each host that compiles the engine takes seconds.
 #[test]
-fn typescript_grains_are_rolled_back_and_export_only_what_imports() {
+fn slow_typescript_grains_are_rolled_back_and_export_only_what_imports() {
     if !has_tools("undone_fields::typescript") {
         return;
     }

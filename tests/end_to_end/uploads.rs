@@ -31,7 +31,7 @@ fn start(mut host: Host) -> Host {
 }
 
 #[test]
-fn an_uploaded_file_is_served_in_ranges_and_not_as_a_page() {
+fn smoke_an_uploaded_file_is_served_in_ranges_and_not_as_a_page() {
     let (mut host, page) = (start(Host::prepared(&[])), files::contents("<script>-9000000"));
     let put = Request::new("PUT", url(&host, "ä b/../c", 10_000_000)).header("content-type", "text/html");
     let put = put.body(page.clone());
@@ -140,7 +140,7 @@ fn an_upload_that_fails_binds_nothing_and_frees_its_quota() {
 }
 
 #[test]
-fn a_download_may_pause_for_longer_than_other_responses() {
+fn slow_a_download_may_pause_for_longer_than_other_responses() {
     let host = start(Host::prepared(&["--http-reply-timeout", "100ms"]));
     let upload = Request::new("PUT", url(&host, "film", 30 << 20)).body(vec![1; 30 << 20]);
     host.client().send(&upload).expect(200);
@@ -157,7 +157,7 @@ fn a_download_may_pause_for_longer_than_other_responses() {
 }
 
 #[test]
-fn uploads_that_find_no_memory_wait_for_the_others() {
+fn slow_uploads_that_find_no_memory_wait_for_the_others() {
     let host = start(Host::prepared(&[]));
     let (mut clients, file) = (Vec::new(), vec![1; 6 << 20]);
     for number in 0..10 {
@@ -222,7 +222,7 @@ fn survives_an_outage(host: &Host, set_down: impl Fn(bool)) {
 }
 
 #[test]
-fn calls_and_pushes_succeed_while_the_bucket_is_down() {
+fn slow_calls_and_pushes_succeed_while_the_bucket_is_down() {
     if !tool::is_there("calls_and_pushes_succeed_while_the_bucket_is_down", "garage") {
         return;
     }

@@ -82,7 +82,7 @@ fn every_bit_of_a_state_is_there_after_a_deploy_and_a_rollback() {
 }
 
 #[test]
-fn a_rollback_that_would_round_a_float_is_refused() {
+fn slow_a_rollback_that_would_round_a_float_is_refused() {
     let mut lossy = older();
     let marker = b"exact float parser";
     let at = lossy.windows(marker.len()).position(|bytes| bytes == marker).unwrap();
@@ -144,7 +144,7 @@ fn a_grain_that_fails_its_save_check_is_shown_and_moves_to_a_revision_that_skips
 }
 
 #[test]
-fn a_grain_that_fills_its_memory_is_upgraded_again_and_again() {
+fn slow_a_grain_that_fills_its_memory_is_upgraded_again_and_again() {
     let mut host = Host::start_with(&["--memory-limit", "4MiB"]);
     let put = |host: &Host, count: u32| host.client().call("values/a/put_messages", &format!("[{count}]"));
     host.client().deploy("values", &first()).expect(201);

@@ -121,7 +121,7 @@ fn a_paused_task_compensates_or_runs_again() {
 }
 
 #[test]
-fn a_rollback_spares_the_callees_of_waiting_runs() {
+fn slow_a_rollback_spares_the_callees_of_waiting_runs() {
     let host = host();
     deploy_second(&host);
     let task = run(&host, "machine/waiting", json!(["signal"]));

@@ -34,7 +34,7 @@ fn a_restore_keeps_the_rows_and_resets_the_feed() {
 }
 
 #[test]
-fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
+fn slow_a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
     let archive = tempfile::tempdir().unwrap();
     let flags = [
         "--archive",
@@ -104,7 +104,7 @@ fn a_restore_and_an_import_bring_back_unique_values_that_have_changed_hands() {
 }
 
 #[test]
-fn a_restore_that_fails_names_the_grain_that_is_still_in_the_way() {
+fn slow_a_restore_that_fails_names_the_grain_that_is_still_in_the_way() {
     let archive = tempfile::tempdir().unwrap();
     let hosts = [Host::start_with(&[
         "--archive",
@@ -133,7 +133,7 @@ fn a_restore_that_fails_names_the_grain_that_is_still_in_the_way() {
 }
 
 #[test]
-fn a_dry_run_finds_grains_in_different_pages_that_shared_a_value() {
+fn slow_a_dry_run_finds_grains_in_different_pages_that_shared_a_value() {
     let archive = tempfile::tempdir().unwrap();
     let path = archive.path().to_str().unwrap();
     let hosts = [Host::start_with(&["--archive", path, "--archive-interval", "100ms"])];

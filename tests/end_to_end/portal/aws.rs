@@ -42,7 +42,7 @@ fn connect(host: &Host, bucket: &Bucket, key: &str) {
 }
 
 #[test]
-fn rust_signs_requests_to_s3() {
+fn slow_rust_signs_requests_to_s3() {
     if !tool::is_there("portal::aws::rust_signs", "garage") {
         return;
     }
@@ -66,7 +66,7 @@ fn rust_signs_requests_to_s3() {
 }
 
 #[test]
-fn the_aws_sdk_signs_requests_to_s3() {
+fn slow_the_aws_sdk_signs_requests_to_s3() {
     if !has_tools("portal::aws::the_aws_sdk") || !tool::is_there("portal::aws::the_aws_sdk", "garage") {
         return;
     }

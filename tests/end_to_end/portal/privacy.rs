@@ -123,7 +123,7 @@ fn a_stranger_gets_no_advice_and_a_browser_gets_a_page(host: &Host) {
 }
 
 #[test]
-fn mistakes_with_mounts_are_named() {
+fn slow_mistakes_with_mounts_are_named() {
     let (host, _key) = rust_host(&[]);
     a_joined_key_never_collides_and_any_other_is_named(&host);
     a_deploy_that_removes_a_handler_names_its_mount(&host);

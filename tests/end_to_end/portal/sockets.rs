@@ -218,7 +218,7 @@ pub(super) fn are_closed_after_a_crash(host: &mut Host) {
 }
 
 #[test]
-fn an_idle_socket_keeps_no_grain_in_memory() {
+fn slow_an_idle_socket_keeps_no_grain_in_memory() {
     let (host, _key) = rust_host(&["--idle-timeout", "100ms"]);
     let mut peer = Peer::join(&host, "a", "ann");
     for expected in ["ann 1", "ann 2"] {
@@ -230,7 +230,7 @@ fn an_idle_socket_keeps_no_grain_in_memory() {
 }
 
 #[test]
-fn clients_learn_why_their_socket_is_closed() {
+fn slow_clients_learn_why_their_socket_is_closed() {
     let (host, _key) = rust_host(&RATES);
     a_client_that_does_not_read_is_closed_and_holds_up_no_other(&host);
     a_client_that_pauses_still_gets_the_messages_before_the_close(&host);
@@ -259,7 +259,7 @@ fn a_client_that_pauses_still_gets_the_messages_before_the_close(host: &Host) {
 }
 
 #[test]
-fn unfinished_messages_share_the_memory_for_bodies_and_give_it_back() {
+fn slow_unfinished_messages_share_the_memory_for_bodies_and_give_it_back() {
     let (host, _key) = rust_host(&[&RATES[..], &SMALL_MEMORY].concat());
     let fragment = |kind, is_last| Message::Frame(Frame::message(vec![b'x'; 600 << 10], OpCode::Data(kind), is_last));
     let mut peers = Vec::from_iter((0..8).map(|_| Peer::join(&host, "a", "peer")));

@@ -10,7 +10,7 @@ use super::{RATES, rust_host, start};
 pub(super) const SCENARIOS: [fn(&Host); 3] = [visitor_tokens, visitor_cookies, logins];
 
 #[test]
-fn visitors_and_signed_in_users_get_only_what_admits_them() {
+fn smoke_visitors_and_signed_in_users_get_only_what_admits_them() {
     let (host, _key) = rust_host(&RATES);
     SCENARIOS.iter().for_each(|scenario| scenario(&host));
 }
@@ -127,7 +127,7 @@ fn logins(host: &Host) {
 }
 
 #[test]
-fn a_visitor_keeps_its_identity_through_a_key_rotation() {
+fn slow_a_visitor_keeps_its_identity_through_a_key_rotation() {
     let (mut host, old) = rust_host(&[]);
     let (new, (token, subject)) = (Key::of("b"), visit(&host, ""));
     let mut restart_with = |flags: &[&str]| {
@@ -144,7 +144,7 @@ fn a_visitor_keeps_its_identity_through_a_key_rotation() {
 }
 
 #[test]
-fn new_identities_do_not_raise_a_visitors_rate_limit() {
+fn slow_new_identities_do_not_raise_a_visitors_rate_limit() {
     let (host, _key) = rust_host(&["--app-rate", "2"]);
     let tokens = [visit(&host, "").0, visit(&host, "").0];
     let mut client = app(&host);
