@@ -1,4 +1,4 @@
-//! Helpers for tests with the `payer` guest, and a scenario that one host and a cluster must both pass.
+//! Helpers for tests with the `payer` guest.
 
 use serde_json::{Value, json};
 
