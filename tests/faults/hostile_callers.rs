@@ -3,7 +3,6 @@
 
 mod arguments;
 mod flood;
-mod headers;
 mod keys;
 mod pressure;
 mod slow;

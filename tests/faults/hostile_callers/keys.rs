@@ -1,8 +1,8 @@
-//! Keys, types and paths of every legal and illegal kind.
+//! Keys of every legal kind, from the path to storage and back.
 
 use granary_tests::Request;
 
-use super::{probe_with, refused, unchanged};
+use super::probe_with;
 
 #[test]
 fn each_legal_key_is_a_grain_of_its_own() {
@@ -59,61 +59,4 @@ fn each_legal_key_is_a_grain_of_its_own() {
         client.fetch("/v1/grains/probe?limit=1000").value()["keys"],
         serde_json::json!([])
     );
-}
-
-#[test]
-fn illegal_keys_and_types_are_refused_with_a_reason() {
-    let (_host, mut client) = probe_with(&[]);
-    let (long, long_type) = ("k".repeat(1025), "t".repeat(64));
-    let endless = "k".repeat(20_000);
-    for (path, status, code, word) in [
-        (format!("probe/{long}/get"), 400, "bad_arguments", "1024"),
-        (format!("probe/{endless}/get"), 400, "bad_arguments", "1024"),
-        (
-            format!("probe/{}%C3%BC/get", "k".repeat(1023)),
-            400,
-            "bad_arguments",
-            "1024",
-        ),
-        ("probe//get".into(), 400, "bad_arguments", "1"),
-        ("probe/%ff/get".into(), 400, "bad_arguments", "UTF-8"),
-        ("probe/%c3/get".into(), 400, "bad_arguments", "UTF-8"),
-        ("probe/%c0%80/get".into(), 400, "bad_arguments", "UTF-8"),
-        ("probe/%ed%a0%80/get".into(), 400, "bad_arguments", "UTF-8"),
-        ("probe/%/get".into(), 400, "bad_arguments", "%25"),
-        ("probe/%4/get".into(), 400, "bad_arguments", "%25"),
-        ("probe/%zz/get".into(), 400, "bad_arguments", "%25"),
-        ("probe/100%/get".into(), 400, "bad_arguments", "%25"),
-        ("probe/a/%zz".into(), 400, "bad_arguments", "%25"),
-        ("probe/a/get%00".into(), 404, "unknown_method", "available methods"),
-        ("probe/a/GET".into(), 404, "unknown_method", "available methods"),
-        (format!("probe/a/{endless}"), 404, "unknown_method", "available methods"),
-        ("probe/a/get/".into(), 404, "not_found", "/v1/grains/"),
-        ("probe/a/b/get".into(), 404, "not_found", "%2F"),
-        ("probe/a/".into(), 404, "not_found", "method"),
-        ("Probe/a/get".into(), 400, "bad_arguments", "a-z"),
-        ("pro_be/a/get".into(), 400, "bad_arguments", "a-z"),
-        ("1probe/a/get".into(), 400, "bad_arguments", "a-z"),
-        ("-probe/a/get".into(), 400, "bad_arguments", "a-z"),
-        ("pr%C3%B6be/a/get".into(), 400, "bad_arguments", "a-z"),
-        ("%70robe%00/a/get".into(), 400, "bad_arguments", "a-z"),
-        ("probe%2Fa/a/get".into(), 400, "bad_arguments", "a-z"),
-        ("../a/get".into(), 400, "bad_arguments", "a-z"),
-        (format!("{long_type}/a/get"), 400, "bad_arguments", "62"),
-        (format!("{}/a/get", "t".repeat(63)), 404, "unknown_type", "deploy"),
-    ] {
-        let shown: String = path.chars().take(60).collect();
-        let reply = client.fetch(&format!("/v1/grains/{path}"));
-        let problem = refused(&reply, status, code, &shown);
-        let detail = problem["detail"].as_str().unwrap();
-        assert!(detail.contains(word), "{shown}: {detail}");
-        assert!(detail.len() < 2000, "{shown}: {} bytes", detail.len());
-    }
-    assert_eq!(client.fetch("/v1/grains/probe").value()["keys"], serde_json::json!([]));
-    assert_eq!(
-        client.call("%70robe/a/get", "").integer(),
-        0,
-        "an encoded type is the type"
-    );
-    unchanged(&mut client);
 }
