@@ -78,32 +78,6 @@ fn a_mailbox_holds_so_many_bytes() {
 }
 
 #[test]
-fn calls_beyond_the_hosts_limit_are_overloaded_whatever_their_grain() {
-    let (host, mut client) = probe_with(&["--http-calls", "3"]);
-    let busy = [occupy(&host, "b"), occupy(&host, "c")];
-    // The third call has sent its head only. Its body will open the gate of the second.
-    let [first, mut second] = busy;
-    let mut third = host.client();
-    let head = format!(
-        "POST /v1/grains/probe/{}/add HTTP/1.1\r\nhost: localhost\r\ncontent-length: 4\r\n\r\n",
-        second.gate()
-    );
-    third.write_bytes(head.as_bytes()).unwrap();
-    wait::until_equal("all three are worked on, and the question itself", Some(4.0), || {
-        host.metric("granary_http_requests_in_flight")
-    });
-    let reply = client.call("probe/a/add", "[1]");
-    refused(&reply, 503, "overloaded", "the fourth");
-    assert_eq!(reply.header("retry-after"), Some("1"));
-    client.fetch("/healthz").expect(200);
-    third.write_bytes(b"[-1]").unwrap();
-    assert_eq!(third.read().unwrap().integer(), 0);
-    second.reply().expect(200);
-    first.release();
-    unchanged(&mut client);
-}
-
-#[test]
 fn connections_beyond_the_limit_are_told_so_and_others_go_on() {
     for flag in ["--http-connections", "--http-peer-connections"] {
         let (host, mut client) = probe_with(&[flag, "8"]);

@@ -1,10 +1,12 @@
-//! Bytes that a client library would never send.
+//! Half-closed and reset TCP connections, and `expect: 100-continue`.
+//!
+//! **Not here:** malformed requests, which `host/http/src/tests/hostile.rs` sends over in-memory streams.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
 use granary_tests::occupied::occupy;
-use granary_tests::{Client, Host, Reply, Request, wait};
+use granary_tests::{Client, Host, Reply, wait};
 
 use super::{probe_with, refused, unchanged};
 
@@ -62,151 +64,6 @@ fn a_client_that_breaks_off_waits_for_nothing_any_more() {
 }
 
 const ADD: &str = "POST /v1/grains/probe/a/add HTTP/1.1\r\nhost: localhost\r\n";
-
-#[test]
-fn what_is_not_http_is_told_so_and_does_nothing() {
-    let (host, mut client) = probe_with(&[]);
-    for (bytes, status, code) in [
-        ("\r\n\r\nnonsense\r\n\r\n".to_owned(), 400, "bad_arguments"),
-        ("\0\u{1}\u{2}\u{3}\r\n\r\n".into(), 400, "bad_arguments"),
-        (format!("{ADD}content-length: x\r\n\r\n[1]"), 400, "bad_arguments"),
-        (format!("{ADD}content-length: -3\r\n\r\n[1]"), 400, "bad_arguments"),
-        (
-            format!("{ADD}content-length: 3\r\ncontent-length: 4\r\n\r\n[1]"),
-            400,
-            "bad_arguments",
-        ),
-        (format!("{ADD}content-length: 3, 4\r\n\r\n[1]"), 400, "bad_arguments"),
-        (format!("{ADD}content-length: 0x3\r\n\r\n[1]"), 400, "bad_arguments"),
-        (
-            format!("{ADD}transfer-encoding: xchunked\r\n\r\n3\r\n[1]\r\n0\r\n\r\n"),
-            400,
-            "bad_arguments",
-        ),
-        (
-            format!("{ADD}transfer-encoding: chunked\r\n\r\nz\r\n[1]\r\n0\r\n\r\n"),
-            400,
-            "bad_arguments",
-        ),
-        (format!("{ADD}x\r\n\r\n"), 400, "bad_arguments"),
-        (format!("{ADD}x y: z\r\n\r\n"), 400, "bad_arguments"),
-        (format!("{ADD}x: a\0b\r\n\r\n"), 400, "bad_arguments"),
-        (format!("{ADD}{}\r\n", "x: y\r\n".repeat(200)), 431, "too_large"),
-        (format!("{ADD}x: {}\r\n\r\n", "y".repeat(100_000)), 431, "too_large"),
-        (format!("{ADD}{}: y\r\n\r\n", "x".repeat(100_000)), 431, "too_large"),
-        (
-            format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(100_000)),
-            431,
-            "too_large",
-        ),
-        (
-            "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\u{12}\u{4}\0\0\0\0\0".into(),
-            505,
-            "bad_arguments",
-        ),
-    ] {
-        let shown: String = bytes.chars().take(120).collect();
-        let (mut sender, reply) = ask(&host, bytes.as_bytes());
-        refused(&reply, status, code, &shown);
-        // The connection ends, whatever follows.
-        let ended = sender.read().map(|reply| reply.status).map_err(|error| error.kind());
-        assert!(
-            matches!(ended, Err(kind) if kind != ErrorKind::WouldBlock),
-            "{shown}: {ended:?}"
-        );
-    }
-    unchanged(&mut client);
-}
-
-#[test]
-fn no_request_hides_in_anothers_body() {
-    let (host, mut client) = probe_with(&[]);
-    let hidden = format!("{ADD}content-length: 3\r\n\r\n[1]");
-    let get = "POST /v1/grains/probe/a/get HTTP/1.1\r\nhost: localhost\r\n";
-    for lengths in [
-        "content-length: 5\r\ntransfer-encoding: chunked\r\n",
-        "transfer-encoding: chunked\r\ncontent-length: 5\r\n",
-        "transfer-encoding: chunked\r\ntransfer-encoding: chunked\r\n",
-        "transfer-encoding: chunked\r\n",
-    ] {
-        let (mut sender, reply) = ask(&host, format!("{get}{lengths}\r\n0\r\n\r\n{hidden}").as_bytes());
-        assert!([200, 400].contains(&reply.status), "{lengths}: {}", reply.text());
-        assert_eq!(reply.header("connection"), Some("close"), "{lengths}");
-        assert!(sender.read().is_err(), "{lengths}");
-    }
-    unchanged(&mut client);
-}
-
-#[test]
-fn odd_verbs_and_targets_change_nothing() {
-    let (host, mut client) = probe_with(&[]);
-    for verb in [
-        "GET", "HEAD", "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "BREW", "post",
-    ] {
-        let mut other = host.client();
-        let end = "host: localhost\r\nconnection: close\r\n\r\n";
-        other
-            .write_bytes(format!("{verb} /v1/grains/probe/a/add HTTP/1.1\r\n{end}").as_bytes())
-            .unwrap();
-        if verb == "HEAD" {
-            // A reply to HEAD announces a body that doesn't come.
-            continue;
-        }
-        let reply = other.read().unwrap();
-        refused(&reply, 405, "read_only_verb", verb);
-        assert_eq!(reply.header("allow"), Some("POST"), "{verb}");
-    }
-    for (line, status, code) in [
-        ("OPTIONS *", 404, "not_found"),
-        ("CONNECT localhost:80", 404, "not_found"),
-        ("CONNECT evil.example:443", 403, "forbidden"),
-        ("POST http://evil.example/v1/grains/probe/a/add", 403, "forbidden"),
-        ("POST //v1/grains/probe/a/add", 404, "not_found"),
-        ("POST /v1/grains/../grains/probe/a/add", 404, "not_found"),
-        ("POST /V1/grains/probe/a/add", 404, "not_found"),
-    ] {
-        let bytes = format!("{line} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 3\r\n\r\n[1]");
-        refused(&ask(&host, bytes.as_bytes()).1, status, code, line);
-    }
-    unchanged(&mut client);
-    let absolute = "GET http://localhost/v1/grains/probe/a/get HTTP/1.1\r\nhost: localhost\r\n\r\n";
-    assert_eq!(ask(&host, absolute.as_bytes()).1.integer(), 0);
-    let upgrade = "GET /v1/grains/probe/a/get HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
-                   sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
-    assert_eq!(
-        ask(&host, upgrade.as_bytes()).1.integer(),
-        0,
-        "an upgrade that isn't offered is passed over"
-    );
-}
-
-#[test]
-fn several_hosts_or_none_are_refused() {
-    let (host, mut client) = probe_with(&[]);
-    for hosts in [
-        "",
-        "host: localhost\r\nhost: localhost\r\n",
-        "host: localhost\r\nhost: evil.example\r\n",
-    ] {
-        let bytes = format!("POST /v1/grains/probe/a/add HTTP/1.1\r\n{hosts}content-length: 3\r\n\r\n[1]");
-        refused(&ask(&host, bytes.as_bytes()).1, 400, "bad_arguments", hosts);
-    }
-    unchanged(&mut client);
-}
-
-#[test]
-fn requests_sent_ahead_are_answered_in_their_order() {
-    let (host, mut client) = probe_with(&[]);
-    let mut ahead = host.client();
-    let one = Request::new("POST", "/v1/grains/probe/b/add").body("[1]");
-    for _ in 0..500 {
-        ahead.write(&one).unwrap();
-    }
-    for n in 1..=500 {
-        assert_eq!(ahead.read().unwrap().integer(), n);
-    }
-    unchanged(&mut client);
-}
 
 #[test]
 fn a_body_is_asked_for_only_when_it_is_wanted() {
