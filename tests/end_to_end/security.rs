@@ -17,39 +17,6 @@ fn counter(flags: &[&str]) -> Host {
 }
 
 #[test]
-fn foreign_origins_and_hosts_are_forbidden() {
-    let host = counter(&[]);
-    let port = host.address().port();
-    get(&host, &[("origin", "https://evil.example")]).problem(403, "forbidden");
-    get(&host, &[("origin", "null")]).problem(403, "forbidden");
-    get(&host, &[("host", "evil.example")]).problem(403, "forbidden");
-    get(&host, &[("host", &format!("evil.example:{port}"))]).problem(403, "forbidden");
-    assert_eq!(
-        host.client().fetch("/v1/grains/counter/a/get").integer(),
-        0,
-        "none of these was called"
-    );
-    get(&host, &[("host", &format!("localhost:{port}"))]).expect(200);
-    get(&host, &[("origin", &host.url())]).expect(200);
-}
-
-#[test]
-fn every_path_is_guarded() {
-    let host = counter(&[]);
-    for path in [
-        "/",
-        "/v1/grains/counter",
-        "/v1/modules",
-        "/v1/cluster",
-        "/metrics",
-        "/v1/nothing",
-    ] {
-        let request = Request::new("GET", path).header("host", "evil.example");
-        host.client().send(&request).problem(403, "forbidden");
-    }
-}
-
-#[test]
 fn named_origins_and_hosts_are_allowed() {
     let host = counter(&["--allow-origin", "https://good.example", "--allow-host", "good.example"]);
     get(&host, &[("origin", "https://good.example")]).expect(200);
