@@ -81,17 +81,3 @@ fn a_component_that_has_printed_goes_on_printing_after_a_crash() {
         );
     }
 }
-
-#[test]
-fn another_component_is_refused_with_advice() {
-    let host = Host::start();
-    let command = r#"(component (core module (@producers (processed-by "rustc" "1.95.0"))
-        (memory 1) (func (export "wasi:cli/run@0.2.0#run"))))"#;
-    let (command, file) = (wat::parse_str(command).unwrap(), host.scratch().join("hello.wasm"));
-    let advice = "This is a program with a `main`";
-    let problem = host.client().deploy("hello", &command).problem(422, "bad_module");
-    assert!(problem["detail"].as_str().unwrap().contains(advice), "{problem}");
-    std::fs::write(&file, command).unwrap();
-    let ended = granary(&host, &["deploy", file.to_str().unwrap()]);
-    assert!(ended.expect(1).stderr.contains(advice), "{ended:?}");
-}

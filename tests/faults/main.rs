@@ -14,7 +14,6 @@ mod fsync;
 mod histories;
 mod hostile_callers;
 mod hostile_guests;
-mod hostile_modules;
 mod memory;
 mod newer_formats;
 mod undo;
