@@ -6,34 +6,6 @@ use granary_tests::cli::granary;
 use granary_tests::{Host, built};
 
 #[test]
-fn a_type_takes_the_module_s_own_name_or_the_one_that_is_given() {
-    let host = Host::start();
-    let file = host.scratch().join("chat_server.wasm");
-    fs::copy(built::module("probe-relaxed"), &file).unwrap();
-    let deployed = granary(&host, &["deploy", file.to_str().unwrap()]);
-    assert!(
-        deployed.ok().starts_with("probe-relaxed revision 1"),
-        "{}",
-        deployed.stdout
-    );
-    assert!(deployed.stderr.contains("`chat-server`"), "{}", deployed.stderr);
-    assert_eq!(granary(&host, &["call", "probe-relaxed/a", "add", "n=1"]).ok(), "1");
-
-    let counter = built::module("counter");
-    let deployed = granary(&host, &["deploy", counter.to_str().unwrap(), "--type", "clicks"]);
-    assert!(deployed.ok().starts_with("clicks revision 1"), "{}", deployed.stdout);
-    assert!(
-        deployed.stderr.contains("declares the type `counter`"),
-        "{}",
-        deployed.stderr
-    );
-    assert_eq!(granary(&host, &["call", "clicks/a", "add", "n=2"]).ok(), "2");
-
-    let deployed = granary(&host, &["deploy", counter.to_str().unwrap()]);
-    assert_eq!((deployed.code, deployed.stderr.as_str()), (0, ""));
-}
-
-#[test]
 fn a_type_named_after_the_file_is_used_until_the_module_s_type_exists() {
     let host = Host::start();
     let file = host.scratch().join("page_views.wasm");

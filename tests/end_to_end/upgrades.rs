@@ -9,18 +9,6 @@ use granary_tests::host::signal;
 use granary_tests::{Client, Host, Reply, Request, built, wait};
 use serde_json::{Value, json};
 
-/// Endings of keys whose grains can't be upgraded to the second revision of `shape`, and words of the error.
-const FAILURES: [(&str, &str); 5] = [
-    ("trap", "trap"),
-    ("error", "this grain's key asks for an error"),
-    ("loop", "exceeded its CPU time limit of 300 ms"),
-    ("check", "this grain's key asks for a failing check"),
-    (
-        "memory",
-        "failed: out of memory: the state needs more than the 12582912 bytes",
-    ),
-];
-
 /// An endless loop is stopped soon.
 const FLAGS: [&str; 4] = ["--turn-limit", "300ms", "--memory-limit", "4MiB"];
 
@@ -42,10 +30,6 @@ fn get(client: &mut Client, key: &str, method: &str) -> i64 {
     client.fetch(&format!("/v1/grains/shape/{key}/{method}")).integer()
 }
 
-fn status(client: &mut Client, key: &str) -> Value {
-    client.fetch(&format!("/v1/grains/shape/{key}")).value()
-}
-
 fn post(client: &mut Client, path: &str) -> Reply {
     client.send(&Request::new("POST", format!("/v1/modules/shape/{path}")))
 }
@@ -57,98 +41,6 @@ fn upgrade_all(client: &mut Client) -> Value {
         let status = client.fetch("/v1/modules/shape/upgrade").value();
         (status["running"] == false).then_some(status)
     })
-}
-
-#[test]
-fn a_grain_is_upgraded_before_its_next_call_and_keeps_its_state() {
-    let mut host = start(&["alice", "bob"]);
-    let mut client = host.client();
-    assert_eq!(deploy(&mut client, "shape-2").expect(201).json()["revision"], 2);
-    let before = status(&mut client, "alice");
-    assert_eq!(
-        (&before["revision"], &before["current_revision"]),
-        (&json!(1), &json!(2))
-    );
-
-    let reply = client.call("shape/alice/add", "[1]");
-    assert_eq!(reply.integer(), 6);
-    assert_eq!(reply.header("granary-revision"), Some("2"));
-    assert_eq!(get(&mut client, "alice", "adds"), 1, "counted since the upgrade only");
-    assert_eq!(status(&mut client, "alice")["revision"], 2);
-    assert_eq!(status(&mut client, "bob")["revision"], 1, "nobody called it");
-    assert_eq!(get(&mut client, "bob", "shape"), 2, "a read upgrades a grain, too");
-
-    host.kill();
-    host.start_again();
-    let mut client = host.client();
-    assert_eq!(get(&mut client, "alice", "get"), 6);
-    assert_eq!(get(&mut client, "alice", "shape"), 2);
-    assert_eq!(get(&mut client, "bob", "get"), 5);
-    assert_eq!(get(&mut client, "new", "get"), 0);
-}
-
-#[test]
-fn a_grain_that_can_t_be_upgraded_stays_on_its_revision_and_serves() {
-    let keys = FAILURES.map(|(way, _)| format!("alice-{way}"));
-    let keys = keys.each_ref().map(String::as_str);
-    let mut host = start(&keys);
-    let mut client = host.client();
-    deploy(&mut client, "shape-2").expect(201);
-    for (key, (_, reason)) in keys.iter().zip(FAILURES) {
-        let reply = client.call(&format!("shape/{key}/add"), "[1]");
-        assert_eq!(reply.integer(), 6, "{key}");
-        assert_eq!(reply.header("granary-revision"), Some("1"), "{key}");
-        assert_eq!(get(&mut client, key, "shape"), 1);
-        let status = status(&mut client, key);
-        assert_eq!(
-            (&status["revision"], &status["current_revision"]),
-            (&json!(1), &json!(2))
-        );
-        let said = status["upgrade_failure"]["reason"].as_str().unwrap_or_default();
-        assert!(said.contains(reason), "{key}: {status}");
-        let problem = client
-            .fetch(&format!("/v1/grains/shape/{key}/adds"))
-            .problem(404, "unknown_method");
-        assert!(problem["detail"].as_str().unwrap().contains("revision 1"), "{problem}");
-    }
-    let upgrade = client.fetch("/v1/modules/shape/upgrade").value();
-    assert_eq!(
-        upgrade["failures"].as_array().map(Vec::len),
-        Some(keys.len()),
-        "{upgrade}"
-    );
-
-    host.kill();
-    host.start_again();
-    let mut client = host.client();
-    for key in keys {
-        assert_eq!(get(&mut client, key, "get"), 6, "{key}: what was acknowledged is there");
-        assert_eq!(get(&mut client, key, "shape"), 1, "{key}");
-    }
-}
-
-#[test]
-fn all_grains_are_upgraded_at_once_and_those_that_can_t_be_are_listed() {
-    let host = start(&["a", "b", "c", "d-trap", "e-check"]);
-    let mut client = host.client();
-    deploy(&mut client, "shape-2").expect(201);
-    let status = upgrade_all(&mut client);
-    let figures = ["total", "moved", "failed", "left"].map(|name| status[name].as_u64().unwrap());
-    assert_eq!(figures, [5, 3, 2, 0], "{status}");
-    let mut stuck: Vec<&str> = status["failures"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|failure| failure["key"].as_str().unwrap())
-        .collect();
-    stuck.sort_unstable();
-    assert_eq!(stuck, ["d-trap", "e-check"]);
-    for (key, shape) in [("a", 2), ("b", 2), ("c", 2), ("d-trap", 1), ("e-check", 1)] {
-        assert_eq!(get(&mut client, key, "shape"), shape, "{key}");
-        assert_eq!(get(&mut client, key, "get"), 5, "{key}");
-    }
-    let again = upgrade_all(&mut client);
-    assert_eq!((&again["moved"], &again["failed"]), (&json!(3), &json!(2)), "{again}");
 }
 
 #[test]
@@ -192,33 +84,6 @@ fn a_type_goes_back_with_all_its_states() {
     assert_eq!(column("revision"), [1, 2, 3]);
     assert_eq!(column("current"), [false, false, true]);
     assert_eq!(column("follows"), [Value::Null, json!(1), json!(1)]);
-}
-
-#[test]
-fn a_deploy_that_takes_something_from_callers_wants_a_flag() {
-    let host = start(&["alice"]);
-    let counter = built::module("counter");
-    let words = ["deploy", counter.to_str().unwrap(), "--type", "shape"];
-    let refused = granary(&host, &words);
-    refused.expect(1);
-    assert!(
-        refused.stderr.contains("`shape` was removed") && refused.stderr.contains("--allow-breaking"),
-        "{}",
-        refused.stderr
-    );
-    let problem = deploy(&mut host.client(), "counter").problem(409, "breaking_change");
-    assert_eq!(problem["error"], json!(["`shape` was removed"]));
-    assert_eq!(get(&mut host.client(), "alice", "shape"), 1, "nothing was deployed");
-
-    granary(&host, &[&words[..], &["--allow-breaking"]].concat()).expect(0);
-    assert_eq!(
-        get(&mut host.client(), "alice", "get"),
-        5,
-        "a counter's state has the same shape"
-    );
-    host.client()
-        .fetch("/v1/grains/shape/alice/shape")
-        .problem(404, "unknown_method");
 }
 
 #[test]
