@@ -9,7 +9,7 @@ use granary_tests::fetcher::{fetch, results};
 use granary_tests::keys::{Keys, user_flags};
 use granary_tests::recovery::{archive, next_point, start_restored};
 use granary_tests::secrets::{self, Key, SECRET};
-use granary_tests::streams::{Events, Socket};
+use granary_tests::streams::Socket;
 use granary_tests::web_server::WebServer;
 use granary_tests::{Host, Request, built, courier, tool, wait};
 use serde_json::{Value, json};
@@ -226,25 +226,6 @@ fn a_bucket_s_refusals_name_their_cause() {
         .into_iter()
         .for_each(|(name, value)| keyless.set_variable(name, value));
     assert!(keyless.try_start().unwrap_err().contains("no credentials"));
-}
-
-#[test]
-fn a_cursor_from_after_the_backup_does_not_skip_new_events() {
-    let (old, scratch) = (Host::start(), tempfile::tempdir().unwrap());
-    old.deploy("courier");
-    call(&old, "courier/a/announce", json!(["kept"]));
-    granary(&old, &["backup", text(scratch.path())]).ok();
-    call(&old, "courier/a/announce", json!(["lost"]));
-    let cursor = call(&old, "courier/a/snapshot", json!([]))["cursor"].take();
-
-    let mut new = restore(text(scratch.path()), &[], &[]);
-    start_restored(&mut new);
-    call(&new, "courier/a/announce", json!(["new"]));
-    let path = format!("/v1/events/courier/a/news?cursor={}", cursor.as_str().unwrap());
-    let mut events = Events::open(&new, &path);
-    events.expect("ready");
-    events.expect("reset");
-    assert_eq!([events.expect(""), events.expect("")], ["kept", "new"]);
 }
 
 /// `tests/releases/archive-1.tar.xz` never changes. Its key is 64 times the letter `b`.

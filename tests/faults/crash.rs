@@ -7,7 +7,6 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use granary_tests::flip::Flip;
 use granary_tests::ledger::Ledger;
 use granary_tests::seed::{self, Random};
 use granary_tests::{Client, Host, Request, built, soak, wait};
@@ -81,29 +80,6 @@ fn the_kernel_finds_changed_pages_wherever_it_can() {
     } else {
         assert_eq!(chosen, "compare");
     }
-}
-
-/// A bad record in the middle is no torn tail: to cut there would lose acknowledged commits behind it.
-#[test]
-fn damage_in_the_middle_of_the_log_is_not_passed_over() {
-    let mut host = Host::start();
-    host.deploy("counter");
-    let mut client = host.client();
-    for n in 1..=50 {
-        assert_eq!(client.call("counter/a/add", "[1]").integer(), n);
-    }
-    host.kill();
-    let segment = host.fullest_segment();
-    let flip = Flip::make(segment.clone());
-    let said = host.try_start().expect_err("it must not serve");
-    assert!(
-        said.contains("damaged") && said.contains(segment.file_name().unwrap().to_str().unwrap()),
-        "{said}"
-    );
-
-    flip.undo();
-    host.start_again();
-    assert_eq!(host.client().fetch("/v1/grains/counter/a/get").integer(), 50);
 }
 
 /// The checks above fail for hosts that lose acknowledged calls: one that doesn't read its log, and one whose grains

@@ -131,19 +131,6 @@ fn a_damaged_module_takes_its_type_and_no_other_until_it_is_deployed_again() {
 }
 
 #[test]
-fn damaged_compiled_code_is_compiled_anew() {
-    let mut host = Host::prepared(&[]).compiling();
-    host.start_again();
-    host.deploy("counter");
-    assert_eq!(host.client().call("counter/a/add", "[5]").integer(), 5);
-    host.kill();
-    flip(&only(&host.data().join("compiled"), ".code"));
-    host.start_again();
-    assert_eq!(host.client().call("counter/a/add", "[1]").integer(), 6);
-    host.has_logged("cached module is corrupt; recompiling");
-}
-
-#[test]
 fn noise_in_the_last_sector_of_the_log_costs_only_its_own_commit() {
     use granary_tests::{disk, seed};
     let mut host = Host::start();

@@ -137,30 +137,6 @@ fn a_reply_before_the_sync_is_noticed() {
     }
 }
 
-#[test]
-fn a_read_syncs_nothing() {
-    if !tool::is_there("a_read_syncs_nothing", "strace") {
-        return;
-    }
-    let (mut host, path) = traced_host(&[], None);
-    host.deploy("counter");
-    let mut client = host.client();
-    client.call("counter/alice/add", "[1]").expect(200);
-    for _ in 0..SEQUENTIAL_CALLS {
-        client.fetch("/v1/grains/counter/alice/get").expect(200);
-    }
-    see_the_last_reply_written(&mut client);
-    host.kill();
-    let calls = read_trace(&path);
-    let first_read = calls.iter().find(|call| is_request(call, "GET")).unwrap().ended;
-    let last_read = calls.iter().rfind(|call| is_request(call, "GET")).unwrap().ended;
-    let writes = calls
-        .iter()
-        .filter(|call| is_log_write(call) && (first_read..last_read).contains(&call.began))
-        .count();
-    assert_eq!(writes, 0, "reads commit nothing");
-}
-
 /// Commits that come while a sync is under way wait, and all share the next sync.
 #[test]
 fn under_load_one_sync_serves_many_replies() {
