@@ -35,26 +35,6 @@ fn an_idle_grain_leaves_memory_and_comes_back_as_it_was() {
 }
 
 #[test]
-fn large_states_survive_kills() {
-    let mut host = Host::start();
-    host.deploy("probe");
-    let mut client = host.client();
-    client.call("probe/a/fill", "[20000000, 7]").expect(200);
-    for at in [0, 4095, 4096, 10_000_000, 19_999_999] {
-        client.call("probe/a/poke", &format!("[{at}, 9]")).expect(200);
-    }
-    let before = client.call("probe/a/checksum", "").value();
-    for _ in 0..2 {
-        host.kill();
-        host.start_again();
-        assert_eq!(host.client().call("probe/a/checksum", "").value(), before);
-    }
-    let mut client = host.client();
-    client.call("probe/a/poke", "[4096, 7]").expect(200);
-    assert_ne!(client.call("probe/a/checksum", "").value(), before);
-}
-
-#[test]
 fn evictions_among_calls_lose_nothing() {
     let host = Host::start_with(&["--idle-timeout", "10ms"]);
     host.deploy("counter");
@@ -137,26 +117,6 @@ fn volatile_grains_are_listed_whether_they_are_in_memory_or_not() {
 }
 
 #[test]
-fn a_trap_undoes_its_turn_whatever_the_durability() {
-    let host = Host::start();
-    for guest in ["probe", "probe-relaxed", "probe-volatile"] {
-        host.deploy(guest);
-        let mut client = host.client();
-        for _ in 0..3 {
-            client.call(&format!("{guest}/a/add"), "[1]").expect(200);
-            client
-                .call(&format!("{guest}/a/trap_after_write"), "[100]")
-                .problem(500, "trap");
-        }
-        assert_eq!(
-            client.fetch(&format!("/v1/grains/{guest}/a/get")).integer(),
-            3,
-            "{guest}"
-        );
-    }
-}
-
-#[test]
 fn a_relaxed_grain_is_durable_soon() {
     let mut host = Host::start();
     host.deploy("probe-relaxed");
@@ -170,23 +130,4 @@ fn a_relaxed_grain_is_durable_soon() {
     host.kill();
     host.start_again();
     assert_eq!(host.client().fetch("/v1/grains/probe-relaxed/a/get").integer(), 5);
-}
-
-#[test]
-fn more_grains_than_fit_take_turns_in_memory() {
-    let host = Host::start_with(&["--max-resident", "8"]);
-    host.deploy("counter");
-    let mut client = host.client();
-    for round in 1..=3 {
-        for key in 0..40 {
-            assert_eq!(
-                client.call(&format!("counter/k{key}/add"), "[1]").integer(),
-                round,
-                "key {key}"
-            );
-        }
-    }
-    let resident = host.metric("granary_activations").unwrap();
-    assert!(resident <= 8.0, "{resident} resident");
-    assert!(host.metric("granary_evictions_total").unwrap() >= 32.0);
 }

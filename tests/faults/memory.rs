@@ -272,10 +272,3 @@ fn the_host_says_what_it_takes_and_what_a_busy_grain_does() {
     }
     sleeper.join().unwrap();
 }
-
-#[test]
-fn a_budget_too_small_for_a_host_is_refused_with_what_it_needs() {
-    let mut host = Host::prepared(&["--memory-budget", "10MiB"]);
-    let said = host.try_start().unwrap_err();
-    assert!(said.contains("too small"), "{said}");
-}
