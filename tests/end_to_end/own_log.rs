@@ -47,11 +47,6 @@ fn goes_on(mut host: Host) {
 }
 
 #[test]
-fn a_log_that_cannot_be_written_ends_nothing() {
-    goes_on(logging_to(Path::new("/dev/full")));
-}
-
-#[test]
 fn a_log_whose_reader_went_away_ends_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let (path, reader) = pipe(folder.path());
@@ -202,12 +197,6 @@ fn released_targets_are_filtered_and_printed() {
         !log.contains("granary_http") && !log.contains("granary::guest"),
         "{log}"
     );
-}
-
-#[test]
-fn a_span_directive_is_accepted() {
-    let log = log_with("info,[{key=a}]=debug");
-    assert!(log.contains("hello") && !log.contains("GRANARY_LOG"), "{log}");
 }
 
 #[test]

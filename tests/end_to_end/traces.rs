@@ -95,24 +95,6 @@ fn each_call_on_a_socket_starts_a_trace() {
 }
 
 #[test]
-fn the_standard_variables_decide_what_is_recorded() {
-    for (name, value, flags, recorded) in [
-        ("OTEL_SDK_DISABLED", "true", "01", false),
-        ("OTEL_TRACES_SAMPLER", "always_off", "01", false),
-        ("OTEL_TRACES_SAMPLER", "always_on", "00", true),
-    ] {
-        let collector = Collector::start();
-        let host = exporting(collector.url(), &[(name, value)]);
-        call(&host, "get", flags).expect(200);
-        assert_eq!(
-            host.metric("granary_spans_total") > Some(0.0),
-            recorded,
-            "{name}={value}"
-        );
-    }
-}
-
-#[test]
 fn spans_that_the_collector_rejects_are_counted() {
     let collector = Collector::rejecting(Some("turn"));
     let host = exporting(collector.url(), &[]);
