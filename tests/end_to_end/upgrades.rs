@@ -1,5 +1,6 @@
-//! New code for grains that have a state: by their next call, all at once, back again, and with grains that can't be
-//! upgraded.
+//! Upgrades and rollbacks of a compiled guest, by HTTP and by the command line.
+//!
+//! **Not here:** the rules of an upgrade (`host/src/host/upgrade_tests.rs`).
 
 use std::io::Read;
 use std::process::{Command, Stdio};
