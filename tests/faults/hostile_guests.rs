@@ -1,4 +1,4 @@
-//! Guests that mean harm, one each. An attacking turn or upload gets its error, and the attacked grain goes on with its
+//! Guests that mean harm. An attacking turn or upload gets its error, and the attacked grain goes on with its
 //! last good value. A neighbour that is called throughout gets right values, in good time as soak measures it.
 //! Afterwards the host has given back all that the attack took.
 
@@ -8,7 +8,7 @@ pub(crate) mod raw;
 
 use std::time::Duration;
 
-use granary_tests::{Client, Host, Request, soak};
+use granary_tests::{Client, Host, Request, built, soak};
 
 use footprint::Footprint;
 use neighbour::Neighbour;
@@ -84,29 +84,29 @@ impl Turn {
         }
     }
 
-    fn harms_nobody_else(&self) {
-        let host = Host::start_with(FLAGS);
-        let kind = match &self.guest {
-            Guest::Probe => "probe",
-            Guest::Raw(raw) => {
-                host.client().deploy("raw", &raw.wasm()).expect(201);
-                "raw"
-            }
+    /// Deploys the guest and returns its type.
+    fn deploy(&self, host: &Host, name: &str) -> String {
+        let (kind, wasm) = match &self.guest {
+            Guest::Probe => ("probe".to_owned(), built::module_bytes("probe")),
+            Guest::Raw(raw) => (name.replace('_', "-"), raw.wasm()),
         };
-        if kind == "probe" {
-            host.deploy(kind);
-        }
-        endure(&host, &|round| {
-            std::thread::scope(|scope| {
-                for attacker in 0..ATTACKERS {
-                    let mut client = host.client();
-                    scope.spawn(move || {
-                        for grain in 0..GRAINS {
-                            self.attack(&mut client, &format!("{kind}/{round}-{attacker}-{grain}"));
-                        }
-                    });
-                }
-            });
+        // Turns of the probe share its type.
+        let reply = host.client().deploy(&kind, &wasm);
+        assert!([200, 201].contains(&reply.status), "{name}: {}", reply.text());
+        kind
+    }
+
+    /// Attacks grains whose names begin with `prefix`, from all attackers at once.
+    fn attack_all(&self, host: &Host, prefix: &str) {
+        std::thread::scope(|scope| {
+            for attacker in 0..ATTACKERS {
+                let mut client = host.client();
+                scope.spawn(move || {
+                    for grain in 0..GRAINS {
+                        self.attack(&mut client, &format!("{prefix}-{attacker}-{grain}"));
+                    }
+                });
+            }
         });
     }
 
@@ -129,25 +129,53 @@ impl Turn {
     }
 }
 
-/// Checks that an attacking upload is refused with its cause, and that the revision before goes on.
-fn upload_harms_nobody(wasm: &[u8], (status, code): (u16, &str), named: &[&str]) {
+/// A module that attacks when it is uploaded.
+struct Upload {
+    wasm: Vec<u8>,
+    /// The status and the code of the refusal.
+    problem: (u16, &'static str),
+    /// Words of the refusal.
+    named: &'static [&'static str],
+}
+
+/// The attacks that share a host. The soak measures each on a host of its own.
+fn batches<T>(attacks: &[T]) -> impl Iterator<Item = &[T]> {
+    attacks.chunks(soak::or(attacks.len(), 1))
+}
+
+fn turns_harm_nobody_else(turns: &[(&str, Turn)]) {
+    let host = Host::start_with(FLAGS);
+    let kinds = Vec::from_iter(turns.iter().map(|(name, turn)| turn.deploy(&host, name)));
+    endure(&host, &|round| {
+        for ((name, turn), kind) in turns.iter().zip(&kinds) {
+            println!("{name}");
+            turn.attack_all(&host, &format!("{kind}/{name}-{round}"));
+        }
+    });
+}
+
+/// Checks that each upload is refused with its cause, and that the revision before goes on.
+fn uploads_harm_nobody(uploads: &[(&str, Upload)]) {
     let mut host = Host::prepared(FLAGS);
     // All but the bomb compile long before. The deadline also ends an endless `describe`.
-    let deadline = if named == NAMES_COMPILING { "2s" } else { "10s" };
-    host.set_variable("GRANARY_COMPILE_DEADLINE", deadline);
+    let has_bomb = uploads.iter().any(|(_, upload)| upload.named == NAMES_COMPILING);
+    host.set_variable("GRANARY_COMPILE_DEADLINE", if has_bomb { "2s" } else { "10s" });
     host.start_again();
     let mut client = host.client();
     client.deploy("raw", &Raw::default().wasm()).expect(201);
     assert_eq!(client.call("raw/a/add", "").integer(), 1);
     endure(&host, &|_| {
-        let mut client = host.client();
-        let problem = client.deploy("raw", wasm).problem(status, code);
-        let detail = problem["detail"].as_str().unwrap();
-        for name in named {
-            assert!(detail.contains(name), "`{name}` is not named: {detail}");
+        for (name, upload) in uploads {
+            println!("{name}");
+            let (mut client, (status, code)) = (host.client(), upload.problem);
+            let problem = client.deploy("raw", &upload.wasm).problem(status, code);
+            let detail = problem["detail"].as_str().unwrap();
+            for word in upload.named {
+                assert!(detail.contains(word), "`{word}` is not named: {detail}");
+            }
+            assert_eq!(client.fetch("/v1/modules/raw").value()["revision"], 1);
+            assert_eq!(client.fetch("/v1/grains/raw/a/get").integer(), 1);
         }
-        assert_eq!(client.fetch("/v1/modules/raw").value()["revision"], 1);
-        assert_eq!(client.fetch("/v1/grains/raw/a/get").integer(), 1);
     });
 }
 
@@ -173,142 +201,165 @@ fn median(times: impl Iterator<Item = Duration>) -> Duration {
     times[times.len() / 2]
 }
 
-/// Makes one test for each turn, under its name.
+/// Makes one test for each group of named turns.
 macro_rules! hostile_turns {
-    ($($name:ident: $turn:expr;)*) => {
+    ($($test:ident { $($name:ident: $turn:expr;)* })*) => {
         $(#[test]
-        fn $name() {
-            $turn.harms_nobody_else();
+        fn $test() {
+            batches(&[$((stringify!($name), $turn)),*]).for_each(turns_harm_nobody_else);
         })*
     };
 }
 
-/// Makes one test for each upload, with words of the refusal.
+/// Makes one test for each group of named uploads.
 macro_rules! hostile_uploads {
-    ($($name:ident: $wasm:expr, $problem:expr, $named:expr;)*) => {
+    ($($test:ident { $($name:ident: $wasm:expr, $problem:expr, $named:expr;)* })*) => {
         $(#[test]
-        fn $name() {
-            upload_harms_nobody(&$wasm, $problem, &$named[..]);
+        fn $test() {
+            let uploads = [$((stringify!($name), Upload { wasm: $wasm, problem: $problem, named: $named })),*];
+            batches(&uploads).for_each(uploads_harm_nobody);
         })*
     };
 }
 
 hostile_turns! {
-    an_endless_loop: Turn::of_probe("spin", "", 500, "turn_timeout");
-    an_endless_loop_after_a_write: Turn::of_probe("spin_after_write", "[5]", 500, "turn_timeout");
-    a_memory_bomb: Turn::of_probe("allocate", "[134217728]", 500, "memory_limit");
-    a_memory_bomb_page_by_page: Turn::of_raw(
-        "(loop $more
-           (local.set $i (memory.grow (i32.const 1)))
-           (if (i32.gt_s (local.get $i) (i32.const 0)) (then
-             (i32.store (i32.mul (local.get $i) (i32.const 65536)) (i32.const -1))
-             (br $more))))
-         unreachable",
-        500, "memory_limit"
-    );
-    much_memory_that_is_allowed: Turn::of_probe("allocate", "[8000000]", 200, "");
-    deep_recursion: Turn::of_probe("recurse", "[100000000]", 500, "trap");
-    a_trap_in_the_middle_of_a_mutation: Turn::of_probe("trap_after_write", "[100]", 500, "trap");
-    an_abort: Turn::of_probe("trap_now", "", 500, "trap");
-    an_exit_that_claims_success: Turn::of_probe("exit", "[0]", 500, "trap");
-    a_claim_that_an_argument_was_wrong_after_a_write: Turn::of_raw(
-        "(memory.fill (i32.const 65536) (i32.const 0) (i32.const 64))
-         (i32.store8 (i32.const 65536) (i32.const 1))
-         (i32.store (i32.const 65544) (i32.const 1024))
-         (i32.store (i32.const 65548) (i32.const 4))
-         (i32.const 65536)",
-        400, "bad_arguments"
-    );
-    a_claim_that_the_method_is_unknown_after_a_write: Turn::of_raw(
-        "(memory.fill (i32.const 65536) (i32.const 0) (i32.const 64))
-         (i32.store8 (i32.const 65536) (i32.const 1))
-         (i32.store8 (i32.const 65540) (i32.const 1))
-         (i32.store (i32.const 65544) (i32.const 1024))
-         (i32.store (i32.const 65548) (i32.const 4))
-         (i32.const 65536)",
-        404, "unknown_method"
-    );
-    an_exit_that_claims_failure: Turn::of_probe("exit", "[1]", 500, "trap");
-    a_huge_reply: Turn::of_raw(
-        "(drop (memory.grow (i32.const 300))) (call $ok (i32.const 100000) (i32.const 16000000))", 413, "too_large"
-    );
-    a_reply_beyond_the_memory: Turn::of_raw("(call $ok (i32.const 80000) (i32.const 0x7fffffff))", 500, "trap");
-    a_reply_of_negative_length: Turn::of_raw("(call $ok (i32.const 80000) (i32.const -1))", 500, "trap");
-    bad_utf8_in_a_result: Turn::of_raw("(call $ok (i32.const 66100) (i32.const 4))", 500, "trap");
-    a_result_that_is_no_json: Turn::of_raw("(call $ok (i32.const 66100) (i32.const 1))", 500, "trap");
-    bad_utf8_in_a_log_message: Turn::of_raw(
-        "(call $log (i32.const 2) (i32.const 66100) (i32.const 4)) unreachable", 500, "trap"
-    );
-    bad_utf8_on_standard_output: Turn::of_raw(
-        "(i32.store (i32.const 66200) (i32.const 66100))
-         (i32.store (i32.const 66204) (i32.const 4))
-         (drop (call $fd_write (i32.const 1) (i32.const 66200) (i32.const 1) (i32.const 66300)))
-         (call $value)",
-        200, ""
-    );
-    bad_utf8_in_a_call: Turn::of_raw(
-        "(call $invoke (i32.const 66100) (i32.const 4) (i32.const 66100) (i32.const 4) (i32.const 66100) (i32.const 4)
-           (i32.const 0) (i32.const 0) (i32.const 66400))
-         unreachable",
-        500, "trap"
-    );
-    // A million brackets, half of them opening: a recursive reader would overflow its stack.
-    deep_json_in_a_result: Turn::of_raw(
-        "(drop (memory.grow (i32.const 16)))
-         (memory.fill (i32.const 100000) (i32.const 91) (i32.const 500000))
-         (memory.fill (i32.const 600000) (i32.const 93) (i32.const 500000))
-         (call $ok (i32.const 100000) (i32.const 1000000))",
-        413, "too_large"
-    );
-    a_log_flood: Turn::of_raw(
-        "(loop $more
-           (call $log (i32.const 2) (i32.const 1024) (i32.const 100))
-           (local.set $i (i32.add (local.get $i) (i32.const 1)))
-           (br_if $more (i32.lt_u (local.get $i) (i32.const 100000))))
-         (call $value)",
-        200, ""
-    );
-    a_log_flood_without_end: Turn::of_raw(
-        "(loop $more (call $log (i32.const 4) (i32.const 1024) (i32.const 100)) (br $more)) unreachable",
-        500, "turn_timeout"
-    );
-    a_flood_of_parallel_calls: Turn::of_raw(
-        "(drop (memory.grow (i32.const 64)))
-         (call $invoke_all (i32.const 100000) (i32.const 100000) (i32.const 66400))
-         unreachable",
-        413, "too_large"
-    );
-    // The caller passes the failure on as its own, and its earlier addition stands.
-    a_chain_without_end_that_is_passed_on: Turn {
-        value: 8,
-        args: r#"{"n": 5, "grain_type": "probe", "key": "deep", "method": "chain", "args": [40]}"#,
-        ..Turn::of_probe("pass_on", "", 508, "chain_too_deep")
-    };
-    calls_without_end: Turn::of_probe("chain", "[1000]", 508, "chain_too_deep");
-    sleep_beyond_the_deadline: Turn {
-        timeout: "300ms",
-        ..Turn::of_probe("sleep_ms", "[3600000]", 504, "deadline")
-    };
-    a_flood_of_subscriptions: Turn::of_raw(
-        "(drop (memory.grow (i32.const 200)))
-         (drop (call $poll (i32.const 100000) (i32.const 5000000) (i32.const 200000) (i32.const 200000)))
-         unreachable",
-        500, "trap"
-    );
+    faulty_turns_harm_nobody_else {
+        deep_recursion: Turn::of_probe("recurse", "[100000000]", 500, "trap");
+        a_trap_in_the_middle_of_a_mutation: Turn::of_probe("trap_after_write", "[100]", 500, "trap");
+        an_abort: Turn::of_probe("trap_now", "", 500, "trap");
+        an_exit_that_claims_success: Turn::of_probe("exit", "[0]", 500, "trap");
+        a_claim_that_an_argument_was_wrong_after_a_write: Turn::of_raw(
+            "(memory.fill (i32.const 65536) (i32.const 0) (i32.const 64))
+             (i32.store8 (i32.const 65536) (i32.const 1))
+             (i32.store (i32.const 65544) (i32.const 1024))
+             (i32.store (i32.const 65548) (i32.const 4))
+             (i32.const 65536)",
+            400, "bad_arguments"
+        );
+        a_claim_that_the_method_is_unknown_after_a_write: Turn::of_raw(
+            "(memory.fill (i32.const 65536) (i32.const 0) (i32.const 64))
+             (i32.store8 (i32.const 65536) (i32.const 1))
+             (i32.store8 (i32.const 65540) (i32.const 1))
+             (i32.store (i32.const 65544) (i32.const 1024))
+             (i32.store (i32.const 65548) (i32.const 4))
+             (i32.const 65536)",
+            404, "unknown_method"
+        );
+        an_exit_that_claims_failure: Turn::of_probe("exit", "[1]", 500, "trap");
+        a_reply_beyond_the_memory: Turn::of_raw("(call $ok (i32.const 80000) (i32.const 0x7fffffff))", 500, "trap");
+        a_reply_of_negative_length: Turn::of_raw("(call $ok (i32.const 80000) (i32.const -1))", 500, "trap");
+        bad_utf8_in_a_result: Turn::of_raw("(call $ok (i32.const 66100) (i32.const 4))", 500, "trap");
+        a_result_that_is_no_json: Turn::of_raw("(call $ok (i32.const 66100) (i32.const 1))", 500, "trap");
+        bad_utf8_in_a_log_message: Turn::of_raw(
+            "(call $log (i32.const 2) (i32.const 66100) (i32.const 4)) unreachable", 500, "trap"
+        );
+        bad_utf8_on_standard_output: Turn::of_raw(
+            "(i32.store (i32.const 66200) (i32.const 66100))
+             (i32.store (i32.const 66204) (i32.const 4))
+             (drop (call $fd_write (i32.const 1) (i32.const 66200) (i32.const 1) (i32.const 66300)))
+             (call $value)",
+            200, ""
+        );
+        bad_utf8_in_a_call: Turn::of_raw(
+            "(call $invoke (i32.const 66100) (i32.const 4) (i32.const 66100) (i32.const 4) (i32.const 66100) (i32.const 4)
+               (i32.const 0) (i32.const 0) (i32.const 66400))
+             unreachable",
+            500, "trap"
+        );
+        // A million brackets, half of them opening: a recursive reader would overflow its stack.
+        deep_json_in_a_result: Turn::of_raw(
+            "(drop (memory.grow (i32.const 16)))
+             (memory.fill (i32.const 100000) (i32.const 91) (i32.const 500000))
+             (memory.fill (i32.const 600000) (i32.const 93) (i32.const 500000))
+             (call $ok (i32.const 100000) (i32.const 1000000))",
+            413, "too_large"
+        );
+        a_flood_of_parallel_calls: Turn::of_raw(
+            "(drop (memory.grow (i32.const 64)))
+             (call $invoke_all (i32.const 100000) (i32.const 100000) (i32.const 66400))
+             unreachable",
+            413, "too_large"
+        );
+        // The caller passes the failure on as its own, and its earlier addition stands.
+        a_chain_without_end_that_is_passed_on: Turn {
+            value: 8,
+            args: r#"{"n": 5, "grain_type": "probe", "key": "deep", "method": "chain", "args": [40]}"#,
+            ..Turn::of_probe("pass_on", "", 508, "chain_too_deep")
+        };
+        calls_without_end: Turn::of_probe("chain", "[1000]", 508, "chain_too_deep");
+        a_flood_of_subscriptions: Turn::of_raw(
+            "(drop (memory.grow (i32.const 200)))
+             (drop (call $poll (i32.const 100000) (i32.const 5000000) (i32.const 200000) (i32.const 200000)))
+             unreachable",
+            500, "trap"
+        );
+    }
+
+    turns_beyond_their_limits_harm_nobody_else {
+        an_endless_loop_after_a_write: Turn::of_probe("spin_after_write", "[5]", 500, "turn_timeout");
+        a_memory_bomb: Turn::of_probe("allocate", "[134217728]", 500, "memory_limit");
+    }
+
+    slow_turns_without_end_harm_nobody_else {
+        an_endless_loop: Turn::of_probe("spin", "", 500, "turn_timeout");
+        sleep_beyond_the_deadline: Turn {
+            timeout: "300ms",
+            ..Turn::of_probe("sleep_ms", "[3600000]", 504, "deadline")
+        };
+    }
+
+    slow_turns_with_much_memory_harm_nobody_else {
+        a_memory_bomb_page_by_page: Turn::of_raw(
+            "(loop $more
+               (local.set $i (memory.grow (i32.const 1)))
+               (if (i32.gt_s (local.get $i) (i32.const 0)) (then
+                 (i32.store (i32.mul (local.get $i) (i32.const 65536)) (i32.const -1))
+                 (br $more))))
+             unreachable",
+            500, "memory_limit"
+        );
+        much_memory_that_is_allowed: Turn::of_probe("allocate", "[8000000]", 200, "");
+        a_huge_reply: Turn::of_raw(
+            "(drop (memory.grow (i32.const 300))) (call $ok (i32.const 100000) (i32.const 16000000))", 413, "too_large"
+        );
+    }
+
+    slow_log_floods_harm_nobody_else {
+        a_log_flood: Turn::of_raw(
+            "(loop $more
+               (call $log (i32.const 2) (i32.const 1024) (i32.const 100))
+               (local.set $i (i32.add (local.get $i) (i32.const 1)))
+               (br_if $more (i32.lt_u (local.get $i) (i32.const 100000))))
+             (call $value)",
+            200, ""
+        );
+        a_log_flood_without_end: Turn::of_raw(
+            "(loop $more (call $log (i32.const 4) (i32.const 1024) (i32.const 100)) (br $more)) unreachable",
+            500, "turn_timeout"
+        );
+    }
 }
 
 hostile_uploads! {
-    a_module_that_compiles_for_minutes: raw::compile_bomb(), BAD_MODULE, NAMES_COMPILING;
-    a_bomb_of_data_segments: raw::data_bomb(), (413, "too_large"), ["data"];
-    a_describe_without_end: Raw { describe: "(loop $more (br $more)) unreachable", ..Raw::default() }.wasm(), BAD_MODULE, ["describe"];
-    a_describe_that_recurses: Raw { describe: "(call $deep)", more: "(func $deep (result i32) (i32.add (call $deep) (i32.const 1)))".into(), ..Raw::default() }.wasm(), BAD_MODULE, ["describe"];
-    a_describe_of_100_mib: Raw { describe: "(call $list (i32.const 1024) (i32.const 104857600))", ..Raw::default() }.wasm(), BAD_MODULE, ["describe"];
-    a_describe_of_nearly_all_memory: Raw { pages: 1000, describe: "(call $list (i32.const 1024) (i32.const 65000000))", ..Raw::default() }.wasm(), BAD_MODULE, ["describe"];
-    a_describe_that_takes_memory_without_end: Raw { describe: "(loop $more (memory.fill (i32.const 0) (i32.const 1) (i32.const 65536)) (br_if $more (i32.gt_s (memory.grow (i32.const 1)) (i32.const 0)))) unreachable", ..Raw::default() }.wasm(), BAD_MODULE, ["describe"];
-    a_describe_that_is_no_utf8: Raw { description: vec![0xff, 0xfe], ..Raw::default() }.wasm(), BAD_MODULE, ["describe"];
-    a_describe_with_a_misspelt_field: Raw { description: br#"{"name":"raw","durability":"committed","durabilty":"relaxed","methods":[]}"#.to_vec(), ..Raw::default() }.wasm(), BAD_MODULE, ["describe", "durabilty"];
-    a_describe_with_two_parameters_of_one_name: Raw { description: two_parameters(), ..Raw::default() }.wasm(), BAD_MODULE, ["`add`, parameter `n` is defined twice"];
-    a_describe_of_deep_json: Raw { description: deep_description(), ..Raw::default() }.wasm(), BAD_MODULE, ["describe"];
+    faulty_uploads_harm_nobody {
+        a_bomb_of_data_segments: raw::data_bomb(), (413, "too_large"), &["data"];
+        a_describe_that_recurses: Raw { describe: "(call $deep)", more: "(func $deep (result i32) (i32.add (call $deep) (i32.const 1)))".into(), ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
+        a_describe_of_100_mib: Raw { describe: "(call $list (i32.const 1024) (i32.const 104857600))", ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
+        a_describe_that_is_no_utf8: Raw { description: vec![0xff, 0xfe], ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
+        a_describe_with_a_misspelt_field: Raw { description: br#"{"name":"raw","durability":"committed","durabilty":"relaxed","methods":[]}"#.to_vec(), ..Raw::default() }.wasm(), BAD_MODULE, &["describe", "durabilty"];
+        a_describe_with_two_parameters_of_one_name: Raw { description: two_parameters(), ..Raw::default() }.wasm(), BAD_MODULE, &["`add`, parameter `n` is defined twice"];
+        a_describe_of_deep_json: Raw { description: deep_description(), ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
+    }
+
+    slow_a_compile_bomb_harms_nobody {
+        a_module_that_compiles_for_minutes: raw::compile_bomb(), BAD_MODULE, NAMES_COMPILING;
+    }
+
+    slow_descriptions_beyond_their_limits_harm_nobody {
+        a_describe_without_end: Raw { describe: "(loop $more (br $more)) unreachable", ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
+        a_describe_of_nearly_all_memory: Raw { pages: 1000, describe: "(call $list (i32.const 1024) (i32.const 65000000))", ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
+        a_describe_that_takes_memory_without_end: Raw { describe: "(loop $more (memory.fill (i32.const 0) (i32.const 1) (i32.const 65536)) (br_if $more (i32.gt_s (memory.grow (i32.const 1)) (i32.const 0)))) unreachable", ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
+    }
 }
 
 fn two_parameters() -> Vec<u8> {
