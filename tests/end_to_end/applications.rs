@@ -1,9 +1,50 @@
-//! What applications of several types rely on: unique IDs, passed-on errors, and the types behind the SDK's features.
+//! What applications rely on: their routes and files, unique IDs, passed-on errors, and the types behind the SDK's
+//! features.
 
 use std::collections::BTreeSet;
+use std::fs;
 
-use granary_tests::{Host, Request, built};
+use granary_tests::cli::granary_in;
+use granary_tests::mounts::{self, APP};
+use granary_tests::{Client, Host, Request, built, wait};
 use serde_json::{Value, json};
+
+const SETTINGS: &str = r#"
+build = "true"
+module = "site.wasm"
+
+[app]
+name = "shop"
+mounts = { "/notes/{key}" = "site/{key} show" }
+files = { from = "web" }
+"#;
+
+#[test]
+fn smoke_routes_and_files_are_deployed_rolled_back_and_survive_a_kill() {
+    let (mut host, project) = (Host::start_with(&APP), tempfile::tempdir().unwrap());
+    let root = project.path();
+    fs::write(root.join("grain.toml"), SETTINGS).unwrap();
+    fs::copy(built::module("site"), root.join("site.wasm")).unwrap();
+    fs::create_dir(root.join("web")).unwrap();
+    let run = |host: &Host, words: &[&str]| _ = granary_in(root, host, words, &[]).ok();
+    let serves = |host: &Host, page: &str| {
+        let mut app = Client::new(mounts::address(host));
+        wait::until_equal("the page", page.to_owned(), || app.fetch("/").text());
+        assert_eq!(app.fetch("/notes/a").value()["key"], "a");
+    };
+    fs::write(root.join("web/index.html"), "first").unwrap();
+    run(&host, &["grant", "--yes"]);
+    run(&host, &["deploy"]);
+    serves(&host, "first");
+
+    fs::write(root.join("web/index.html"), "second").unwrap();
+    run(&host, &["deploy"]);
+    host.kill();
+    host.start_again();
+    serves(&host, "second");
+    run(&host, &["rollback"]);
+    serves(&host, "first");
+}
 
 fn host() -> Host {
     let host = Host::start();
