@@ -39,6 +39,8 @@ fn query(parameters: &Value, arguments: &Value) -> String {
 #[test]
 fn requests_written_as_documented_deliver_their_values() {
     let (host, document) = start();
+    check_for_generators(&document, &document);
+    check_that_every_method_is_called(&document);
     let mut client = host.client();
     for call in serde_json::from_str::<Vec<Value>>(CALLS).unwrap() {
         let method = call["method"].as_str().unwrap();
@@ -112,10 +114,7 @@ fn check_for_generators(document: &Value, part: &Value) {
     }
 }
 
-#[test]
-fn the_document_avoids_what_client_generators_fail_at() {
-    let (_host, document) = start();
-    check_for_generators(&document, &document);
+fn check_that_every_method_is_called(document: &Value) {
     for (path, operations) in document["paths"].as_object().unwrap() {
         let method = path.rsplit('/').next().unwrap();
         let is_called = CALLS.contains(&format!(r#""method": "{method}""#));

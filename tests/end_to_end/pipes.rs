@@ -56,30 +56,32 @@ fn a_key_with_a_line_break_is_listed_as_one_key() {
 }
 
 #[test]
-fn a_closed_pipe_ends_a_verb_quietly() {
+fn a_verb_has_an_exit_code_for_output_that_cannot_be_written() {
     let host = host_with_a_counter();
+    a_closed_pipe_ends_a_verb_quietly(&host);
+    a_full_disk_is_told(&host);
+    nobody_who_reads_stderr_keeps_a_verb_from_its_exit_code(&host);
+}
+
+fn a_closed_pipe_ends_a_verb_quietly(host: &Host) {
     for words in VERBS {
         let (reader, writer) = io::pipe().unwrap();
         drop(reader);
-        let ended = output(&host, words, writer.into());
+        let ended = output(host, words, writer.into());
         let said = String::from_utf8_lossy(&ended.stderr);
         assert_eq!((ended.status.code(), said.as_ref()), (Some(141), ""), "{words:?}");
     }
 }
 
-#[test]
-fn a_full_disk_is_told() {
-    let host = host_with_a_counter();
+fn a_full_disk_is_told(host: &Host) {
     let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let ended = output(&host, &["ls", "counter"], full.into());
+    let ended = output(host, &["ls", "counter"], full.into());
     let said = String::from_utf8_lossy(&ended.stderr);
     assert_eq!(ended.status.code(), Some(1), "{said}");
     assert!(said.starts_with("granary: cannot write to stdout: "), "{said}");
 }
 
-#[test]
-fn nobody_who_reads_stderr_keeps_a_verb_from_its_exit_code() {
-    let host = host_with_a_counter();
+fn nobody_who_reads_stderr_keeps_a_verb_from_its_exit_code(host: &Host) {
     let (reader, writer) = io::pipe().unwrap();
     drop(reader);
     let mut command = Command::new(built::granary());
