@@ -39,7 +39,7 @@ fn a_module_is_deployed_once_and_described() {
 }
 
 #[test]
-fn probes_and_metrics_answer() {
+fn smoke_probes_and_metrics_answer() {
     let host = Host::start();
     host.deploy("counter");
     let mut client = host.client();

@@ -40,7 +40,7 @@ fn refused(ended: &Ended, expected: &str) {
 }
 
 #[test]
-fn a_backup_restores_everything_and_waits_with_schedules_and_requests() {
+fn smoke_a_backup_restores_everything_and_waits_with_schedules_and_requests() {
     let (key, archive_key, scratch) = (Key::of("a"), Key::of("b"), tempfile::tempdir().unwrap());
     let (mut old, server) = (
         Host::start_with(&key.flags()),

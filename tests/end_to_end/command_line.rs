@@ -9,7 +9,7 @@ fn module(name: &str) -> String {
 }
 
 #[test]
-fn deploy_call_list_inspect_remove() {
+fn smoke_deploy_call_list_inspect_remove() {
     let host = Host::start();
     let deployed = granary(&host, &["deploy", &module("counter")]);
     assert!(deployed.ok().contains("counter"), "{}", deployed.stdout);

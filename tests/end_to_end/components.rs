@@ -17,7 +17,7 @@ fn print(host: &Host, text: &str) -> i64 {
 }
 
 #[test]
-fn a_component_behaves_like_the_core_module_and_each_upgrades_to_the_other() {
+fn smoke_a_component_behaves_like_the_core_module_and_each_upgrades_to_the_other() {
     let host = Host::start();
     let files = [
         built::module("system"),

@@ -172,7 +172,7 @@ fn imports_migrate_older_states_and_survive_a_rollback() {
 }
 
 #[test]
-fn an_import_keeps_schedules_and_stored_replies_and_a_fork_has_none() {
+fn smoke_an_import_keeps_schedules_and_stored_replies_and_a_fork_has_none() {
     let host = courier::start(&[]);
     let keyed = Request::new("POST", "/v1/grains/courier/a/record").header("idempotency-key", "k");
     let keyed = keyed.body("[2]");

@@ -20,7 +20,7 @@ fn messages(page: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn the_last_records_come_with_their_grain_and_request() {
+fn smoke_the_last_records_come_with_their_grain_and_request() {
     let host = Host::start();
     host.deploy("probe");
     host.deploy("counter");

@@ -172,7 +172,7 @@ fn reads_join_the_next_commit(state_bytes: usize) {
 }
 
 #[test]
-fn volatile_grains_and_stored_replies_are_kept() {
+fn smoke_volatile_grains_and_stored_replies_are_kept() {
     let mut host = Host::start();
     host.deploy("probe-volatile");
     host.deploy("probe");

@@ -31,7 +31,7 @@ fn whoever_reaches_the_port_gets_no_join_token_and_the_owner_does_from_any_folde
 }
 
 #[test]
-fn with_a_token_file_the_owner_needs_no_token_and_others_do_what_theirs_say() {
+fn smoke_with_a_token_file_the_owner_needs_no_token_and_others_do_what_theirs_say() {
     let tokens = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(
         tokens.path(),

@@ -12,7 +12,7 @@ fn bank() -> Host {
 }
 
 #[test]
-fn a_typed_client_goes_on_after_a_kill() {
+fn smoke_a_typed_client_goes_on_after_a_kill() {
     let host = bank();
     let alice = host.grain::<Account>("alice");
     assert_eq!(alice.transfer("bob".into(), 30), Ok(70));

@@ -22,7 +22,7 @@ fn refusal(host: &Host, line: &str) -> String {
 }
 
 #[test]
-fn values_and_origins_are_set_listed_and_removed_and_survive_a_crash() {
+fn smoke_values_and_origins_are_set_listed_and_removed_and_survive_a_crash() {
     let mut host = Host::start();
     let text = "zwölf \"€\"\n%2F";
     let set = granary(&host, &["config", "set", "shop", "motto", text]);

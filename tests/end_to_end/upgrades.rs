@@ -45,7 +45,7 @@ fn upgrade_all(client: &mut Client) -> Value {
 }
 
 #[test]
-fn a_type_goes_back_with_all_its_states() {
+fn smoke_a_type_goes_back_with_all_its_states() {
     let mut host = start(&["read", "written", "asleep", "stuck-error"]);
     let mut client = host.client();
     deploy(&mut client, "shape-2").expect(201);
