@@ -88,7 +88,7 @@ fn ids_repeat_with_the_idempotency_key_and_differ_otherwise() {
 }
 
 #[test]
-fn a_retry_that_passes_a_new_id_to_another_grain_takes_effect_once() {
+fn slow_a_retry_that_passes_a_new_id_to_another_grain_takes_effect_once() {
     let host = host();
     let mut client = host.client();
     let bill = Request::new("POST", "/v1/grains/invoice/a/bill_and_trap").body(r#"["b"]"#);

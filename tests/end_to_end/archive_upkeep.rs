@@ -73,7 +73,7 @@ fn a_copy_never_writes_the_archive_and_a_wiped_host_is_not_ready() {
 }
 
 #[test]
-fn the_images_of_a_backup_stay_out_of_the_archive() {
+fn slow_the_images_of_a_backup_stay_out_of_the_archive() {
     let (directory, backups) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut host = prepared(directory.path(), &[]);
     host.start_again();
@@ -94,7 +94,7 @@ fn the_images_of_a_backup_stay_out_of_the_archive() {
 }
 
 #[test]
-fn lost_objects_are_reported_and_written_again() {
+fn slow_lost_objects_are_reported_and_written_again() {
     let directory = tempfile::tempdir().unwrap();
     let mut host = prepared(directory.path(), &["--archive-retention", "1s"]);
     host.start_again();
@@ -111,7 +111,7 @@ fn lost_objects_are_reported_and_written_again() {
 }
 
 #[test]
-fn an_emptied_archive_and_a_flipped_bit_are_reported_and_written_again() {
+fn slow_an_emptied_archive_and_a_flipped_bit_are_reported_and_written_again() {
     let directory = tempfile::tempdir().unwrap();
     let place = directory.path().join("archive");
     let mut host = prepared(&place, &[]);
@@ -146,7 +146,7 @@ fn a_damaged_grain_fails_alone_and_is_restored_from_the_archive() {
 }
 
 #[test]
-fn a_cluster_of_one_host_restores_a_damaged_grain_too() {
+fn slow_a_cluster_of_one_host_restores_a_damaged_grain_too() {
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, "a1b2c3d4".repeat(8)).unwrap();
     let listen = port::own();
@@ -216,7 +216,7 @@ fn damage_the_only_copy(prepare: impl Fn(&[&str]) -> Host) {
 }
 
 #[test]
-fn a_restore_that_is_refused_leaves_a_damaged_grain_damaged() {
+fn slow_a_restore_that_is_refused_leaves_a_damaged_grain_damaged() {
     let directory = tempfile::tempdir().unwrap();
     let mut host = Host::start_with(&["--archive", text(directory.path())]);
     host.deploy("probe");
@@ -239,7 +239,7 @@ fn a_restore_that_is_refused_leaves_a_damaged_grain_damaged() {
 }
 
 #[test]
-fn a_damaged_grain_that_is_in_memory_is_rewritten_with_its_replies_and_tasks() {
+fn slow_a_damaged_grain_that_is_in_memory_is_rewritten_with_its_replies_and_tasks() {
     damage_a_grain_in_memory(|_| ());
     damage_a_grain_in_memory(|host| _ = cli::granary(host, &["restart"]).ok());
 }
@@ -280,7 +280,7 @@ fn damage_a_grain_in_memory(before: impl Fn(&Host)) {
 }
 
 #[test]
-fn steps_of_the_clock_neither_misdate_later_points_nor_delete_earlier_ones() {
+fn slow_steps_of_the_clock_neither_misdate_later_points_nor_delete_earlier_ones() {
     let directory = tempfile::tempdir().unwrap();
     let mut host = Host::prepared(&["--archive", text(directory.path())]);
     host.bend_clock();
@@ -310,7 +310,7 @@ fn steps_of_the_clock_neither_misdate_later_points_nor_delete_earlier_ones() {
 }
 
 #[test]
-fn an_archive_that_is_emptied_while_the_host_is_down_is_reported_but_a_new_place_is_not() {
+fn slow_an_archive_that_is_emptied_while_the_host_is_down_is_reported_but_a_new_place_is_not() {
     let directory = tempfile::tempdir().unwrap();
     let (place, other) = (directory.path().join("archive"), directory.path().join("other"));
     let mut host = prepared(&place, &[]);
@@ -330,7 +330,7 @@ fn an_archive_that_is_emptied_while_the_host_is_down_is_reported_but_a_new_place
 }
 
 #[test]
-fn an_object_that_is_damaged_after_it_was_read_back_is_found() {
+fn slow_an_object_that_is_damaged_after_it_was_read_back_is_found() {
     let directory = tempfile::tempdir().unwrap();
     let mut host = prepared(directory.path(), &["--archive-retention", "1s"]);
     host.start_again();

@@ -110,7 +110,7 @@ fn smoke_a_backup_restores_everything_and_waits_with_schedules_and_requests() {
 }
 
 #[test]
-fn the_users_in_a_backup_leave_while_the_restored_host_is_paused() {
+fn slow_the_users_in_a_backup_leave_while_the_restored_host_is_paused() {
     let (keys, scratch) = (Keys::generate(), tempfile::tempdir().unwrap());
     let old = Host::start_with(&user_flags("--users-public-key", &keys.path("public.pem")));
     old.deploy("courier");

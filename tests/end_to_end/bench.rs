@@ -38,7 +38,7 @@ fn calls_go_to_all_keys_until_ctrl_c_and_are_counted() {
 }
 
 #[test]
-fn a_call_that_can_t_succeed_ends_it_and_one_that_fails_is_counted() {
+fn slow_a_call_that_can_t_succeed_ends_it_and_one_that_fails_is_counted() {
     let host = Host::start();
     host.deploy("bank");
     let unknown = granary(&host, &["bench", "bank/a", "nothing"]);

@@ -25,37 +25,37 @@ fn chat_and_the_dashboard_work_in_chromium() {
 }
 
 #[test]
-fn files_are_uploaded_and_played_in_chromium_and_run_no_scripts() {
-    if has_tools("browser::files_are_uploaded", &["chromium", "node", "npm"]) {
+fn slow_files_are_uploaded_and_played_in_chromium_and_run_no_scripts() {
+    if has_tools("browser::slow_files_are_uploaded", &["chromium", "node", "npm"]) {
         run("files");
     }
 }
 
 #[test]
-fn the_react_template_works_in_chromium() {
-    if has_tools("browser::the_react_template", &["chromium", "node", "npm"]) {
+fn slow_the_react_template_works_in_chromium() {
+    if has_tools("browser::slow_the_react_template", &["chromium", "node", "npm"]) {
         run("react");
     }
 }
 
 #[test]
-fn the_react_template_goes_live_and_stays_up_through_deploys() {
-    let name = "browser::the_react_template_goes_live";
+fn slow_the_react_template_goes_live_and_stays_up_through_deploys() {
+    let name = "browser::slow_the_react_template_goes_live";
     if has_tools(name, &["chromium", "node", "npm"]) && tool::nginx(name).is_some() {
         run("shipping");
     }
 }
 
 #[test]
-fn a_live_page_stays_right_among_writers_while_a_host_is_killed() {
-    if has_tools("browser::a_live_page", &["chromium", "node", "npm"]) {
+fn slow_a_live_page_stays_right_among_writers_while_a_host_is_killed() {
+    if has_tools("browser::slow_a_live_page", &["chromium", "node", "npm"]) {
         run("live");
     }
 }
 
 #[test]
-fn users_stay_apart_in_shared_queues_and_behind_a_cache() {
-    let name = "browser::users_stay_apart";
+fn slow_users_stay_apart_in_shared_queues_and_behind_a_cache() {
+    let name = "browser::slow_users_stay_apart";
     if !typescript::has_tools(name) || !has_tools(name, &["chromium"]) {
         return;
     }

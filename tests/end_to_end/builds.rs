@@ -70,7 +70,7 @@ fn number(bytes: &mut &[u8]) -> u64 {
 }
 
 #[test]
-fn the_stack_is_small_beside_flags_of_others_and_theirs_holds() {
+fn slow_the_stack_is_small_beside_flags_of_others_and_theirs_holds() {
     let folder = tempfile::tempdir().unwrap();
     let guest = folder.path().join("guest");
     write_guest(&guest, "guest", "[workspace]\n");
@@ -90,7 +90,7 @@ fn the_stack_is_small_beside_flags_of_others_and_theirs_holds() {
 }
 
 #[test]
-fn a_workspace_builds_all_its_guests_or_the_one_that_is_named() {
+fn slow_a_workspace_builds_all_its_guests_or_the_one_that_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();
     fs::write(
@@ -117,7 +117,7 @@ fn a_workspace_builds_all_its_guests_or_the_one_that_is_named() {
 }
 
 #[test]
-fn a_build_names_the_statics_that_a_deploy_resets() {
+fn slow_a_build_names_the_statics_that_a_deploy_resets() {
     let folder = tempfile::tempdir().unwrap();
     let guest = folder.path().join("guest");
     write_guest(&guest, "guest", "[workspace]\n");

@@ -33,7 +33,7 @@ fn deploy(host: &Host, project: &Path, script: &str, flags: &[&str]) -> Ended {
 
 /// One test, because each build and each host that compiles the engine takes seconds.
 #[test]
-fn a_script_is_checked_against_its_pending_work_and_its_states() {
+fn slow_a_script_is_checked_against_its_pending_work_and_its_states() {
     if !has_tools("changed_scripts::") {
         return;
     }
@@ -149,7 +149,7 @@ import { ctx, GrainError, grain } from 'granary-sdk';
 }";
 
 #[test]
-fn a_deploy_tells_of_a_failed_start_and_a_renamed_property_and_succeeds() {
+fn slow_a_deploy_tells_of_a_failed_start_and_a_renamed_property_and_succeeds() {
     if !has_tools("changed_scripts::") {
         return;
     }

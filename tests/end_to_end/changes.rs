@@ -105,7 +105,7 @@ fn the_history_lists_deploys_and_a_rollback_undoes_the_last_as_a_whole() {
 }
 
 #[test]
-fn a_rollback_drops_the_fields_that_its_deploy_added_and_says_so() {
+fn slow_a_rollback_drops_the_fields_that_its_deploy_added_and_says_so() {
     let host = start();
     host.client().send(&trade("left", "a", None)).expect(200);
     let dropped = "the data in `notes` would be dropped from 1 of 1, such as right/stock-a";
@@ -120,7 +120,7 @@ fn a_rollback_drops_the_fields_that_its_deploy_added_and_says_so() {
 }
 
 #[test]
-fn one_type_is_not_rolled_back_from_under_another_that_may_call_it() {
+fn slow_one_type_is_not_rolled_back_from_under_another_that_may_call_it() {
     let host = Host::start();
     let deploy_as = |guest: &str| {
         // The module names its own type, as a generated client does.
@@ -231,7 +231,7 @@ fn a_keyed_call_that_a_rollback_overtakes_runs_again_without_repeating_its_calls
 }
 
 #[test]
-fn it_fails_if_the_older_code_would_make_other_calls() {
+fn slow_it_fails_if_the_older_code_would_make_other_calls() {
     let host = start();
     let request = trade("left", "dear", Some("gate")).header("idempotency-key", "k");
     let reply = overtake(&host, "dear", |caller| caller.write(&request).unwrap())
@@ -242,7 +242,7 @@ fn it_fails_if_the_older_code_would_make_other_calls() {
 }
 
 #[test]
-fn a_call_without_a_key_that_has_changed_another_grain_does_not_run_again() {
+fn slow_a_call_without_a_key_that_has_changed_another_grain_does_not_run_again() {
     let host = start();
     let request = trade("left", "a", Some("gate"));
     let reply = overtake(&host, "a", |caller| caller.write(&request).unwrap())
@@ -253,7 +253,7 @@ fn a_call_without_a_key_that_has_changed_another_grain_does_not_run_again() {
 }
 
 #[test]
-fn a_message_that_a_rollback_overtakes_is_retried() {
+fn slow_a_message_that_a_rollback_overtakes_is_retried() {
     let host = start();
     let send = Request::new("POST", "/v1/send/left/a/trade").body(r#"["right", "gate"]"#);
     overtake(&host, "a", |caller| assert!(caller.send(&send).status < 300));
@@ -286,7 +286,7 @@ fn a_token_changes_and_sees_only_its_own_types() {
 }
 
 #[test]
-fn a_grain_without_a_write_since_its_migration_can_be_rolled_back() {
+fn slow_a_grain_without_a_write_since_its_migration_can_be_rolled_back() {
     let host = Host::start();
     host.client()
         .deploy("shape", &built::module_bytes("shape-1"))

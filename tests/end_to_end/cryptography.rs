@@ -14,7 +14,7 @@ use crate::own_crate::new_script_of_edition_2;
 use crate::typescript::{has_tools, link_packages};
 
 #[test]
-fn operations_agree_with_node_and_secrets_stay_on_the_host() {
+fn slow_operations_agree_with_node_and_secrets_stay_on_the_host() {
     if !has_tools("cryptography") {
         return;
     }

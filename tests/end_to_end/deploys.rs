@@ -6,7 +6,7 @@ use granary_tests::cli::granary;
 use granary_tests::{Host, built};
 
 #[test]
-fn a_type_named_after_the_file_is_used_until_the_module_s_type_exists() {
+fn slow_a_type_named_after_the_file_is_used_until_the_module_s_type_exists() {
     let host = Host::start();
     let file = host.scratch().join("page_views.wasm");
     fs::copy(built::module("counter"), &file).unwrap();
@@ -29,7 +29,7 @@ fn a_type_named_after_the_file_is_used_until_the_module_s_type_exists() {
 }
 
 #[test]
-fn a_module_without_a_name_of_the_sdk_s_describes_itself() {
+fn slow_a_module_without_a_name_of_the_sdk_s_describes_itself() {
     let host = Host::start();
     let mut module = built::module_bytes("counter");
     let name = b"granary:grain/type";

@@ -34,7 +34,7 @@ fn a_machine_that_runs_hosts_is_told_so_and_stays_as_it_was() {
 }
 
 #[test]
-fn a_running_host_is_seen_and_goes_on_and_its_port_is_nobody_else_s() {
+fn slow_a_running_host_is_seen_and_goes_on_and_its_port_is_nobody_else_s() {
     let host = Host::start();
     let address = host.address().to_string();
     let beside = doctor(&host.data(), &address);

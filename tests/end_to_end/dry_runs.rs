@@ -89,7 +89,7 @@ fn the_command_fails_for_a_stuck_grain_unless_that_is_allowed() {
 }
 
 #[test]
-fn a_dry_run_sees_grains_that_are_only_in_memory() {
+fn slow_a_dry_run_sees_grains_that_are_only_in_memory() {
     let host = Host::start();
     let module = built::module_bytes("probe-volatile");
     host.client().deploy("probe", &module).expect(201);

@@ -95,7 +95,7 @@ fn an_export_is_imported_once_and_overwrites_only_on_request() {
 }
 
 #[test]
-fn a_round_trip_changes_no_value_or_is_refused() {
+fn slow_a_round_trip_changes_no_value_or_is_refused() {
     let host = Host::start();
     host.deploy("values");
     deploy_as(&host, "twin", "values");
@@ -147,7 +147,7 @@ fn a_round_trip_changes_no_value_or_is_refused() {
 }
 
 #[test]
-fn imports_migrate_older_states_and_survive_a_rollback() {
+fn slow_imports_migrate_older_states_and_survive_a_rollback() {
     let host = Host::start();
     deploy_as(&host, "shape", "shape-1");
     call(&host, "shape/a/add", "[5]");

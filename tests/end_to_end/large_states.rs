@@ -11,7 +11,7 @@ const LONG_NAMES: &str = "a_name_that_is_far_longer_than_the_number_that_it_labe
                           a_name_that_is_far_longer_than_the_number_that_it_labels_3";
 
 #[test]
-fn a_state_whose_json_is_many_times_the_memory_limit_is_upgraded_inspected_exported_and_imported() {
+fn slow_a_state_whose_json_is_many_times_the_memory_limit_is_upgraded_inspected_exported_and_imported() {
     let host = Host::start_with(&["--memory-limit", "2MiB", "--upgrade-timeout", "1m"]);
     let rows = 48 << 10;
     deploy(&host, &format!("|{LONG_NAMES}|"));
@@ -33,7 +33,7 @@ fn a_state_whose_json_is_many_times_the_memory_limit_is_upgraded_inspected_expor
 }
 
 #[test]
-fn the_cpu_time_of_an_upgrade_follows_the_size_of_the_grain() {
+fn slow_the_cpu_time_of_an_upgrade_follows_the_size_of_the_grain() {
     let host = Host::start_with(&["--upgrade-timeout", "100ms"]);
     deploy(&host, "||");
     for (grain, kib) in [("rows/small", 1), ("rows/large", 8 << 10)] {

@@ -72,7 +72,7 @@ fn smoke_the_last_records_come_with_their_grain_and_request() {
 }
 
 #[test]
-fn who_follows_gets_what_was_written_and_then_each_record() {
+fn slow_who_follows_gets_what_was_written_and_then_each_record() {
     let host = Host::start();
     host.deploy("probe");
     write(&host, "a", "info", "before");

@@ -13,23 +13,24 @@ fn run(script: &str, argument: &str) {
 }
 
 #[test]
-fn the_rust_examples_work() {
-    if tool::is_there("the_rust_examples_work", "python3") {
+fn slow_the_rust_examples_work() {
+    if tool::is_there("slow_the_rust_examples_work", "python3") {
         run("tests/manual/run", "rust");
     }
 }
 
 #[test]
-fn the_typescript_examples_work() {
-    if tool::is_there("the_typescript_examples_work", "python3") && has_tools("the_typescript_examples_work") {
+fn slow_the_typescript_examples_work() {
+    if tool::is_there("slow_the_typescript_examples_work", "python3") && has_tools("slow_the_typescript_examples_work")
+    {
         run("tests/manual/run", "ts");
     }
 }
 
 /// One test, because the pages name the same ports. The tutorial in Rust compiles the SDK three times, and is a part of the soak.
 #[test]
-fn the_commands_work_as_written() {
-    const NAME: &str = "the_commands_work_as_written";
+fn slow_the_commands_work_as_written() {
+    const NAME: &str = "slow_the_commands_work_as_written";
     if tool::is_there(NAME, "python3") && tool::is_there(NAME, "curl") && has_tools(NAME) {
         run("tests/tutorial/run", "readme");
         run("tests/tutorial/run", "ts");

@@ -68,7 +68,7 @@ fn the_runbook_has_a_remedy_for_every_alert() {
 }
 
 #[test]
-fn waits_for_changes_and_tasks_are_no_latency_and_a_cancellation_is_told_from_a_failure() {
+fn slow_waits_for_changes_and_tasks_are_no_latency_and_a_cancellation_is_told_from_a_failure() {
     let host = Host::start();
     host.deploy("member");
     host.deploy("worker");

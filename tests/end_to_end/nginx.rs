@@ -216,7 +216,7 @@ fn a_websocket_passes(browser: &Browser<'_>, nginx: &Nginx) {
 }
 
 #[test]
-fn everything_works_under_a_sub_path_of_nginx() {
+fn slow_everything_works_under_a_sub_path_of_nginx() {
     let (keys, address, collector) = (Keys::generate(), port::own(), Collector::start());
     let (origin, ca_file) = (format!("https://{address}"), keys.path("cert.pem"));
     // The same nginx puts TLS in front of the collector and the identity provider's keys.
@@ -307,7 +307,7 @@ fn nginx_streams_a_large_upload_and_does_not_log_its_url() {
 
 /// The upstream is a script here, so that it can leave out `x-accel-buffering` and wait for the client.
 #[test]
-fn nginx_passes_events_at_once_and_upgrades_connections() {
+fn slow_nginx_passes_events_at_once_and_upgrades_connections() {
     let (keys, upstream) = (Keys::generate(), TcpListener::bind("127.0.0.1:0").unwrap());
     let Some(nginx) = Nginx::start(API, &keys, port::own(), &[upstream.local_addr().unwrap()], "") else {
         return;

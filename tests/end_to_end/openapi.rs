@@ -65,7 +65,7 @@ fn requests_written_as_documented_deliver_their_values() {
 }
 
 #[test]
-fn streams_are_described_and_open_as_documented() {
+fn slow_streams_are_described_and_open_as_documented() {
     let (host, _) = start();
     host.deploy("courier");
     let document = host.client().fetch("/v1/openapi.json").value();

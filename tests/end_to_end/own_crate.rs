@@ -157,7 +157,7 @@ fn a_new_crate_is_served_and_each_save_of_it() {
 }
 
 #[test]
-fn an_earlier_release_s_project_builds_its_tests_with_the_vendored_sdk_and_no_c_compiler() {
+fn slow_an_earlier_release_s_project_builds_its_tests_with_the_vendored_sdk_and_no_c_compiler() {
     let folder = TempDir::new().unwrap();
     let project = new(folder.path(), &["earlier"]);
     // As 8bdc53f wrote it. It names nothing in `vendor` but the SDK.
@@ -204,7 +204,7 @@ fn call(host: &Host, words: &[&str]) -> String {
 }
 
 #[test]
-fn the_bank_template_deploys() {
+fn slow_the_bank_template_deploys() {
     let host = deployed_template("bank", &["shop"]);
     assert_eq!(call(&host, &["shop/alice", "deposit", "amount=5"]), "5");
     call(&host, &["shop/alice", "transfer", "to=bob", "amount=2"]);
@@ -215,7 +215,7 @@ fn the_bank_template_deploys() {
 }
 
 #[test]
-fn the_checkout_template_deploys() {
+fn slow_the_checkout_template_deploys() {
     let host = deployed_template("checkout", &["shop-stock", "shop-order"]);
     call(&host, &["shop-order/o1", "place", "product=book", "quantity=1"]);
     wait::until_equal("the stock has answered", r#""OutOfStock""#.to_owned(), || {
@@ -224,7 +224,7 @@ fn the_checkout_template_deploys() {
 }
 
 #[test]
-fn the_presence_template_deploys() {
+fn slow_the_presence_template_deploys() {
     let host = deployed_template("presence", &["shop-player", "shop-session"]);
     let heartbeat = ["shop-session/valhalla", "heartbeat", "player=alice", "score=7"];
     assert_eq!(call(&host, &heartbeat), "1");
@@ -235,7 +235,7 @@ fn the_presence_template_deploys() {
 }
 
 #[test]
-fn types_of_one_crate_call_each_other_and_get_revisions_separately() {
+fn slow_types_of_one_crate_call_each_other_and_get_revisions_separately() {
     let host = Host::start();
     let (folder, sdk) = (TempDir::new().unwrap(), built::repository().join("guest-sdk"));
     let store = new(
@@ -304,7 +304,7 @@ impl Tariff {
 "#;
 
 #[test]
-fn dev_builds_all_types_at_once_and_deploy_reuses_its_dependencies() {
+fn slow_dev_builds_all_types_at_once_and_deploy_reuses_its_dependencies() {
     let (folder, sdk) = (TempDir::new().unwrap(), built::repository().join("guest-sdk"));
     let words = ["market", "--template", "shop", "--sdk", sdk.to_str().unwrap()];
     let market = new(folder.path(), &words);
@@ -405,7 +405,7 @@ static ALLOCATOR: Leaking = Leaking;
 ";
 
 #[test]
-fn rejected_arguments_of_a_new_crate_stay_off_the_disk_or_deploy_says_so() {
+fn slow_rejected_arguments_of_a_new_crate_stay_off_the_disk_or_deploy_says_so() {
     let host = Host::start();
     let (folder, sdk) = (TempDir::new().unwrap(), built::repository().join("guest-sdk"));
     let login = new(folder.path(), &["login", "--sdk", sdk.to_str().unwrap()]);

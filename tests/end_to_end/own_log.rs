@@ -56,7 +56,7 @@ fn a_log_whose_reader_went_away_ends_nothing() {
 }
 
 #[test]
-fn a_log_that_nobody_reads_holds_up_nothing_and_says_later_what_is_missing() {
+fn slow_a_log_that_nobody_reads_holds_up_nothing_and_says_later_what_is_missing() {
     let folder = tempfile::tempdir().unwrap();
     let (path, reader) = pipe(folder.path());
     let mut host = logging_to(&path);
@@ -95,7 +95,7 @@ fn a_log_that_nobody_reads_holds_up_nothing_and_says_later_what_is_missing() {
 }
 
 #[test]
-fn a_stdout_that_cannot_be_written_ends_nothing() {
+fn slow_a_stdout_that_cannot_be_written_ends_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let mut child = Command::new(built::granary())
@@ -200,7 +200,7 @@ fn released_targets_are_filtered_and_printed() {
 }
 
 #[test]
-fn an_invalid_filter_falls_back_to_the_default_with_a_warning() {
+fn slow_an_invalid_filter_falls_back_to_the_default_with_a_warning() {
     let log = log_with("granary_host=loud");
     assert!(
         log.contains("hello") && log.contains("ignoring invalid GRANARY_LOG"),

@@ -35,8 +35,8 @@ fn a_data_folder_is_closed_to_others_whatever_the_umask_is() {
 }
 
 #[test]
-fn a_group_writable_data_directory_of_another_user_works_and_its_contents_are_private() {
-    const NAME: &str = "a_group_writable_data_directory_of_another_user_works_and_its_contents_are_private";
+fn slow_a_group_writable_data_directory_of_another_user_works_and_its_contents_are_private() {
+    const NAME: &str = "slow_a_group_writable_data_directory_of_another_user_works_and_its_contents_are_private";
     const NOBODY: u32 = 65_534;
     if !tool::is_there(NAME, "setpriv") {
         return;

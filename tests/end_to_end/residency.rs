@@ -71,7 +71,7 @@ fn a_volatile_grain_survives_eviction_and_a_planned_restart_but_no_crash() {
 
 /// Some grains are in memory only; others were written when they left it.
 #[test]
-fn volatile_grains_are_listed_whether_they_are_in_memory_or_not() {
+fn slow_volatile_grains_are_listed_whether_they_are_in_memory_or_not() {
     let mut host = Host::start();
     host.deploy("probe-volatile");
     let add = |host: &Host, key: &str| {

@@ -124,7 +124,7 @@ fn an_idle_connection_goes_on_also_in_the_middle_of_a_request() {
 }
 
 #[test]
-fn slow_turns_finish_before_the_restart_while_other_callers_are_served() {
+fn slow_long_turns_finish_before_the_restart_while_other_callers_are_served() {
     let host = Host::start();
     host.deploy("probe");
     let mut client = host.client();
@@ -225,7 +225,7 @@ fn a_program_that_fails_to_start_gives_everything_back() {
 
 /// By then the program has taken the memories, which nobody else may believe in any more.
 #[test]
-fn a_program_that_fails_late_gives_back_what_is_on_the_disk() {
+fn slow_a_program_that_fails_late_gives_back_what_is_on_the_disk() {
     let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let host = Host::start_with(&["--cluster-join-after", "200ms"]);
     host.deploy("probe");
@@ -241,7 +241,7 @@ fn a_program_that_fails_late_gives_back_what_is_on_the_disk() {
 }
 
 #[test]
-fn a_restart_with_settings_that_are_wrong_by_now_is_refused() {
+fn slow_a_restart_with_settings_that_are_wrong_by_now_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("tokens");
     std::fs::write(&file, "a 0123456789abcdef read\n").unwrap();
@@ -254,7 +254,7 @@ fn a_restart_with_settings_that_are_wrong_by_now_is_refused() {
 
 /// As systemd does for a unit with `Type=notify`.
 #[test]
-fn a_supervisor_hears_when_the_host_serves_restarts_and_stops() {
+fn slow_a_supervisor_hears_when_the_host_serves_restarts_and_stops() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
@@ -275,7 +275,7 @@ fn a_supervisor_hears_when_the_host_serves_restarts_and_stops() {
 }
 
 #[test]
-fn a_signal_restarts_and_a_kill_at_any_step_loses_nothing_acknowledged() {
+fn slow_a_signal_restarts_and_a_kill_at_any_step_loses_nothing_acknowledged() {
     let mut host = Host::start();
     host.deploy("probe");
     for round in 0..soak::or(8, 100) {
@@ -289,7 +289,7 @@ fn a_signal_restarts_and_a_kill_at_any_step_loses_nothing_acknowledged() {
 }
 
 #[test]
-fn hundreds_of_new_connections_wait_out_a_pause_in_the_listen_backlog() {
+fn slow_hundreds_of_new_connections_wait_out_a_pause_in_the_listen_backlog() {
     let host = Host::start();
     for is_inherited in [false, true] {
         if is_inherited {

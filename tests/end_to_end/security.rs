@@ -63,7 +63,7 @@ fn an_open_listener_wants_a_token() {
 }
 
 #[test]
-fn insecure_serves_and_warns() {
+fn slow_insecure_serves_and_warns() {
     let host = Host::start_with(&["--listen", "0.0.0.0:0", "--insecure"]);
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], host.address().port()));
     Client::new(address).fetch("/healthz").expect(200);

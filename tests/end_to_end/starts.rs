@@ -34,7 +34,7 @@ fn a_port_that_is_taken_is_named_with_its_flag() {
 }
 
 #[test]
-fn both_ports_are_named_if_both_are_taken() {
+fn slow_both_ports_are_named_if_both_are_taken() {
     let (tcp, udp) = (
         TcpListener::bind("127.0.0.1:0").unwrap(),
         UdpSocket::bind("127.0.0.1:0").unwrap(),
@@ -59,7 +59,7 @@ fn an_address_that_others_cannot_use_is_named_with_its_flag() {
 }
 
 #[test]
-fn a_file_or_folder_that_is_in_the_way_is_named() {
+fn slow_a_file_or_folder_that_is_in_the_way_is_named() {
     let file = |name: &str, expect: &str| {
         let host = Host::prepared(&["--cluster-listen", "127.0.0.1:0"]);
         std::fs::create_dir(host.data()).unwrap();
@@ -118,7 +118,7 @@ fn with_address_space(mebibytes: u64, flags: &[&str]) -> Host {
 }
 
 #[test]
-fn under_a_limit_on_address_space_a_host_works_or_says_what_it_needs() {
+fn slow_under_a_limit_on_address_space_a_host_works_or_says_what_it_needs() {
     // These made it abort, fail without naming the limit, and start without room for another thread.
     for mebibytes in [600, 1100, 2200] {
         let refusal = said(with_address_space(mebibytes, &[]));
@@ -145,7 +145,7 @@ fn under_a_limit_on_address_space_a_host_works_or_says_what_it_needs() {
 }
 
 #[test]
-fn a_file_size_limit_lowers_the_number_of_resident_grains_or_is_named() {
+fn slow_a_file_size_limit_lowers_the_number_of_resident_grains_or_is_named() {
     let mut host = with_file_size_limit(100 << 30, &[]);
     host.start_again();
     host.deploy("counter");

@@ -105,8 +105,8 @@ fn the_table_equals_an_export_after_crashes_of_all_three_and_a_deploy() {
 }
 
 #[test]
-fn once_waits_for_the_upgrades_after_a_deploy_and_fails_if_a_grain_is_stuck() {
-    if !postgres::is_there("once_waits_for_the_upgrades_after_a_deploy_and_fails_if_a_grain_is_stuck") {
+fn slow_once_waits_for_the_upgrades_after_a_deploy_and_fails_if_a_grain_is_stuck() {
+    if !postgres::is_there("slow_once_waits_for_the_upgrades_after_a_deploy_and_fails_if_a_grain_is_stuck") {
         return;
     }
     let (server, host) = (Postgres::start(), Host::start());
@@ -173,8 +173,8 @@ fn another_cluster_fills_only_an_empty_table(server: &Postgres, database: &str, 
 }
 
 #[test]
-fn a_damaged_table_is_refilled_and_what_no_retry_fixes_ends_the_sync() {
-    if !postgres::is_there("a_damaged_table_is_refilled_and_what_no_retry_fixes_ends_the_sync") {
+fn slow_a_damaged_table_is_refilled_and_what_no_retry_fixes_ends_the_sync() {
+    if !postgres::is_there("slow_a_damaged_table_is_refilled_and_what_no_retry_fixes_ends_the_sync") {
         return;
     }
     let (server, host) = (Postgres::start(), Host::start());

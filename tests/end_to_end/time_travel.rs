@@ -37,7 +37,7 @@ fn digest(host: &Host, grain: &str) -> Value {
 }
 
 #[test]
-fn subscribers_of_a_restored_grain_get_a_reset() {
+fn slow_subscribers_of_a_restored_grain_get_a_reset() {
     let archive = tempfile::tempdir().unwrap();
     let host = archiving(&archive, &[("courier", "courier")]);
     call(&host, "courier/a/announce", "[1]");
@@ -201,7 +201,7 @@ fn a_type_is_restored_with_its_changed_deleted_and_new_grains() {
 }
 
 #[test]
-fn a_restore_pages_through_more_keys_than_one_request_takes() {
+fn slow_a_restore_pages_through_more_keys_than_one_request_takes() {
     let archive = tempfile::tempdir().unwrap();
     let host = archiving(&archive, &[("number", "shape-1")]);
     let import = |keys: &mut dyn Iterator<Item = u32>| {
@@ -239,7 +239,7 @@ fn a_restore_pages_through_more_keys_than_one_request_takes() {
 
 /// The digests come from the host's own storage at the time, and know nothing of the archive.
 #[test]
-fn random_commits_restore_to_the_digests_recorded_at_the_time() {
+fn slow_random_commits_restore_to_the_digests_recorded_at_the_time() {
     let (grains, commits_each, pairs) = soak::or((4, 60, 12), (50, 2000, 200));
     let archive = tempfile::tempdir().unwrap();
     let mut host = archiving(&archive, &[("probe", "probe")]);

@@ -46,7 +46,7 @@ fn spans_keep_the_service_name_and_the_trace_state() {
 }
 
 #[test]
-fn only_a_server_error_fails_the_server_span() {
+fn slow_only_a_server_error_fails_the_server_span() {
     let collector = Collector::start();
     let variables = [
         ("OTEL_SERVICE_NAME", "first"),
@@ -73,7 +73,7 @@ fn only_a_server_error_fails_the_server_span() {
 }
 
 #[test]
-fn each_call_on_a_socket_starts_a_trace() {
+fn slow_each_call_on_a_socket_starts_a_trace() {
     let collector = Collector::start();
     let host = exporting(collector.url(), &[]);
     let mut socket = Socket::open(&host);
@@ -95,7 +95,7 @@ fn each_call_on_a_socket_starts_a_trace() {
 }
 
 #[test]
-fn spans_that_the_collector_rejects_are_counted() {
+fn slow_spans_that_the_collector_rejects_are_counted() {
     let collector = Collector::rejecting(Some("turn"));
     let host = exporting(collector.url(), &[]);
     call(&host, "get", "01").expect(200);

@@ -62,10 +62,10 @@ fn check_sdk(part: &str) {
     succeed(tests.arg(part).env("GRANARY_TEST_BUILDS", builds));
 }
 
-/// `browser::the_react_template` does the same for the template with a page.
+/// `browser::slow_the_react_template` does the same for the template with a page.
 #[test]
-fn a_new_project_passes_its_own_type_check_and_tests() {
-    if !has_tools("typescript::a_new_project_passes") {
+fn slow_a_new_project_passes_its_own_type_check_and_tests() {
+    if !has_tools("typescript::slow_a_new_project_passes") {
         return;
     }
     let (folder, binary) = (TempDir::new().unwrap(), built::granary());
@@ -139,8 +139,8 @@ fn a_new_project_is_served_and_keeps_its_state_through_an_edit_and_a_kill() {
 }
 
 #[test]
-fn a_project_with_rows_is_looked_up_and_keeps_its_values_unique() {
-    if !has_tools("typescript::a_project_with_rows") {
+fn slow_a_project_with_rows_is_looked_up_and_keeps_its_values_unique() {
+    if !has_tools("typescript::slow_a_project_with_rows") {
         return;
     }
     let folder = TempDir::new().unwrap();

@@ -25,8 +25,8 @@ const WITH_ARRAY: &str = "
 
 /// One test, because each build and each host that compiles the engine takes seconds.
 #[test]
-fn files_and_a_log_that_was_an_array_outlast_a_kill() {
-    if !has_tools("typescript_blobs::files") {
+fn slow_files_and_a_log_that_was_an_array_outlast_a_kill() {
+    if !has_tools("typescript_blobs::slow_files") {
         return;
     }
     let (mut cluster, directory) = (Cluster::start_with(3, &APP), TempDir::new().unwrap());

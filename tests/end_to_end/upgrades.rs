@@ -144,7 +144,7 @@ fn the_command_line_upgrades_grains_and_says_what_is_stuck() {
 }
 
 #[test]
-fn ctrl_c_ends_the_command_line_and_not_the_upgrade() {
+fn slow_ctrl_c_ends_the_command_line_and_not_the_upgrade() {
     let host = start(&["a-loop", "b-loop", "c-loop", "d-loop", "e-loop", "f-loop", "g", "h"]);
     let mut child = Command::new(built::granary())
         .args([

@@ -126,8 +126,8 @@ fn files_in_a_directory_survive_kills_and_go_with_their_grains() {
 }
 
 #[test]
-fn files_in_a_bucket_survive_kills_and_go_with_their_grains() {
-    if !tool::is_there("files_in_a_bucket_survive_kills", "garage") {
+fn slow_files_in_a_bucket_survive_kills_and_go_with_their_grains() {
+    if !tool::is_there("slow_files_in_a_bucket_survive_kills", "garage") {
         return;
     }
     let (bucket, mut host) = (Bucket::garage(), Host::prepared(&[]));

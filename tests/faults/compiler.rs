@@ -74,7 +74,7 @@ fn calls_go_on_while_a_module_compiles_and_its_compiler_is_gone_afterwards() {
 }
 
 #[test]
-fn a_compiler_takes_no_more_memory_than_it_may() {
+fn slow_a_compiler_takes_no_more_memory_than_it_may() {
     // The time limit is out of the way: on a busy machine it would come first.
     let limits = [("GRANARY_COMPILE_MEMORY", "8MiB"), ("GRANARY_COMPILE_DEADLINE", "10m")];
     let host = with_variables(Host::prepared(&[]).compiling(), &limits);
@@ -89,7 +89,7 @@ fn a_compiler_takes_no_more_memory_than_it_may() {
 }
 
 #[test]
-fn a_host_that_is_killed_leaves_no_compiler_behind() {
+fn slow_a_host_that_is_killed_leaves_no_compiler_behind() {
     let mut host = Host::start();
     let mut deployer = host.client();
     let deploy = std::thread::spawn(move || {
@@ -103,7 +103,7 @@ fn a_host_that_is_killed_leaves_no_compiler_behind() {
 }
 
 #[test]
-fn a_host_that_stops_waits_for_no_compiler() {
+fn slow_a_host_that_stops_waits_for_no_compiler() {
     // The compiler would go on for long.
     let mut host = with_variables(Host::prepared(&[]), &[("GRANARY_COMPILE_DEADLINE", "10m")]);
     let mut deployer = host.client();

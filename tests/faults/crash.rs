@@ -41,7 +41,7 @@ fn nothing_acknowledged_is_lost_with_userfaultfd() {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_with_comparing() {
+fn slow_nothing_acknowledged_is_lost_with_comparing() {
     let flags = &["--dirty-tracking", "compare"];
     let host = survive_kills(&Trial { flags, ..counters() }).unwrap();
     assert_eq!(host.view()["dirty_tracking"], "compare");
@@ -49,7 +49,7 @@ fn nothing_acknowledged_is_lost_with_comparing() {
 
 /// All at once: grains are upgraded and rolled back, leave memory after a moment, and make room for others.
 #[test]
-fn nothing_acknowledged_is_lost_among_upgrades_evictions_and_pressure() {
+fn slow_nothing_acknowledged_is_lost_among_upgrades_evictions_and_pressure() {
     let storm = Trial {
         flags: &["--idle-timeout", "300ms", "--memory-budget", STORM_BUDGET],
         rounds: rounds() / 2,
@@ -85,7 +85,7 @@ fn the_kernel_finds_changed_pages_wherever_it_can() {
 /// The checks above fail for hosts that lose acknowledged calls: one that doesn't read its log, and one whose grains
 /// live in memory only.
 #[test]
-fn a_loss_is_noticed() {
+fn slow_a_loss_is_noticed() {
     let forgetful = Trial {
         fault: Some("no-replay"),
         rounds: 2,

@@ -114,8 +114,8 @@ fn a_reply_waits_for_the_sync_of_its_commit() {
 /// The check above fails for hosts that reply first: one is told to, the syncs of one do nothing, and one has `relaxed`
 /// grains.
 #[test]
-fn a_reply_before_the_sync_is_noticed() {
-    if !tool::is_there("a_reply_before_the_sync_is_noticed", "strace") {
+fn slow_a_reply_before_the_sync_is_noticed() {
+    if !tool::is_there("slow_a_reply_before_the_sync_is_noticed", "strace") {
         return;
     }
     for (guest, fault) in [
@@ -139,8 +139,8 @@ fn a_reply_before_the_sync_is_noticed() {
 
 /// Commits that come while a sync is under way wait, and all share the next sync.
 #[test]
-fn under_load_one_sync_serves_many_replies() {
-    if !tool::is_there("under_load_one_sync_serves_many_replies", "strace") {
+fn slow_under_load_one_sync_serves_many_replies() {
+    if !tool::is_there("slow_under_load_one_sync_serves_many_replies", "strace") {
         return;
     }
     let folder = tempfile::tempdir().unwrap();

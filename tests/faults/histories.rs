@@ -104,14 +104,14 @@ fn check(host: &Host, name: &str, (before, most): (u64, u64)) {
 }
 
 #[test]
-fn grains_that_are_created() {
+fn slow_grains_that_are_created() {
     live("created", BUDGET, |client, grain| {
         assert_eq!(call(client, &format!("probe/{grain}/add"), "[1]").integer(), 1);
     });
 }
 
 #[test]
-fn grains_that_are_deleted_at_once() {
+fn slow_grains_that_are_deleted_at_once() {
     live("deleted", LEFT, |client, grain| {
         assert_eq!(call(client, &format!("probe/{grain}/add"), "[1]").integer(), 1);
         send(client, &Request::new("DELETE", format!("/v1/grains/probe/{grain}")));
@@ -134,14 +134,14 @@ fn a_deletion_is_forgotten_once_the_grain_has_left_memory() {
 }
 
 #[test]
-fn keys_that_are_asked_for_and_never_written() {
+fn slow_keys_that_are_asked_for_and_never_written() {
     live("asked for", LEFT, |client, grain| {
         assert_eq!(call(client, &format!("probe/{grain}/get"), "").integer(), 0);
     });
 }
 
 #[test]
-fn grains_that_grow_and_shrink() {
+fn slow_grains_that_grow_and_shrink() {
     live("grown and shrunk", LEFT, |client, grain| {
         // Few grains with much memory, again and again.
         let key = grain % 50;
@@ -153,7 +153,7 @@ fn grains_that_grow_and_shrink() {
 }
 
 #[test]
-fn grains_that_are_upgraded() {
+fn slow_grains_that_are_upgraded() {
     let mut host = Host::start_with(FLAGS);
     // Each deploy has a connection of its own: the host has closed an idle one by the second deploy.
     host.client()

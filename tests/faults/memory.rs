@@ -91,7 +91,7 @@ fn took_place(reply: &Reply) -> bool {
 }
 
 #[test]
-fn guests_with_more_memory_than_the_budget_stay_below_it() {
+fn slow_guests_with_more_memory_than_the_budget_stay_below_it() {
     let budget = 200 * MIB;
     let host = Host::start_with(&["--memory-budget", "200MiB"]);
     host.deploy("probe");
@@ -200,7 +200,7 @@ fn thousands_of_small_grains_beyond_the_budget_keep_their_state() {
 }
 
 #[test]
-fn a_grain_that_exits_in_a_loop_is_not_rebuilt_as_fast_as_it_is_called() {
+fn slow_a_grain_that_exits_in_a_loop_is_not_rebuilt_as_fast_as_it_is_called() {
     let host = Host::start();
     host.deploy("probe");
     let address = host.address();

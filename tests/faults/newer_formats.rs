@@ -75,7 +75,7 @@ fn newer_storage_files_are_refused_and_left_unchanged() {
 }
 
 #[test]
-fn a_newer_member_is_refused_and_a_damaged_journal_is_still_damage() {
+fn slow_a_newer_member_is_refused_and_a_damaged_journal_is_still_damage() {
     let mut cluster = Cluster::start(2);
     cluster.hosts.iter_mut().for_each(Host::kill);
     let host = &mut cluster.hosts[0];

@@ -27,7 +27,7 @@ fn failing() -> u64 {
 }
 
 #[test]
-fn thousands_of_grains_are_upgraded_under_load_and_kills_and_come_back() {
+fn slow_thousands_of_grains_are_upgraded_under_load_and_kills_and_come_back() {
     let mut random = Random::new(seed::of_this_run());
     let mut host = Host::start_with(FLAGS);
     deploy(&host, "shape-1", 201);

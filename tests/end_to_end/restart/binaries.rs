@@ -37,7 +37,7 @@ fn reload(host: &Host) -> Ended {
 }
 
 #[test]
-fn a_restart_follows_the_link_that_the_host_was_started_by_also_after_a_fallback() {
+fn slow_a_restart_follows_the_link_that_the_host_was_started_by_also_after_a_fallback() {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let root = directory.path().canonicalize().unwrap();
     let binary = |release: &str| root.join(release).join("granary");
@@ -66,7 +66,7 @@ fn a_restart_follows_the_link_that_the_host_was_started_by_also_after_a_fallback
 }
 
 #[test]
-fn a_reload_with_a_taken_port_is_refused_and_says_why() {
+fn slow_a_reload_with_a_taken_port_is_refused_and_says_why() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let config = file.path().to_str().unwrap();
     let host = Host::start_with(&["--config", config, "--cluster-join-after", "200ms"]);
@@ -84,7 +84,7 @@ fn a_reload_with_a_taken_port_is_refused_and_says_why() {
 }
 
 #[test]
-fn settings_that_fail_only_at_startup_are_replaced_by_the_last_working_ones() {
+fn slow_settings_that_fail_only_at_startup_are_replaced_by_the_last_working_ones() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let config = file.path().to_str().unwrap();
     let budget = |host: &Host| host.view()["memory"]["budget_bytes"].as_u64().unwrap() >> 20;
@@ -112,7 +112,7 @@ fn settings_that_fail_only_at_startup_are_replaced_by_the_last_working_ones() {
 }
 
 #[test]
-fn signals_between_two_binaries_reach_the_new_one() {
+fn slow_signals_between_two_binaries_reach_the_new_one() {
     let mut host = Host::start();
     let script = host.scratch().join("granary");
     host.order_restart(Some(&wrapper(&script, ":", "kill -HUP $$; kill -USR2 $$")))
@@ -127,7 +127,7 @@ fn signals_between_two_binaries_reach_the_new_one() {
 
 /// Older releases do not unblock signals, so they would ignore SIGTERM forever.
 #[test]
-fn an_older_binary_inherits_no_blocked_signals() {
+fn slow_an_older_binary_inherits_no_blocked_signals() {
     let host = Host::start();
     let check = "cat >/dev/null; echo 'granary format level 4'; echo 'granary hand-over 1'; exit";
     let show_mask =

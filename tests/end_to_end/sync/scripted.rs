@@ -36,8 +36,8 @@ impl Target {
 
 /// One test, because a server takes longer to start than all of its parts to run.
 #[test]
-fn no_value_and_no_order_of_events_corrupts_the_table() {
-    if !postgres::is_there("no_value_and_no_order_of_events_corrupts_the_table") {
+fn slow_no_value_and_no_order_of_events_corrupts_the_table() {
+    if !postgres::is_there("slow_no_value_and_no_order_of_events_corrupts_the_table") {
         return;
     }
     let server = Postgres::start();

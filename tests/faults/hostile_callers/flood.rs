@@ -158,7 +158,7 @@ impl Drop for Done<'_> {
 }
 
 #[test]
-fn ten_thousand_calls_at_a_time_to_one_key_are_served_or_refused_and_none_is_lost() {
+fn slow_ten_thousand_calls_at_a_time_to_one_key_are_served_or_refused_and_none_is_lost() {
     let limits = [
         "--http-connections",
         "12000",
@@ -219,7 +219,7 @@ fn ten_thousand_calls_at_a_time_to_one_key_are_served_or_refused_and_none_is_los
 }
 
 #[test]
-fn a_flood_beyond_the_limits_on_connections_and_calls_is_overloaded_and_passes() {
+fn slow_a_flood_beyond_the_limits_on_connections_and_calls_is_overloaded_and_passes() {
     let (host, mut client) = probe_with(&["--http-connections", "2000", "--http-calls", "500"]);
     assert_eq!(client.call("probe/other/add", "[0]").integer(), 0);
     let begin = || {

@@ -16,7 +16,7 @@ fn resident_bytes(host: &Host) -> u64 {
 const BUDGET_BYTES: f64 = 33_554_432.0;
 
 #[test]
-fn sixty_four_large_bodies_at_a_time_take_no_more_than_the_budget() {
+fn slow_sixty_four_large_bodies_at_a_time_take_no_more_than_the_budget() {
     let (host, mut client) = probe_with(&["--http-memory", "32MiB", "--http-body-timeout", "60s"]);
     let before = resident_bytes(&host);
     let mut senders: Vec<Client> = Vec::new();
@@ -114,7 +114,7 @@ fn check_operator_gets_in(host: &Host) {
 }
 
 #[test]
-fn more_connections_than_descriptors_leave_room_for_the_operator() {
+fn slow_more_connections_than_descriptors_leave_room_for_the_operator() {
     let mut host = Host::prepared(&[]).wrapped(&["sh", "-c", "ulimit -n 512; exec \"$@\"", "sh"]);
     host.start_again();
     host.deploy("probe");
@@ -125,7 +125,7 @@ fn more_connections_than_descriptors_leave_room_for_the_operator() {
 }
 
 #[test]
-fn a_host_without_descriptors_neither_spins_nor_ends() {
+fn slow_a_host_without_descriptors_neither_spins_nor_ends() {
     let base = {
         let (host, mut client) = probe_with(&[]);
         unchanged(&mut client);
