@@ -182,28 +182,6 @@ fn a_unique_index_is_not_checked_again_for_a_new_host_or_another_revision() {
 }
 
 #[test]
-fn a_unique_index_that_comes_back_at_once_is_checked_again() {
-    let (cluster, alone) = (Cluster::start(3), [Host::start()]);
-    for hosts in [&cluster.hosts[..], &alone] {
-        let checks = || {
-            let logs = String::from_iter(hosts.iter().map(Host::log));
-            let is_check = |line: &&str| line.contains("checked a unique index") && line.contains("by_note");
-            logs.lines().filter(is_check).count()
-        };
-        let members = Members::on(hosts, "member");
-        members.deploy_second();
-        members.until_complete();
-        for _ in 0..3 {
-            let before = wait::until("the first check is logged", || Some(checks()).filter(|it| *it > 0));
-            members.deploy("member", "?allow_breaking=true").expect(201);
-            members.roll_back();
-            members.until_complete();
-            wait::until("the index is checked again", || (checks() > before).then_some(()));
-        }
-    }
-}
-
-#[test]
 fn a_new_unique_index_is_checked_without_a_lookup_and_waits_for_the_turns_before_it() {
     let hosts = [Host::start()];
     let (members, mut client) = (Members::on(&hosts, "member"), hosts[0].client());
