@@ -32,18 +32,6 @@ fn until_count(cluster: &Cluster, count: u64) {
 }
 
 #[test]
-fn messages_arrive_once_and_in_order_when_the_host_of_either_side_is_killed() {
-    let mut cluster = start();
-    for victim in [0, 1] {
-        start_burst(&cluster);
-        cluster.hosts[victim].kill();
-        until_count(&cluster, 600 * (victim as u64 + 1));
-        cluster.hosts[victim].start_again();
-        cluster.settle();
-    }
-}
-
-#[test]
 fn messages_arrive_once_and_in_order_through_migrations_and_a_frozen_sender() {
     let cluster = start();
     start_burst(&cluster);

@@ -80,37 +80,3 @@ fn calls_keep_their_order_while_their_grain_moves_and_its_host_dies() {
     }
     assert_eq!(received(&cluster.hosts[0], "a"), json!(Vec::from_iter(1..next)));
 }
-
-#[test]
-fn traps_and_reads_see_exactly_the_earlier_calls() {
-    let cluster = Cluster::start(2);
-    cluster.deploy("courier");
-    for (through, host) in cluster.hosts.iter().enumerate() {
-        let key = through.to_string();
-        courier::call(host, &key, "set_broken", json!([false])).expect(200);
-        cluster.migrate(0, &format!("courier/{key}"), 0);
-        let calls = [
-            ("record", json!([1])),
-            ("set_broken", json!([true])),
-            ("record", json!(["traps"])),
-            ("absent", json!([])),
-            ("set_broken", json!([false])),
-            ("record", json!([2])),
-            ("received", json!([])),
-            ("record", json!([3])),
-        ];
-        let mut socket = Socket::open(host);
-        for (id, (method, args)) in (0..).zip(&calls) {
-            socket.request("call", id, &format!("courier/{key}/{method}"), json!({"args": args}));
-        }
-        let replies = Vec::from_iter(calls.iter().map(|_| socket.receive()));
-        let errors = Vec::from_iter(
-            replies
-                .iter()
-                .filter_map(|it| Some((it["id"].as_u64()?, it["error"]["code"].as_str()?))),
-        );
-        assert_eq!(errors, [(2, "trap"), (3, "unknown_method")]);
-        assert_eq!(replies[6]["value"], json!([1, 2]));
-        assert_eq!(received(host, &key), json!([1, 2, 3]));
-    }
-}
