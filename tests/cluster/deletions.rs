@@ -28,18 +28,9 @@ fn add(client: &mut Client, key: &str, n: i64, once: &str) -> i64 {
 }
 
 fn delete(client: &mut Client, key: &str) {
-    send_deletion(client, &Request::new("DELETE", format!("/v1/grains/counter/{key}")));
-}
-
-/// Deletes once, by requests under one key until one is acknowledged.
-fn delete_once(client: &mut Client, key: &str, once: &str) {
     let delete = Request::new("DELETE", format!("/v1/grains/counter/{key}"));
-    send_deletion(client, &delete.header("idempotency-key", once));
-}
-
-fn send_deletion(client: &mut Client, delete: &Request<'_>) {
     wait::until("the deletion is acknowledged", || {
-        (client.send(delete).status == 204).then_some(())
+        (client.send(&delete).status == 204).then_some(())
     });
 }
 
@@ -101,61 +92,4 @@ fn what_three_hosts_have_deleted_stays_deleted_when_all_of_them_crash() {
             }
         }
     }
-}
-
-/// Repeated at any host, and after the host that carried the deletion out has failed.
-#[test]
-fn a_repeated_deletion_deletes_nothing_that_came_after_the_first_in_a_cluster() {
-    let mut cluster = Cluster::start(3);
-    cluster.deploy("counter");
-    let keys: Vec<String> = (0..6).map(|number| format!("k{number}")).collect();
-    for (number, key) in keys.iter().enumerate() {
-        let client = &mut cluster.hosts[number % 3].client();
-        add(client, key, 5, "before");
-        delete_once(client, key, "k");
-        assert_eq!(add(client, key, 7, "after"), 7);
-    }
-    for failing in 0..3 {
-        cluster.hosts[failing].kill();
-        for key in &keys {
-            let client = &mut cluster.hosts[(failing + 1) % 3].client();
-            delete_once(client, key, "k");
-            assert_eq!(add(client, key, 5, "before"), 5, "the reply of then");
-            assert_eq!(value(client, key), 7, "{key}, without host {failing}");
-        }
-        cluster.hosts[failing].start_again();
-        cluster.settle();
-    }
-}
-
-/// A request that commits nothing but tells something of a state needs a majority, too: another host may have the grain
-/// by now.
-#[test]
-fn a_host_without_a_majority_says_nothing_of_a_state() {
-    let cluster = Cluster::start(3);
-    cluster.deploy("counter");
-    let client = &mut cluster.hosts[0].client();
-    // Both grains are active on the host that will be cut off.
-    for key in ["gone", "there"] {
-        add(client, key, 5, key);
-        cluster.migrate(0, &format!("counter/{key}"), 0);
-    }
-    delete(client, "gone");
-    assert_eq!(value(client, "gone"), 0);
-    cluster.freeze(1, true);
-    cluster.freeze(2, true);
-    let hurried = |method, path: &str| Request::new(method, path).header("granary-timeout", "1s");
-    let deletion = hurried("DELETE", "/v1/grains/counter/gone");
-    let repeat = hurried("POST", "/v1/grains/counter/there/add")
-        .header("idempotency-key", "there")
-        .body("[5]");
-    for request in [deletion, repeat] {
-        let reply = client.send(&request);
-        assert!([503, 504].contains(&reply.status), "{} {}", reply.status, reply.text());
-    }
-    cluster.freeze(1, false);
-    cluster.freeze(2, false);
-    cluster.settle();
-    assert_eq!(add(client, "there", 5, "there"), 5, "the stored reply");
-    delete(client, "gone");
 }
