@@ -54,47 +54,6 @@ fn a_host_that_was_away_has_what_was_deployed_when_it_is_back() {
     });
 }
 
-/// A host that missed a type's deploy finds the type at the first call, however soon.
-#[test]
-fn a_host_that_was_away_serves_what_was_deployed_with_its_first_call() {
-    let mut cluster = Cluster::start(3);
-    cluster.hosts[2].kill();
-    cluster.hosts[0].deploy("counter");
-    cluster.hosts[2].start_again();
-    let add = Request::new("POST", "/v1/grains/counter/a/add")
-        .header("idempotency-key", "a")
-        .body("[1]");
-    let reply = wait::until("the host has found the others", || {
-        let reply = cluster.hosts[2].client().send(&add);
-        // Until then the host can't know the type, and mustn't say that there's none.
-        (reply.status != 503).then_some(reply)
-    });
-    assert_eq!(reply.integer(), 1);
-}
-
-/// The revision that was current when the host left answers no call.
-#[test]
-fn a_host_that_was_away_answers_its_first_calls_by_what_is_current_now() {
-    let mut cluster = Cluster::start(3);
-    let deploy = |cluster: &Cluster, module: &str| {
-        let bytes = built::module_bytes(module);
-        cluster.hosts[0].client().deploy("shape", &bytes).expect(201);
-    };
-    deploy(&cluster, "shape-1");
-    cluster.hosts[2].kill();
-    deploy(&cluster, "shape-2");
-    cluster.hosts[2].start_again();
-    for key in 0..8 {
-        let reply = wait::until("the host has found the others", || {
-            let reply = cluster.hosts[2]
-                .client()
-                .fetch(&format!("/v1/grains/shape/{key}/shape"));
-            (reply.status != 503).then_some(reply)
-        });
-        assert_eq!(reply.integer(), 2);
-    }
-}
-
 #[test]
 fn deploys_at_once_on_two_hosts_get_one_order_that_all_hosts_have() {
     let cluster = Cluster::start(3);

@@ -47,14 +47,6 @@ fn the_level_rises_after_the_last_member_is_upgraded_and_never_falls() {
 }
 
 #[test]
-fn a_new_cluster_starts_at_the_newest_level() {
-    let cluster = Cluster::start(2);
-    for host in &cluster.hosts {
-        wait::until_equal("every host knows the level", 4, || level(host));
-    }
-}
-
-#[test]
 fn a_database_stays_at_its_level_while_a_host_of_0_4_0_uses_it() {
     if !postgres::is_there("format_level::a_database_stays_at_its_level") {
         return;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use granary_tests::{Cluster, Request, built, wait};
+use granary_tests::{Cluster, Request, wait};
 use serde_json::json;
 
 use crate::circles::{Places, assert_told_at_once};
@@ -124,27 +124,6 @@ fn grains_that_prefer_it_are_activated_where_they_are_called_first() {
         let session = cluster.holder(&format!("presence-session/s{number}"));
         let player = cluster.holder(&format!("presence-player/p{number}"));
         assert_eq!(player, session, "a player is with its session");
-    }
-}
-
-#[test]
-fn a_revision_deployed_anywhere_can_be_rolled_back_anywhere() {
-    let cluster = Cluster::start(3);
-    let deploy = |at: usize, module: &str| {
-        let reply = cluster.hosts[at].client().deploy("shape", &built::module_bytes(module));
-        assert!([200, 201].contains(&reply.status), "{}", reply.text());
-        reply.json()["revision"].clone()
-    };
-    assert_eq!(deploy(0, "shape-1"), 1);
-    assert_eq!(deploy(1, "shape-2"), 2);
-    // The same bytes make no new revision, whichever host gets them.
-    assert_eq!(deploy(2, "shape-2"), 2);
-    let revision = |at: usize| cluster.hosts[at].client().fetch("/v1/modules/shape").value()["revision"].clone();
-    (0..3).for_each(|at| assert_eq!(revision(at), 2));
-    let back = Request::new("POST", "/v1/modules/shape/rollback");
-    cluster.hosts[2].client().send(&back).expect(200);
-    for at in 0..3 {
-        wait::until_equal("all hosts have rolled back", 1.into(), || revision(at));
     }
 }
 

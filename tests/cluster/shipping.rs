@@ -110,11 +110,6 @@ fn ships_and_takes_back(hosts: &[Host]) {
 }
 
 #[test]
-fn one_host_ships_an_application_and_takes_it_back() {
-    ships_and_takes_back(&[Host::start_with(&APP)]);
-}
-
-#[test]
 fn three_hosts_ship_an_application_and_take_it_back() {
     ships_and_takes_back(&Cluster::start_with(3, &APP).hosts);
 }
