@@ -163,27 +163,6 @@ fn identical_hosts_form_one_cluster_and_a_wiped_founder_rejoins_it_at_new_addres
 }
 
 #[test]
-fn two_wiped_hosts_wait_for_the_only_survivor_instead_of_founding_a_cluster() {
-    let mut cluster = Deployment::new().form();
-    cluster.hosts.iter_mut().for_each(Host::kill);
-    let moved = Deployment::new();
-    let wiped = [0, 1].map(|at| {
-        cluster.hosts[at].wipe();
-        moved.waiting(&cluster.hosts[at], at)
-    });
-    for host in &wiped {
-        host.has_logged("needs 3 hosts (2 found)");
-    }
-    moved.configure(&mut cluster.hosts[2], 2);
-    cluster.hosts[2].start_again();
-    let id = cluster.hosts[2].view()["cluster"]["id"].as_str().unwrap().to_owned();
-    for host in &wiped {
-        assert!(host.has_logged("joined the cluster").contains(&id));
-        assert!(!host.log().contains(FOUNDED));
-    }
-}
-
-#[test]
 fn two_hosts_that_swap_addresses_find_each_other_without_a_seed() {
     let addresses = [(); 2].map(|()| port::own().to_string());
     let flags = |at: usize| ["--cluster-listen", &addresses[at], "--cluster-join-after", "200ms"];

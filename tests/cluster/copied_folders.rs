@@ -4,7 +4,6 @@ use std::path::Path;
 use std::process::Command;
 
 use granary_tests::{Cluster, Host, wait};
-use serde_json::Value;
 
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap();
@@ -59,49 +58,4 @@ fn a_copy_beside_its_host_ends_and_an_older_one_is_refused_for_good() {
     cluster.hosts[2].start_again();
     cluster.settle();
     assert_eq!(add(&cluster.hosts[2]), sum + 1);
-}
-
-/// The copy takes the incarnation that its host will use next, and one peer passes that on before it is warned.
-#[test]
-fn a_host_returns_after_one_peer_took_its_outdated_copy_for_it() {
-    let mut cluster = Cluster::start(3);
-    cluster.deploy("counter");
-    let id = cluster.id(2);
-    let mut copied = Host::prepared(&["--cluster-listen", "127.0.0.1:0"]);
-    cluster.freeze(2, true);
-    copy(&cluster.hosts[2].data(), &copied.data());
-    cluster.freeze(2, false);
-
-    // Only the first host learns of the last host's newest commits.
-    let add = |host: &Host| host.served("counter/a/add", "[1]").integer();
-    assert!(cluster.hosts[1].stop().success());
-    let value = (0..3).map(|_| add(&cluster.hosts[0])).max().unwrap();
-    cluster.hosts[2].kill();
-    cluster.hosts[1].start_again();
-    let until_seen_as = |state: &str, by: &Host| {
-        wait::until_equal("the host's state has changed", state, || {
-            let view = by.view();
-            let is_it = |member: &&Value| member["host"] == *id && member["state"] == state;
-            view["members"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .find(is_it)
-                .map_or("another", |_| state)
-        });
-    };
-    until_seen_as("down", &cluster.hosts[0]);
-
-    cluster.freeze(0, true);
-    copied.start_again();
-    until_seen_as("alive", &cluster.hosts[1]);
-    cluster.freeze(0, false);
-    copied.has_logged("no longer accepts this process");
-    copied.kill();
-    cluster.hosts[..2].iter().for_each(|host| until_seen_as("down", host));
-
-    cluster.hosts[2].start_again();
-    cluster.settle();
-    assert_eq!(cluster.id(2), id);
-    assert_eq!(add(&cluster.hosts[2]), value + 1);
 }

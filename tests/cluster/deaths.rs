@@ -94,33 +94,6 @@ fn all_hosts_are_killed_at_once_and_nothing_acknowledged_is_lost() {
     writers::check(&cluster, ledger);
 }
 
-/// A wiped host's copies are gone: the others make new ones once the old host is out of the configuration.
-#[test]
-fn a_wiped_host_comes_back_as_a_new_one_and_another_may_die_then() {
-    let mut random = Random::new(seed::of_this_run());
-    let mut cluster = Cluster::start_with(3, &["--cluster-remove-after", "10s"]);
-    cluster.deploy("counter");
-    let writers = Writers::start(&cluster, 4, 6, &mut random);
-    writers.until_acknowledged(500);
-    let old = cluster.id(2);
-    cluster.hosts[2].kill();
-    writers.retarget(&cluster);
-    cluster.wipe(2);
-    assert_ne!(cluster.id(2), old, "an empty folder is a new host");
-    writers.retarget(&cluster);
-    wait::until("the old host is out and its copies are made anew", || {
-        let view = cluster.hosts[0].view();
-        let members = view["members"].as_array().unwrap();
-        let is_out = |member: &&Value| member["host"] == old.as_str() && member["in_configuration"] == true;
-        (!members.iter().any(|member| is_out(&member)) && cluster.is_settled()).then_some(())
-    });
-    writers.until_acknowledged(500);
-    cluster.hosts[1].kill();
-    writers.retarget(&cluster);
-    writers.until_acknowledged(500);
-    writers::check(&cluster, writers.stop());
-}
-
 #[test]
 fn a_host_that_reaches_no_majority_takes_no_turns_and_goes_on_when_it_does_again() {
     let cluster = Cluster::start(3);

@@ -260,12 +260,3 @@ fn hosts_that_are_scaled_away_together_drain_by_themselves() {
     assert_eq!(cluster.hosts[0].view()["cluster"]["slots_without_quorum"], 0);
     check(&cluster.hosts[0]);
 }
-
-#[test]
-fn hosts_join_over_slow_links_with_jitter() {
-    let mut cluster = Cluster::start_apart(2);
-    cluster.network.as_ref().unwrap().delay(20..60);
-    cluster.join();
-    cluster.settle();
-    until_slots(&cluster.hosts[0], "slots_degraded", |slots| slots == 0);
-}

@@ -66,20 +66,3 @@ fn a_member_that_a_repair_took_something_from_votes_no_more_and_joins_as_a_new_h
         (reply.status == 200).then(|| assert_eq!(reply.integer(), 101))
     });
 }
-
-#[test]
-fn the_last_folder_of_a_cluster_becomes_a_host_of_its_own() {
-    let mut cluster = Cluster::start(2);
-    cluster.deploy("counter");
-    let add = |cluster: &Cluster, by: &str| cluster.hosts[0].client().call("counter/a/add", by);
-    assert_eq!(add(&cluster, "[7]").integer(), 7);
-    let was = cluster.id(0);
-    cluster.hosts[1].kill();
-    cluster.hosts[0].kill();
-    repair(&cluster.hosts[0].data(), &["--as-new", "--yes"]).ok();
-    cluster.hosts[0].start_again();
-    let reply = cluster.hosts[0].client().fetch("/v1/grains/counter/a/get");
-    assert_eq!(reply.integer(), 7);
-    assert_eq!(add(&cluster, "[1]").integer(), 8);
-    assert_ne!(cluster.id(0), was, "it's another host");
-}

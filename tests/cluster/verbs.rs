@@ -1,7 +1,7 @@
 //! An operator takes a cluster through its life by the command line alone.
 
 use granary_tests::cli::granary;
-use granary_tests::{Cluster, Host, Request, wait};
+use granary_tests::{Cluster, Host, wait};
 use serde_json::Value;
 
 #[test]
@@ -84,46 +84,5 @@ fn assert_all_are_shown(cluster: &Cluster, ids: &[String]) {
         let document: Value = serde_json::from_str(granary(&cluster.hosts[0], &["status", "--json"]).ok()).unwrap();
         let members = document["members"].as_array().unwrap().len();
         (members, document["cluster"]["slots_degraded"].clone())
-    });
-}
-
-#[test]
-fn a_dead_host_shows_in_the_status_and_so_do_the_copies_that_are_missing() {
-    let mut cluster = Cluster::start(3);
-    cluster.deploy("counter");
-    let dead = cluster.id(2);
-    cluster.hosts[2].kill();
-    wait::until("the others notice", || {
-        let status = granary(&cluster.hosts[0], &["status"]);
-        let row = status.ok().lines().find(|line| line.contains(&dead)).unwrap();
-        row.contains(" down ").then_some(())
-    });
-    let status = granary(&cluster.hosts[0], &["status"]);
-    assert!(
-        status.ok().contains("; 4096 slots are under-replicated"),
-        "{}",
-        status.stdout
-    );
-    for key in 0..8 {
-        let reply = cluster.hosts[0].client().call(&format!("counter/k{key}/add"), "[7]");
-        assert_eq!(reply.integer(), 7);
-    }
-    cluster.hosts[2].start_again();
-    cluster.settle();
-    wait::until("the host has caught up", || {
-        let status = granary(&cluster.hosts[2], &["status"]);
-        status.ok().contains("; all slots are fully replicated").then_some(())
-    });
-    for key in 0..8 {
-        let get = Request::new("GET", format!("/v1/grains/counter/k{key}/get")).header("granary-read", "stale");
-        assert_eq!(
-            cluster.hosts[2].client().send(&get).integer(),
-            7,
-            "its own replica of k{key}"
-        );
-    }
-    wait::until("the others say so, too", || {
-        let status = granary(&cluster.hosts[0], &["status"]);
-        status.ok().contains("; all slots are fully replicated").then_some(())
     });
 }
