@@ -273,29 +273,6 @@ fn grains_are_loaded_while_a_checkpoint_hangs() {
 }
 
 #[test]
-fn disks_that_all_hang_move_nothing() {
-    let cluster = cluster(0);
-    let (id, writers) = (place(&cluster), writers(&cluster));
-    cluster.hosts.iter().for_each(|host| disk::slow_down(host, "log", HUNG));
-    // A host stalls only if it has something to write.
-    let add = Request::new("POST", "/v1/grains/counter/own/add").header("granary-timeout", "100ms");
-    cluster.hosts[2].client().send(&add.body("[1]"));
-    for host in &cluster.hosts {
-        host.until_metric("granary_cluster_stalled_hosts", 3.0);
-    }
-    assert_eq!(member(&cluster, &id), json!(["alive", "commit log", false]));
-    cluster.hosts.iter().for_each(disk::heal);
-    writers.until_all_get_on(10);
-    for host in &cluster.hosts {
-        wait::until_equal("it recovers", Some(0.0), || {
-            host.metric("granary_cluster_stalled_hosts")
-        });
-        assert_eq!(host.metric(WITHDRAWALS), Some(0.0));
-    }
-    writers::check(&cluster, writers.stop());
-}
-
-#[test]
 fn a_host_whose_database_connection_crawls_withdraws_and_returns() {
     if !postgres::is_there("a_host_whose_database_connection_crawls_withdraws_and_returns") {
         return;

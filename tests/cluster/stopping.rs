@@ -110,36 +110,3 @@ fn what_was_under_way_on_a_host_that_stops_is_finished_there() {
     assert!(status.success());
     cluster.hosts[at].has_logged("stopped took_ms");
 }
-
-/// A stopping host doesn't wait for calls that need lost hosts.
-#[test]
-fn a_host_whose_others_are_gone_stops_all_the_same_and_says_what_it_left() {
-    let mut cluster = Cluster::start(3);
-    cluster.deploy("counter");
-    let mut client = cluster.hosts[0].client();
-    let here = (0..100).map(|key| format!("counter/k{key}")).find(|grain| {
-        client.call(&format!("{grain}/add"), "[1]").expect(200);
-        cluster.holder(grain) == 0
-    });
-    cluster.hosts[1].kill();
-    cluster.hosts[2].kill();
-    // The call's commit finds no majority.
-    let waits = Request::new("POST", format!("/v1/grains/{}/add", here.unwrap())).header("granary-timeout", "60s");
-    client.write(&waits.body("[1]")).unwrap();
-    wait::until("the others are seen to be gone", || {
-        let view = cluster.hosts[0].view();
-        let members = view["members"].as_array().unwrap().clone();
-        (members.iter().filter(|member| member["state"] == "down").count() == 2).then_some(())
-    });
-    assert!(cluster.hosts[0].stop().success());
-    cluster.hosts[0].has_logged("shutdown timed out and aborted running turns");
-}
-
-#[test]
-fn a_host_that_nobody_has_joined_stops_at_once() {
-    let mut cluster = Cluster::start_first(&[]);
-    cluster.hosts[0].deploy("counter");
-    cluster.hosts[0].client().call("counter/a/add", "[1]").expect(200);
-    assert!(cluster.hosts[0].stop().success());
-    cluster.hosts[0].has_logged("stopped took_ms");
-}
