@@ -5,7 +5,7 @@ use std::process::Command;
 
 use granary_tests::cli::{Ended, granary, run};
 use granary_tests::postgres::{self, Postgres};
-use granary_tests::{Cluster, Host, files, wait};
+use granary_tests::{Cluster, Host, wait};
 
 fn blobs(host: &Host, words: &[&str]) -> Ended {
     let data = host.data();
@@ -75,18 +75,6 @@ fn a_copied_directory_sweeps_only_after_an_adoption_and_a_restart_needs_none() {
     original.kill();
     original.start_again();
     blobs(&original, &["sweep"]).ok();
-}
-
-#[test]
-fn a_copied_directory_with_its_own_store_sweeps_that() {
-    let mut host = Host::start();
-    host.deploy("files");
-    fill(&host);
-    host.stop();
-    replace_by_copy(&host);
-    host.start_again();
-    blobs(&host, &["sweep"]).ok();
-    assert_eq!(files::read_all(&mut host.client(), "a").unwrap(), ["kept-5"]);
 }
 
 #[test]

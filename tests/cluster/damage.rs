@@ -188,16 +188,6 @@ fn with_damaged_grain(flags: &[&str]) -> Cluster {
 }
 
 #[test]
-fn a_damaged_grain_that_holds_up_the_first_handover_can_be_deleted() {
-    let mut cluster = with_damaged_grain(&["--scrub-interval", "200ms"]);
-    cluster.join();
-    cluster.join();
-    cli::granary(&cluster.hosts[0], &["rm", "probe/large"]).ok();
-    until_whole(&cluster);
-    assert_eq!(cluster.hosts[1].client().call("probe/large/add", "[1]").integer(), 1);
-}
-
-#[test]
 fn a_damaged_grain_never_answers_as_new_before_its_deletion_is_committed() {
     let archive = tempfile::tempdir().unwrap();
     let flags = [

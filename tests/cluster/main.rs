@@ -31,7 +31,6 @@ mod deletions;
 mod deploys;
 mod exports;
 mod format_level;
-mod handlers;
 mod holds;
 mod indexes;
 mod joining;

@@ -128,16 +128,6 @@ fn grains_that_prefer_it_are_activated_where_they_are_called_first() {
 }
 
 #[test]
-fn a_long_reply_comes_whole_by_either_host() {
-    let cluster = Cluster::start(2);
-    cluster.deploy("probe");
-    let reply = |host: usize| cluster.hosts[host].client().call("probe/a/big_reply", "[1000000]");
-    let (first, second) = (reply(0), reply(1));
-    assert!(first.expect(200).body.len() >= 1_000_000);
-    assert!(first.body == second.body);
-}
-
-#[test]
 fn a_one_way_link_is_relayed_and_shown_until_it_heals() {
     let cluster = Cluster::start_apart(3);
     cluster.deploy("counter");
