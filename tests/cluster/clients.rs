@@ -18,7 +18,7 @@ use granary_tests::keys::{Keys, user_flags};
 use granary_tests::{Cluster, Host, Request, port, wait};
 use serde_json::{Value, json};
 
-use self::driver::Driver;
+use self::driver::{Driver, Language, has_interpreters};
 use self::proxy::Proxy;
 
 fn host_with(flags: &[&str]) -> Host {
@@ -47,9 +47,42 @@ fn with(mut operation: Value, fields: &Value) -> Value {
 }
 
 #[test]
-fn calls_return_values_and_errors() {
+fn the_rust_client_passes_all_scenarios() {
     let host = host_with(&[]);
-    for mut client in connect(&[host.url()]) {
+    typed::the_rust_client_has_the_grain_crates_types_and_is_send(&host);
+    run_scenarios(&host, Language::Rust);
+}
+
+#[test]
+fn the_python_clients_pass_all_scenarios() {
+    if has_interpreters() {
+        run_scenarios(&host_with(&[]), Language::Python);
+    }
+}
+
+#[test]
+fn the_typescript_client_passes_all_scenarios() {
+    if has_interpreters() {
+        run_scenarios(&host_with(&[]), Language::TypeScript);
+    }
+}
+
+/// Runs the scenarios that need nothing but one host with the default settings.
+fn run_scenarios(host: &Host, language: Language) {
+    calls_return_values_and_errors(host, language);
+    a_request_whose_reply_is_lost_takes_effect_once(host, language);
+    committed_covers_all_attempts(host, language);
+    hosts_that_refuse_connections_or_never_answer_are_passed_over(host, language);
+    short_timeouts_do_not_keep_a_client_on_a_silent_host(host, language);
+    messages_are_stored_and_tasks_are_awaited_and_cancelled(host, language);
+    lookups_page_find_one_and_stay_live(host, language);
+    counts_stay_live_and_lists_load_more(host, language);
+    streams_report_failures_and_gaps_and_then_continue(host, language);
+    uploads::run_scenarios(host, language);
+}
+
+fn calls_return_values_and_errors(host: &Host, language: Language) {
+    for mut client in language.connect(&[host.url()]) {
         assert_eq!(client.ok(&deposit(5)), 5);
         let withdraw = |amount: Value| json!({"op": "call", "method": "withdraw", "args": {"amount": amount}});
         let declined = client.fails(&withdraw(json!(7)), "guest_error", "yes");
@@ -62,7 +95,7 @@ fn calls_return_values_and_errors() {
         assert_eq!(client.ok(&with(deposit(1), &own)), 6);
         assert_eq!(client.ok(&with(deposit(1), &own)), 6);
         client.fails(&with(deposit(2), &own), "idempotency_mismatch", "no");
-        assert_eq!(balance(&host, &client), 6);
+        assert_eq!(balance(host, &client), 6);
 
         for key in ["a/b?c#d", "100%", "ü 漢 \u{2028}😀", ".", "..", "+&="] {
             assert_eq!(client.ok(&json!({"op": "call", "key": key, "method": "key"})), key);
@@ -71,11 +104,9 @@ fn calls_return_values_and_errors() {
     }
 }
 
-#[test]
-fn a_request_whose_reply_is_lost_takes_effect_once() {
-    let host = host_with(&[]);
+fn a_request_whose_reply_is_lost_takes_effect_once(host: &Host, language: Language) {
     let proxy = Proxy::start(host.address());
-    for mut client in connect(&[proxy.url()]) {
+    for mut client in language.connect(&[proxy.url()]) {
         proxy.lose(2);
         assert_eq!(client.ok(&deposit(5)), 5);
         proxy.lose(2);
@@ -87,27 +118,25 @@ fn a_request_whose_reply_is_lost_takes_effect_once() {
         assert_eq!(tasks["tasks"].as_array().unwrap().len(), 1, "{tasks}");
         // Messages run in order, so a second copy of the first would come before this one.
         client.ok(&with(deposit(100), &json!({"op": "send"})));
-        wait::until_equal("the messages have run", 115, || balance(&host, &client));
+        wait::until_equal("the messages have run", 115, || balance(host, &client));
         client.ok(&json!({"op": "call", "method": "approve", "args": {"yes": true}}));
         assert_eq!(client.ok(&json!({"op": "result", "id": id})), 112);
     }
 }
 
-#[test]
-fn committed_covers_all_attempts() {
-    let host = host_with(&[]);
+fn committed_covers_all_attempts(host: &Host, language: Language) {
     let proxy = Proxy::start(host.address());
-    for mut client in connect(&[proxy.url()]) {
+    for mut client in language.connect(&[proxy.url()]) {
         // A socket may still be waiting to reconnect after the last client's turn.
         client.ok(&json!({"op": "call", "method": "balance"}));
         proxy.lose(1);
         client.fails(&with(deposit(1), &json!({"retry": false})), "disconnected", "unknown");
-        assert_eq!(balance(&host, &client), 1);
+        assert_eq!(balance(host, &client), 1);
 
         // The first attempt that is sent commits, and all later ones are refused before they are sent.
         proxy.lose_and_close();
         let lost = client.times_out_until(&deposit(10), |error| error["committed"] == "unknown");
-        wait::until_equal("the attempt has committed", 11, || balance(&host, &client));
+        wait::until_equal("the attempt has committed", 11, || balance(host, &client));
         proxy.until_closed();
         let (key, briefly) = (json!({"idempotency_key": lost["key"]}), json!({"timeout_ms": 300}));
         client.fails(&with(deposit(100), &briefly), "deadline", "no");
@@ -116,7 +145,7 @@ fn committed_covers_all_attempts() {
 
         proxy.reopen();
         assert_eq!(client.ok(&with(deposit(10), &key)), 11);
-        assert_eq!(balance(&host, &client), 11);
+        assert_eq!(balance(host, &client), 11);
     }
 }
 
@@ -158,12 +187,10 @@ fn calls_streams_and_tasks_continue_when_their_host_is_killed() {
     }
 }
 
-#[test]
-fn hosts_that_refuse_connections_or_never_answer_are_passed_over() {
-    let host = host_with(&[]);
+fn hosts_that_refuse_connections_or_never_answer_are_passed_over(host: &Host, language: Language) {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let urls = [port::own(), silent.local_addr().unwrap(), host.address()].map(|address| format!("http://{address}"));
-    let mut clients = Driver::all(&json!({"urls": urls, "attempt_timeout_ms": 2000}));
+    let mut clients = language.start(&json!({"urls": urls, "attempt_timeout_ms": 2000}));
     for expected in [1, 2] {
         clients.iter_mut().for_each(|client| client.begin(&deposit(1)));
         for client in &mut clients {
@@ -173,12 +200,10 @@ fn hosts_that_refuse_connections_or_never_answer_are_passed_over() {
 }
 
 /// Each request's time is up while its first host is still silent.
-#[test]
-fn short_timeouts_do_not_keep_a_client_on_a_silent_host() {
-    let host = host_with(&[]);
+fn short_timeouts_do_not_keep_a_client_on_a_silent_host(host: &Host, language: Language) {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut clients =
-        connect(&[silent.local_addr().unwrap(), host.address()].map(|address| format!("http://{address}")));
+        language.connect(&[silent.local_addr().unwrap(), host.address()].map(|address| format!("http://{address}")));
     for client in &mut clients {
         wait::until("a call succeeds", || {
             client.begin(&with(deposit(1), &json!({"timeout_ms": 1000})));
@@ -240,13 +265,11 @@ fn a_private_certificate_authority_is_trusted_only_when_it_is_named() {
     }
 }
 
-#[test]
-fn messages_are_stored_and_tasks_are_awaited_and_cancelled() {
-    let host = host_with(&[]);
-    for mut client in connect(&[host.url()]) {
+fn messages_are_stored_and_tasks_are_awaited_and_cancelled(host: &Host, language: Language) {
+    for mut client in language.connect(&[host.url()]) {
         client.ok(&with(deposit(1000), &json!({"op": "send", "delay_ms": 3_600_000})));
         client.ok(&with(deposit(10), &json!({"op": "send"})));
-        wait::until_equal("the message without a delay has run", 10, || balance(&host, &client));
+        wait::until_equal("the message without a delay has run", 10, || balance(host, &client));
         client.fails(&json!({"op": "send", "method": "steal"}), "unknown_method", "no");
 
         let pay = json!({"op": "start", "method": "pay", "args": {"amount": 4}});
@@ -274,9 +297,7 @@ fn messages_are_stored_and_tasks_are_awaited_and_cancelled() {
     }
 }
 
-#[test]
-fn lookups_page_find_one_and_stay_live() {
-    let host = host_with(&[]);
+fn lookups_page_find_one_and_stay_live(host: &Host, language: Language) {
     let open = |key: &str, owner: Value, amount: i64| {
         host.served(
             &format!("wallet/{key}/open"),
@@ -285,7 +306,7 @@ fn lookups_page_find_one_and_stay_live() {
         host.served(&format!("wallet/{key}/deposit"), &format!("[{amount}]"));
     };
     (1..=5).for_each(|at| open(&format!("w{at}"), json!("a&b"), at));
-    for (round, mut client) in (1..).zip(connect(&[host.url()])) {
+    for (round, mut client) in (1..).zip(language.connect(&[host.url()])) {
         let lookup = |op, lookup: Value| json!({"op": op, "index": "by_owner", "lookup": lookup, "stream": op});
         let mut paged = json!({"equals": ["a&b"], "gte": 2, "order": "desc", "limit": 3});
         let first = client.ok(&lookup("find", paged.clone()));
@@ -315,11 +336,9 @@ fn lookups_page_find_one_and_stay_live() {
     }
 }
 
-#[test]
-fn counts_stay_live_and_lists_load_more() {
-    let host = host_with(&[]);
-    for mut client in connect(&[host.url()]) {
-        let owner = client.name.to_string();
+fn counts_stay_live_and_lists_load_more(host: &Host, language: Language) {
+    for mut client in language.connect(&[host.url()]) {
+        let owner = client.name.clone();
         let open = |number: i64| {
             let key = format!("{owner}-{number}");
             host.served(&format!("wallet/{key}/open"), &json!([owner, key]).to_string());
@@ -351,10 +370,8 @@ fn counts_stay_live_and_lists_load_more() {
     }
 }
 
-#[test]
-fn streams_report_failures_and_gaps_and_then_continue() {
-    let host = host_with(&[]);
-    for mut client in connect(&[host.url()]) {
+fn streams_report_failures_and_gaps_and_then_continue(host: &Host, language: Language) {
+    for mut client in language.connect(&[host.url()]) {
         let label = "a\n\u{2028}&%\"";
         client.ok(&json!({"op": "watch", "stream": "left", "method": "left", "args": {"label": label, "from": 5}}));
         let next = |stream| json!({"op": "next", "stream": stream});

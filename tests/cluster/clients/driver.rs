@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
@@ -18,44 +19,72 @@ use super::rust;
 /// Above the clients' own timeout.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
+/// The language of a client. Python has two clients.
+#[derive(Clone, Copy)]
+pub(super) enum Language {
+    Rust,
+    Python,
+    TypeScript,
+}
+
+impl Language {
+    /// Starts its clients, with these settings: `urls`, and optionally `tokens`, `is_fixed`, `ca_file` and `attempt_timeout_ms`.
+    pub(super) fn start(self, settings: &Value) -> Vec<Driver> {
+        let scripts = built::repository().join("tests/cluster/clients");
+        let mut drivers = match self {
+            Language::Rust => {
+                let (operations, outcomes) = rust::start();
+                vec![Driver {
+                    name: unique("rust"),
+                    send: Box::new(move |operation| operations.send(operation).unwrap()),
+                    outcomes,
+                    child: None,
+                }]
+            }
+            Language::Python => vec![
+                Driver::script("python", python().arg(scripts.join("driver.py")).arg("sync")),
+                Driver::script("python-async", python().arg(scripts.join("driver.py")).arg("async")),
+            ],
+            Language::TypeScript => {
+                let mut node = Command::new("node");
+                node.arg(scripts.join("driver.mjs"))
+                    .arg(installed().join("tools/client"));
+                node.envs(settings["ca_file"].as_str().map(|file| ("NODE_EXTRA_CA_CERTS", file)));
+                vec![Driver::script("typescript", &mut node)]
+            }
+        };
+        for driver in &mut drivers {
+            driver.ok(&super::with(json!({"op": "connect"}), settings));
+        }
+        drivers
+    }
+
+    /// Starts its clients with the default settings.
+    pub(super) fn connect(self, urls: &[String]) -> Vec<Driver> {
+        self.start(&json!({"urls": urls}))
+    }
+}
+
 pub(super) struct Driver {
-    /// Also the key of its wallet.
-    pub(super) name: &'static str,
+    /// Also the key of its wallet, which no other driver has.
+    pub(super) name: String,
     send: Box<dyn FnMut(Value)>,
     outcomes: Receiver<Value>,
     child: Option<Child>,
 }
 
 impl Driver {
-    /// Starts all clients that can run, with these settings: `urls`, and optionally `tokens`, `is_fixed`, `ca_file` and `attempt_timeout_ms`.
+    /// Starts the clients of all languages that can run, with the settings of [`Language::start`].
     pub(super) fn all(settings: &Value) -> Vec<Driver> {
-        let (operations, outcomes) = rust::start();
-        let rust = Driver {
-            name: "rust",
-            send: Box::new(move |operation| operations.send(operation).unwrap()),
-            outcomes,
-            child: None,
-        };
-        let mut all = vec![rust];
+        let mut all = Language::Rust.start(settings);
         if has_interpreters() {
-            let scripts = built::repository().join("tests/cluster/clients");
-            let mut node = Command::new("node");
-            node.arg(scripts.join("driver.mjs"))
-                .arg(installed().join("tools/client"));
-            node.envs(settings["ca_file"].as_str().map(|file| ("NODE_EXTRA_CA_CERTS", file)));
-            all.extend([
-                Driver::script("python", python().arg(scripts.join("driver.py")).arg("sync")),
-                Driver::script("python-async", python().arg(scripts.join("driver.py")).arg("async")),
-                Driver::script("typescript", &mut node),
-            ]);
-        }
-        for driver in &mut all {
-            driver.ok(&super::with(json!({"op": "connect"}), settings));
+            all.extend(Language::Python.start(settings));
+            all.extend(Language::TypeScript.start(settings));
         }
         all
     }
 
-    fn script(name: &'static str, command: &mut Command) -> Driver {
+    fn script(name: &str, command: &mut Command) -> Driver {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let (mut stdin, stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         let (sender, outcomes) = channel();
@@ -65,7 +94,7 @@ impl Driver {
             }
         });
         Driver {
-            name,
+            name: unique(name),
             // Node.js also ends a line at U+2028.
             send: Box::new(move |operation| {
                 writeln!(stdin, "{}", operation.to_string().replace('\u{2028}', "\\u2028")).unwrap();
@@ -143,6 +172,11 @@ impl Drop for Driver {
             let _ = (child.kill(), child.wait());
         }
     }
+}
+
+fn unique(name: &str) -> String {
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    format!("{name}-{}", NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
 /// Whether the clients for Python and TypeScript can run.

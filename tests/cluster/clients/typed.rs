@@ -1,17 +1,19 @@
 //! The Rust client with the grain crate's types, and the Python client with generated ones.
 
 use granary_client::{Client, Committed, Error};
-use granary_tests::{built, cli};
+use granary_tests::{Host, built, cli};
 use wallet::{Deposit, Refusal, Wallet};
 
 use super::driver::{has_interpreters, python};
 use super::host_with;
 
-#[tokio::test]
-async fn the_rust_client_has_the_grain_crates_types_and_is_send() {
-    let host = host_with(&[]);
+pub(super) fn the_rust_client_has_the_grain_crates_types_and_is_send(host: &Host) {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     let client = Client::new(host.url()).unwrap();
-    tokio::spawn(use_a_wallet(client)).await.unwrap().unwrap();
+    runtime.block_on(runtime.spawn(use_a_wallet(client))).unwrap().unwrap();
 }
 
 async fn use_a_wallet(client: Client) -> Result<(), Error> {

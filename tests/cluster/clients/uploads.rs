@@ -7,21 +7,28 @@ use granary_tests::{Host, port};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::driver::Driver;
+use super::driver::{Driver, Language};
 use super::proxy::Proxy;
-use super::{connect, with};
+use super::with;
 
 /// Several of a client's chunks and a part of one.
 const SIZE: u64 = 1_000_001;
 
-struct Files {
-    host: Host,
+pub(super) fn run_scenarios(host: &Host, language: Language) {
+    let files = Files::deploy(host);
+    a_file_is_uploaded_once_past_a_host_that_refuses_connections(&files, language);
+    a_refused_upload_has_the_hosts_error_and_leaves_no_blob(&files, language);
+    an_upload_whose_response_is_lost_is_not_repeated(&files, language);
+}
+
+struct Files<'a> {
+    host: &'a Host,
     directory: TempDir,
 }
 
-impl Files {
-    fn start() -> Files {
-        let (host, directory) = (Host::start_with(&[]), TempDir::new().unwrap());
+impl<'a> Files<'a> {
+    fn deploy(host: &'a Host) -> Files<'a> {
+        let directory = TempDir::new().unwrap();
         host.deploy("files");
         let pattern = Vec::from_iter((0..SIZE).map(|at| (at * 31 % 251) as u8));
         fs::write(directory.path().join("pattern"), &pattern).unwrap();
@@ -44,13 +51,11 @@ impl Files {
     }
 }
 
-#[test]
-fn a_file_is_uploaded_once_past_a_host_that_refuses_connections() {
-    let files = Files::start();
+fn a_file_is_uploaded_once_past_a_host_that_refuses_connections(files: &Files<'_>, language: Language) {
     let urls = [format!("http://{}", port::own()), files.host.url()];
     let same = json!(["pattern", SIZE, 0]).to_string();
     let hash = files.host.served("files/other/put_pattern", &same).json()["hash"].take();
-    for mut client in connect(&urls) {
+    for mut client in language.connect(&urls) {
         // First, because a stream that the failed attempt had read from would lack its start.
         let stream = with(files.upload(&client, "stream", "pattern"), &json!({"stream": true}));
         let info = json!({"name": "stream", "size": SIZE, "hash": hash, "type": "application/octet-stream"});
@@ -71,10 +76,8 @@ fn a_file_is_uploaded_once_past_a_host_that_refuses_connections() {
     }
 }
 
-#[test]
-fn a_refused_upload_has_the_hosts_error_and_leaves_no_blob() {
-    let files = Files::start();
-    for mut client in connect(&[files.host.url()]) {
+fn a_refused_upload_has_the_hosts_error_and_leaves_no_blob(files: &Files<'_>, language: Language) {
+    for mut client in language.connect(&[files.host.url()]) {
         // These are refused while far more is unsent than the sockets hold.
         let large = files.upload(&client, "large", "large");
         client.fails(&large, "too_large", "no");
@@ -99,11 +102,9 @@ fn a_refused_upload_has_the_hosts_error_and_leaves_no_blob() {
     }
 }
 
-#[test]
-fn an_upload_whose_response_is_lost_is_not_repeated() {
-    let files = Files::start();
+fn an_upload_whose_response_is_lost_is_not_repeated(files: &Files<'_>, language: Language) {
     let proxy = Proxy::start(files.host.address());
-    for mut client in connect(&[proxy.url(), files.host.url()]) {
+    for mut client in language.connect(&[proxy.url(), files.host.url()]) {
         let upload = files.upload(&client, "lost", "short");
         proxy.lose(1);
         client.fails(&upload, "disconnected", "unknown");
