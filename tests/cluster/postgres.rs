@@ -140,11 +140,18 @@ fn the_last_of_three_hosts_carries_on_their_grains_messages_schedules_and_stream
 }
 
 #[test]
-fn a_host_can_be_drained_as_soon_as_another_has_come_and_until_it_has_left() {
-    if !postgres::is_there("a_host_can_be_drained_as_soon_as_another_has_come_and_until_it_has_left") {
+fn drains_deadlines_a_full_disk_and_old_modules_are_handled() {
+    if !postgres::is_there("drains_deadlines_a_full_disk_and_old_modules_are_handled") {
         return;
     }
     let postgres = Postgres::start();
+    a_host_can_be_drained_as_soon_as_another_has_come_and_until_it_has_left(&postgres);
+    a_turn_that_runs_into_its_deadline_does_not_blame_the_database(&postgres);
+    a_full_database_refuses_calls_and_takes_the_pending_commit_once_it_has_room(&postgres);
+    a_deploy_deletes_old_modules_that_no_revision_names(&postgres);
+}
+
+fn a_host_can_be_drained_as_soon_as_another_has_come_and_until_it_has_left(postgres: &Postgres) {
     let url = postgres.url(&postgres.create());
     let drain = |host: &Host| host.owner().send(&Request::new("POST", "/v1/cluster/drain"));
     let sees = |host: &Host, state: &str, count: usize| {
@@ -168,12 +175,7 @@ fn a_host_can_be_drained_as_soon_as_another_has_come_and_until_it_has_left() {
 }
 
 /// Freezing the host makes the turns' timers and the callers' expire together, so that either may be first.
-#[test]
-fn a_turn_that_runs_into_its_deadline_does_not_blame_the_database() {
-    if !postgres::is_there("a_turn_that_runs_into_its_deadline_does_not_blame_the_database") {
-        return;
-    }
-    let postgres = Postgres::start();
+fn a_turn_that_runs_into_its_deadline_does_not_blame_the_database(postgres: &Postgres) {
     let cluster = cluster(&postgres.url(&postgres.create()), 1);
     cluster.deploy("probe");
     for round in 0..5 {
@@ -290,12 +292,7 @@ fn calls_fail_truthfully_while_the_database_is_stuck_or_down_and_continue_on_its
 }
 
 /// A trigger raises the error of a full disk. Unlike in an outage, heartbeats still succeed.
-#[test]
-fn a_full_database_refuses_calls_and_takes_the_pending_commit_once_it_has_room() {
-    if !postgres::is_there("a_full_database_refuses_calls_and_takes_the_pending_commit_once_it_has_room") {
-        return;
-    }
-    let postgres = Postgres::start();
+fn a_full_database_refuses_calls_and_takes_the_pending_commit_once_it_has_room(postgres: &Postgres) {
     let database = postgres.create();
     let host = start(&postgres.url(&database));
     host.deploy("counter");
@@ -320,12 +317,7 @@ fn a_full_database_refuses_calls_and_takes_the_pending_commit_once_it_has_room()
     assert_eq!(count(&host, "a"), 2);
 }
 
-#[test]
-fn a_deploy_deletes_old_modules_that_no_revision_names() {
-    if !postgres::is_there("a_deploy_deletes_old_modules_that_no_revision_names") {
-        return;
-    }
-    let postgres = Postgres::start();
+fn a_deploy_deletes_old_modules_that_no_revision_names(postgres: &Postgres) {
     let database = postgres.create();
     let host = start(&postgres.url(&database));
     host.deploy("counter");

@@ -196,18 +196,24 @@ fn the_feed_waits_only_for_commits_and_resets_a_consumer_behind_purged_deletions
 }
 
 #[test]
-fn a_lookup_does_not_read_the_old_versions_that_an_open_transaction_keeps() {
-    if !postgres::is_there("a_lookup_does_not_read_the_old_versions_that_an_open_transaction_keeps") {
+fn rows_are_kept_up_beside_open_transactions_and_locks() {
+    if !postgres::is_there("rows_are_kept_up_beside_open_transactions_and_locks") {
         return;
     }
     let postgres = Postgres::start();
+    a_lookup_does_not_read_the_old_versions_that_an_open_transaction_keeps(&postgres);
+    rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_removed(&postgres);
+    an_append_before_the_row_tables_exist_gives_up_its_wait_for_a_lock(&postgres);
+}
+
+fn a_lookup_does_not_read_the_old_versions_that_an_open_transaction_keeps(postgres: &Postgres) {
     let database = postgres.create();
     let sql = |statements: &str| postgres.sql(&database, statements);
     let host = start(&postgres.url(&database));
     host.deploy("member");
     join(&host, "a", "red");
     assert_eq!(team(&host, "red"), set(&["a"]));
-    until_built_is_noted(&postgres, &database);
+    until_built_is_noted(postgres, &database);
     // The pages that the second of two lookups touches, so that planning does not count.
     let pages = || {
         let id = sql("SELECT min(id) FROM granary.row_indexes");
@@ -219,7 +225,7 @@ fn a_lookup_does_not_read_the_old_versions_that_an_open_transaction_keeps() {
         plan[0]["Plan"]["Shared Hit Blocks"].as_u64().unwrap()
     };
     let before = pages();
-    beside_transaction(&postgres, &database, "NULL", || {
+    beside_transaction(postgres, &database, "NULL", || {
         // What writes, a former set of indexes and hours of upkeep leave behind.
         sql("DO $$ BEGIN FOR i IN 1 .. 1000 LOOP \
              UPDATE granary.rows SET change = change + 1, indexes = indexes || 0::bigint; \
@@ -313,12 +319,7 @@ fn going_back_to_a_snapshot_of_the_servers_disk_resets_the_feed() {
     assert_eq!(consumer.catch_up(&host), (false, set(&["last"])));
 }
 
-#[test]
-fn rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_removed() {
-    if !postgres::is_there("rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_removed") {
-        return;
-    }
-    let postgres = Postgres::start();
+fn rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_removed(postgres: &Postgres) {
     let database = postgres.create();
     let sql = |statements: &str| postgres.sql(&database, statements);
     let host = start(&postgres.url(&database));
@@ -329,7 +330,7 @@ fn rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_re
     ["a", "b"].iter().for_each(|key| join(&host, key, "red"));
     assert_eq!(team(&host, "red"), set(&["a", "b"]));
 
-    until_built_is_noted(&postgres, &database);
+    until_built_is_noted(postgres, &database);
     sql(&write_without_layout("b"));
     assert_eq!(team(&host, "red"), set(&["a", "b"]));
 
@@ -348,11 +349,17 @@ fn rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_re
 }
 
 #[test]
-fn only_a_value_without_a_claim_has_its_index_checked_again() {
-    if !postgres::is_there("only_a_value_without_a_claim_has_its_index_checked_again") {
+fn a_check_finds_values_that_have_no_claim() {
+    if !postgres::is_there("a_check_finds_values_that_have_no_claim") {
         return;
     }
     let postgres = Postgres::start();
+    only_a_value_without_a_claim_has_its_index_checked_again(&postgres);
+    a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value(&postgres);
+    an_intent_that_changes_a_row_is_fenced_and_listed_for_checks(&postgres);
+}
+
+fn only_a_value_without_a_claim_has_its_index_checked_again(postgres: &Postgres) {
     let database = postgres.create();
     let sql = |statements: &str| postgres.sql(&database, statements);
     let hosts = [start(&postgres.url(&database))];
@@ -418,12 +425,7 @@ fn the_database_refuses_a_new_row_from_a_host_that_has_missed_a_unique_index() {
     assert_eq!(Members::on(&hosts, "member").state("ann")["profile"]["score"], 3);
 }
 
-#[test]
-fn a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value() {
-    if !postgres::is_there("a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value") {
-        return;
-    }
-    let postgres = Postgres::start();
+fn a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value(postgres: &Postgres) {
     let database = postgres.create();
     let hosts = [start(&postgres.url(&database))];
     let members = Members::deployed(&hosts, "member");
@@ -446,12 +448,7 @@ fn a_check_waits_for_a_turn_whose_claim_has_missed_an_unclaimed_value() {
     assert_eq!(members.find("by_name", json!({})).value()["complete"], false);
 }
 
-#[test]
-fn an_intent_that_changes_a_row_is_fenced_and_listed_for_checks() {
-    if !postgres::is_there("an_intent_that_changes_a_row_is_fenced_and_listed_for_checks") {
-        return;
-    }
-    let postgres = Postgres::start();
+fn an_intent_that_changes_a_row_is_fenced_and_listed_for_checks(postgres: &Postgres) {
     let database = postgres.create();
     let sql = |statements: &str| postgres.sql(&database, statements);
     let hosts = [start(&postgres.url(&database))];
@@ -481,12 +478,7 @@ fn an_intent_that_changes_a_row_is_fenced_and_listed_for_checks() {
     assert_eq!(members.state("ann")["profile"]["score"], 2);
 }
 
-#[test]
-fn an_append_before_the_row_tables_exist_gives_up_its_wait_for_a_lock() {
-    if !postgres::is_there("an_append_before_the_row_tables_exist_gives_up_its_wait_for_a_lock") {
-        return;
-    }
-    let postgres = Postgres::start();
+fn an_append_before_the_row_tables_exist_gives_up_its_wait_for_a_lock(postgres: &Postgres) {
     let database = postgres.create();
     let mut hosts = [start(&postgres.url(&database))];
     Members::deployed(&hosts, "member").set("ann", None, "red", 1);
