@@ -263,11 +263,12 @@ fn a_copy_from_the_archive_finds_deleted_files_and_never_deletes_the_originals()
 }
 
 #[test]
-fn an_export_carries_the_contents_of_blobs() {
+fn an_export_and_a_fork_to_another_host_carry_the_contents_of_blobs() {
     let (from, to) = (Host::start(), Host::start());
-    [&from, &to].iter().for_each(|host| host.deploy("files"));
+    from.deploy("files");
     add(&from, "a", &["empty-0", LARGE, "small-10"]);
     call(&from, "b/touch", json!([]));
+    forks_carry_them(&from, &to);
     call(&from, "c/put", json!(["../../escape", "out"]));
     fill_log(&from);
     let [file, directory] = ["export.jsonl", "contents"].map(|name| from.scratch().join(name));
@@ -311,17 +312,13 @@ fn an_export_carries_the_contents_of_blobs() {
     says(&with(&from, &export, &[]), 1, "3 grains written and 1 refused");
 }
 
-#[test]
-fn a_fork_to_another_host_carries_the_contents_of_blobs() {
-    let (from, to) = (Host::start(), Host::start());
-    from.deploy("files");
-    add(&from, "a", &[LARGE, "small-10"]);
-    call(&from, "b/touch", json!([]));
+/// The first fork also deploys the type.
+fn forks_carry_them(from: &Host, to: &Host) {
     let url = to.url();
-    let fork = |words: &[&str]| granary(&from, &[&["fork", "--to-host", &url], words].concat());
-    fork(&["files/a"]).ok();
-    assert_eq!(read(&to, "a"), [LARGE, "small-10"]);
-    says(&fork(&["files/a"]), 1, "already exists");
-    fork(&["files/b", "a", "--overwrite"]).ok();
-    assert_eq!(read(&to, "a"), [""; 0]);
+    let fork = |words: &[&str]| granary(from, &[&["fork", "--to-host", &url], words].concat());
+    fork(&["files/a", "fork"]).ok();
+    assert_eq!(read(to, "fork"), ["empty-0", LARGE, "small-10"]);
+    says(&fork(&["files/a", "fork"]), 1, "already exists");
+    fork(&["files/b", "fork", "--overwrite"]).ok();
+    assert_eq!(read(to, "fork"), [""; 0]);
 }

@@ -15,26 +15,7 @@ const END: [u64; 3] = [(GRAINS - FAILING) as u64, FAILING as u64, 0];
 const TAKEOVER_MOST: Duration = Duration::from_secs(60);
 
 #[test]
-fn every_host_upgrades_its_share_and_any_host_tells_of_all() {
-    let cluster = Cluster::start(4);
-    fill(&cluster);
-    deploy(&cluster, "shape-2");
-    begin(&cluster, 2);
-    for at in 0..4 {
-        wait::until_equal("all are upgraded", Some(END), || ended(&cluster, at));
-    }
-    let listed = &cluster.hosts[1].client().fetch("/v1/modules/shape/upgrade").value()["failures"];
-    assert_eq!(listed.as_array().unwrap().len(), FAILING, "{listed}");
-    for number in 0..GRAINS {
-        let path = format!("/v1/grains/shape/{}", key(number));
-        let status = cluster.hosts[number % 4].client().fetch(&path).value();
-        let expected = if number < FAILING { 1 } else { 2 };
-        assert_eq!(status["revision"], expected, "{}: {status}", key(number));
-    }
-}
-
-#[test]
-fn a_host_that_dies_leaves_its_share_to_the_others() {
+fn every_host_upgrades_its_share_and_one_that_dies_leaves_it_to_the_others() {
     let mut cluster = Cluster::start(4);
     fill(&cluster);
     deploy(&cluster, "shape-2");
@@ -50,6 +31,14 @@ fn a_host_that_dies_leaves_its_share_to_the_others() {
     begin(&cluster, 3);
     for at in 0..4 {
         wait::until_equal("all are upgraded", Some(END), || ended(&cluster, at));
+    }
+    let listed = &cluster.hosts[1].client().fetch("/v1/modules/shape/upgrade").value()["failures"];
+    assert_eq!(listed.as_array().unwrap().len(), FAILING, "{listed}");
+    for number in 0..GRAINS {
+        let path = format!("/v1/grains/shape/{}", key(number));
+        let status = cluster.hosts[number % 4].client().fetch(&path).value();
+        let expected = if number < FAILING { 1 } else { 2 };
+        assert_eq!(status["revision"], expected, "{}: {status}", key(number));
     }
 }
 

@@ -17,10 +17,18 @@ const CIRCLES: usize = 15;
 const ROUNDS: usize = 200;
 const START: i64 = 1000;
 
-/// Two transfers that cross end only when one gives way: soon, long before its deadline.
 #[test]
-fn transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made() {
+fn circles_of_other_shapes_are_told_at_once() {
     let cluster = Cluster::start(3);
+    cluster.deploy("probe");
+    let mut places = Places::new(&cluster);
+    close_circles(&mut places, 2);
+    a_circle_with_a_call_that_was_passed_on_is_told_at_once(&mut places);
+    transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made(&cluster);
+}
+
+/// Two transfers that cross end only when one gives way: soon, long before its deadline.
+fn transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made(cluster: &Cluster) {
     cluster.deploy("sync-bank");
     let mut client = cluster.hosts[0].client();
     let keys: Vec<String> = (0..12).map(|key| format!("a{key}")).collect();
@@ -60,21 +68,16 @@ fn transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made()
 }
 
 #[test]
-fn a_circle_over_two_hosts_is_found_once_and_told_at_once() {
-    close_circles(2);
-}
-
-#[test]
 fn a_circle_over_three_hosts_is_found_once_and_told_at_once() {
-    close_circles(3);
+    let cluster = Cluster::start(3);
+    cluster.deploy("probe");
+    close_circles(&mut Places::new(&cluster), 3);
 }
 
 /// On each host a first grain calls a second one, which calls the next host's first grain. The second grains are busy
 /// until all others wait, so every circle closes. One call of each circle has to fail, and only one.
-fn close_circles(hosts: usize) {
-    let cluster = Cluster::start(3);
-    cluster.deploy("probe");
-    let mut places = Places::new(&cluster);
+fn close_circles(places: &mut Places<'_>, hosts: usize) {
+    let cluster = places.cluster;
     let mut told = Vec::new();
     // A circle's grains decide which of its calls fails, so each round takes others.
     for round in 0..12 {
@@ -90,7 +93,7 @@ fn close_circles(hosts: usize) {
             )
         };
         let calls: Vec<_> = (0..hosts).map(call).collect();
-        let closed = close(&cluster, &seconds, busy);
+        let closed = close(cluster, &seconds, busy);
         let mut codes = Vec::new();
         for call in calls {
             let (reply, _, ended) = call.join().unwrap();
@@ -113,11 +116,8 @@ fn close_circles(hosts: usize) {
 
 /// A grain that has moved is called through its former host, which knows the new one. A circle with such a call is
 /// found, too.
-#[test]
-fn a_circle_with_a_call_that_was_passed_on_is_told_at_once() {
-    let cluster = Cluster::start(3);
-    cluster.deploy("probe");
-    let mut places = Places::new(&cluster);
+fn a_circle_with_a_call_that_was_passed_on_is_told_at_once(places: &mut Places<'_>) {
+    let cluster = places.cluster;
     let mut told = Vec::new();
     for round in 0..10 {
         let [one, other] = [0, 1].map(|host| places.take(host));
@@ -137,7 +137,7 @@ fn a_circle_with_a_call_that_was_passed_on_is_told_at_once() {
         cluster.migrate(1, &format!("probe/{other}"), 2);
         let busy = [&busy_one, &busy_other].map(|key| occupy(&cluster.hosts[0], key));
         let calls = [call(&one, &busy_one, &other), call(&other, &busy_other, &one)];
-        let closed = close(&cluster, &[busy_one, busy_other], busy.into());
+        let closed = close(cluster, &[busy_one, busy_other], busy.into());
         for (reply, _, ended) in calls.map(|call| call.join().unwrap()) {
             if reply.value()["value"]["code"] == "deadlock" {
                 told.push(ended.saturating_duration_since(closed));

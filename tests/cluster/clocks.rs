@@ -76,6 +76,7 @@ fn clocks_that_jump_by_hours_either_way_fail_no_call_and_keep_no_host_out() {
     clocks.set_all(0);
     assert_eq!(writers.failures(), [""; 0], "no clock fails a call");
     writers::check(&clocks.cluster, writers.stop());
+    a_host_that_starts_days_behind_is_back_once_its_clock_is_right(&mut clocks);
 }
 
 #[test]
@@ -105,18 +106,16 @@ fn a_host_that_is_far_from_the_majority_fires_nothing_early_and_says_so() {
 }
 
 /// A machine that boots without knowing the time, and learns it later.
-#[test]
-fn a_host_that_starts_days_behind_is_back_once_its_clock_is_right() {
-    let mut clocks = Clocks::start();
+fn a_host_that_starts_days_behind_is_back_once_its_clock_is_right(clocks: &mut Clocks) {
     let refused = |clocks: &Clocks| {
         clocks.cluster.hosts[0].view()["cluster"]["connections_refused"]
             .as_u64()
             .unwrap()
     };
-    let before = refused(&clocks);
+    let before = refused(clocks);
     clocks.set(2, -72);
     clocks.restart(2);
-    wait::until("the others refuse it", || (refused(&clocks) > before + 2).then_some(()));
+    wait::until("the others refuse it", || (refused(clocks) > before + 2).then_some(()));
     assert!(!clocks.cluster.is_settled());
     clocks.set(2, 0);
     clocks.cluster.settle();

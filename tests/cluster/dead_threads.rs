@@ -74,13 +74,11 @@ fn a_host_of_which_a_thread_has_died_ends() {
     host.sabotage(None);
     host.start_again();
     cluster.settle();
+    a_host_whose_part_in_its_cluster_hangs_is_not_ready(&mut cluster.hosts[1]);
 }
 
 /// A thread that hangs doesn't end the host, but `/readyz` says that the host isn't ready.
-#[test]
-fn a_host_whose_part_in_its_cluster_hangs_is_not_ready() {
-    let mut cluster = Cluster::start(2);
-    let host = &mut cluster.hosts[1];
+fn a_host_whose_part_in_its_cluster_hangs_is_not_ready(host: &mut Host) {
     host.kill();
     host.sabotage(Some("stalled-thread:cluster"));
     host.start_again();

@@ -57,22 +57,19 @@ fn logs_after_the_third_death(cluster: &Cluster) -> String {
 }
 
 #[test]
-fn a_killed_host_is_known_by_its_closed_port() {
+fn a_killed_host_is_known_by_its_closed_port_and_a_paused_one_is_not() {
     let mut cluster = Cluster::start(3);
-    cluster.hosts[2].kill();
-    wait::until("a peer has found the port closed", || {
-        logs_after_the_third_death(&cluster).contains(PORT_CLOSED).then_some(())
-    });
-}
-
-#[test]
-fn a_paused_host_is_not_taken_for_a_crashed_one() {
-    let cluster = Cluster::start(3);
     cluster.freeze(2, true);
     let logs = logs_after_the_third_death(&cluster);
     cluster.freeze(2, false);
     let logged = [SUSPECTED, DECLARED_DEAD, PORT_CLOSED].map(|text| logs.contains(text));
     assert_eq!(logged, [true, true, false], "{logs}");
+
+    cluster.settle();
+    cluster.hosts[2].kill();
+    wait::until("a peer has found the port closed", || {
+        logs_after_the_third_death(&cluster).contains(PORT_CLOSED).then_some(())
+    });
 }
 
 #[test]

@@ -95,6 +95,7 @@ fn a_host_that_nobody_has_joined_and_that_has_nothing_joins_another_cluster() {
 fn a_host_that_was_alone_becomes_a_cluster_with_what_it_has_and_never_alone_again() {
     let mut cluster = Cluster::of(|| {
         let mut host = Host::start();
+        what_needs_a_cluster_is_refused_by_a_host_alone(&host);
         host.deploy("counter");
         for _ in 0..5 {
             host.client().call("counter/a/add", "[1]").expect(200);
@@ -115,9 +116,7 @@ fn a_host_that_was_alone_becomes_a_cluster_with_what_it_has_and_never_alone_agai
     assert!(said.contains("belongs to a cluster member"), "{said}");
 }
 
-#[test]
-fn what_needs_a_cluster_is_refused_by_a_host_alone() {
-    let host = Host::start();
+fn what_needs_a_cluster_is_refused_by_a_host_alone(host: &Host) {
     for path in ["/v1/cluster/token", "/v1/cluster/drain"] {
         let problem = host
             .owner()

@@ -22,12 +22,11 @@ fn a_grain_migrates_from_host_to_host_under_load_without_a_failed_call() {
     assert_eq!(writers.failures(), [""; 0], "migrating fails no call");
     println!("the longest pause of 20 migrations: {longest} us");
     writers::check(&cluster, writers.stop());
+    the_reply_to_a_forwarded_call_names_the_grains_host(&cluster);
+    a_refused_migration_names_its_cause_and_leaves_the_grain(cluster);
 }
 
-#[test]
-fn the_reply_to_a_forwarded_call_names_the_grains_host() {
-    let cluster = Cluster::start(3);
-    cluster.deploy("counter");
+fn the_reply_to_a_forwarded_call_names_the_grains_host(cluster: &Cluster) {
     cluster.hosts[0].client().call("counter/a/add", "[1]").integer();
     for holder in [1, 2] {
         cluster.migrate(0, "counter/a", holder);
@@ -68,10 +67,7 @@ fn the_reply_at_a_tasks_deadline_names_the_grains_host() {
     );
 }
 
-#[test]
-fn a_refused_migration_names_its_cause_and_leaves_the_grain() {
-    let mut cluster = Cluster::start(3);
-    cluster.deploy("counter");
+fn a_refused_migration_names_its_cause_and_leaves_the_grain(mut cluster: Cluster) {
     cluster.hosts[0].client().call("counter/a/add", "[1]").integer();
     cluster.migrate(0, "counter/a", 0);
     let target = cluster.id(2);

@@ -58,12 +58,10 @@ fn a_migration_neither_repeats_nor_loses_a_request() {
     );
     until_done(&cluster.hosts);
     assert_eq!(["/again", "/once"].map(|path| server.received(path).len()), [1, 1]);
+    a_stream_ends_when_its_grain_cancels_it_on_another_host(&cluster, &server);
 }
 
-#[test]
-fn a_stream_ends_when_its_grain_cancels_it_on_another_host() {
-    let (cluster, server) = start();
-    server.hold(false);
+fn a_stream_ends_when_its_grain_cancels_it_on_another_host(cluster: &Cluster, server: &WebServer) {
     let request = json!({"url": server.url("/endless"), "timeout_ms": 300_000, "stream_to": "chunks"});
     let id = fetch(&cluster.hosts[0], "a", request);
     server.keys("/endless", 1);
@@ -79,24 +77,17 @@ fn a_stream_ends_when_its_grain_cancels_it_on_another_host() {
 }
 
 #[test]
-fn another_host_repeats_the_request_of_a_dead_one_with_the_same_key() {
+fn another_host_repeats_the_request_of_a_dead_one_with_the_same_key_unless_it_is_at_most_once() {
     let (mut cluster, server) = start();
     request(&cluster, &server, "/again");
-    kill_a_sender(&mut cluster);
-    let key = server.keys("/again", 2).remove(0);
-    server.hold(false);
-    assert_eq!(results(cluster.running().next().unwrap(), "a", 1)[0]["status"], 200);
-    until_done(cluster.running());
-    assert_eq!(server.keys("/again", 2), [key.as_str(); 2]);
-}
-
-#[test]
-fn an_at_most_once_request_of_a_dead_host_ends_as_unknown() {
-    let (mut cluster, server) = start();
     request(&cluster, &server, "/once");
     kill_a_sender(&mut cluster);
+    let key = server.keys("/again", 2).remove(0);
     assert_eq!(results(cluster.running().next().unwrap(), "a", 1)[0]["code"], "unknown");
+    server.hold(false);
+    assert_eq!(results(cluster.running().next().unwrap(), "a", 2)[1]["status"], 200);
     until_done(cluster.running());
+    assert_eq!(server.keys("/again", 2), [key.as_str(); 2]);
     assert_eq!(server.received("/once").len(), 1);
 }
 

@@ -188,9 +188,7 @@ fn a_host_whose_clock_is_days_ahead_says_so_and_cannot_be_recovered() {
     );
 }
 
-#[test]
-fn a_drain_beside_a_dead_host_is_refused() {
-    let mut cluster = start(3, &[]);
+fn a_drain_beside_a_dead_host_is_refused(cluster: &mut Cluster) {
     cluster.hosts[2].kill();
     until_down(&cluster.hosts[1], 1);
     assert!(
@@ -205,6 +203,7 @@ fn a_drain_beside_a_dead_host_is_refused() {
 fn two_hosts_that_were_each_recovered_alone_report_the_split_when_they_meet() {
     let mut cluster = start(3, &["--cluster-remove-after", "1h"]);
     let ids = [1, 0].map(|at| cluster.id(at));
+    a_drain_beside_a_dead_host_is_refused(&mut cluster);
     for at in 0..2 {
         cluster.hosts.iter_mut().for_each(Host::kill);
         cluster.hosts[at].start_again();

@@ -72,6 +72,7 @@ fn grains_call_one_another_across_hosts_and_circles_are_refused_at_once() {
     assert_told_at_once(told);
     each_host_keeps_a_reply_that_may_be_old(&cluster);
     calls_without_state_run_where_they_come_in(&cluster);
+    grains_that_prefer_it_are_activated_where_they_are_called_first(&cluster);
 }
 
 fn calls_without_state_run_where_they_come_in(cluster: &Cluster) {
@@ -112,9 +113,7 @@ fn each_host_keeps_a_reply_that_may_be_old(cluster: &Cluster) {
     }
 }
 
-#[test]
-fn grains_that_prefer_it_are_activated_where_they_are_called_first() {
-    let cluster = Cluster::start(3);
+fn grains_that_prefer_it_are_activated_where_they_are_called_first(cluster: &Cluster) {
     cluster.deploy("presence-session");
     cluster.deploy("presence-player");
     for number in 0..12 {

@@ -136,77 +136,79 @@ fn deployed() -> (Project, Host) {
 }
 
 #[test]
-fn files_have_validators_compression_ranges_and_a_fallback() {
-    let (_project, host) = deployed();
+fn files_are_served_and_deploys_are_checked() {
+    let (project, host) = deployed();
+    files_have_validators_compression_ranges_and_a_fallback(&host);
+    a_mount_keeps_its_handler(&project, &host);
+    other_headers_need_another_validator(&project, &host);
+    a_deploy_warns_of_an_immutable_file_with_other_contents(&project, &host);
+    a_deploy_warns_of_declarations_without_effect(&project, &host);
+}
+
+fn files_have_validators_compression_ranges_and_a_fallback(host: &Host) {
     let (page, script) = (
-        get(&host, "/", &[]),
-        get(&host, "/assets/1.js", &[("accept-encoding", "gzip")]),
+        get(host, "/", &[]),
+        get(host, "/assets/1.js", &[("accept-encoding", "gzip")]),
     );
     assert_eq!(page.header("cache-control"), Some("no-cache"));
     assert_eq!(page.header("x-frame-options"), Some("DENY"));
     assert_eq!(page.header("last-modified"), None);
-    get(&host, "/", &[("if-none-match", page.header("etag").unwrap())]).expect(304);
+    get(host, "/", &[("if-none-match", page.header("etag").unwrap())]).expect(304);
     assert!(script.header("cache-control").unwrap().contains("immutable"));
     assert_eq!(script.header("content-encoding"), Some("gzip"));
-    assert_eq!(get(&host, "/", &[("range", "bytes=0-3")]).expect(206).text(), "page");
-    get(&host, "/", &[("range", "bytes=0-3"), ("if-range", "\"old\"")]).expect(200);
+    assert_eq!(get(host, "/", &[("range", "bytes=0-3")]).expect(206).text(), "page");
+    get(host, "/", &[("range", "bytes=0-3"), ("if-range", "\"old\"")]).expect(200);
 
     // As a service worker passes it on.
     let navigation = [("accept", "text/html"), ("sec-fetch-mode", "same-origin")];
-    assert_eq!(get(&host, "/lists/7", &navigation).expect(200).text(), "page 1");
-    get(&host, "/lists/7", &[]).expect(404);
-    get(&host, "/assets/9.js", &navigation).expect(404);
+    assert_eq!(get(host, "/lists/7", &navigation).expect(200).text(), "page 1");
+    get(host, "/lists/7", &[]).expect(404);
+    get(host, "/assets/9.js", &navigation).expect(404);
     host.client().fetch("/1.txt").expect(404);
 
-    get(&host, "/notes/a", &[]).expect(200);
+    get(host, "/notes/a", &[]).expect(200);
     let metrics = host.client().fetch("/metrics").text();
     let counted = r#"granary_app_requests_total{route="/notes/{key}",status="200"} 1"#;
     assert!(metrics.contains(counted), "{metrics}");
 }
 
-#[test]
-fn a_deploy_warns_of_an_immutable_file_with_other_contents() {
-    let (project, host) = deployed();
+fn a_deploy_warns_of_an_immutable_file_with_other_contents(project: &Project, host: &Host) {
     let (web, association) = (project.0.path().join("web"), ".well-known/apple-app-site-association");
     fs::create_dir(web.join(".well-known")).unwrap();
     for path in ["assets/1.js", "1.txt", association] {
         fs::write(web.join(path), "{}").unwrap();
     }
-    let said = project.run(&host, "deploy").expect(0).stderr.clone();
+    let said = project.run(host, "deploy").expect(0).stderr.clone();
     assert!(
         said.contains("warning: /assets/1.js") && !said.contains("1.txt"),
         "{said}"
     );
-    let served = get(&host, &format!("/{association}"), &[]);
+    let served = get(host, &format!("/{association}"), &[]);
     assert_eq!(served.header("content-type"), Some("application/json"));
 }
 
-#[test]
-fn a_deploy_warns_of_declarations_without_effect() {
-    let (project, host) = deployed();
+fn a_deploy_warns_of_declarations_without_effect(project: &Project, host: &Host) {
     let deploy = |needs: &str| {
         project.declare(needs);
-        project.run(&host, "deploy").stderr
+        project.run(host, "deploy").stderr
     };
     assert!(deploy("[needs.stie]\nvalues = { url = 'a' }").contains("there is no type `stie`"));
-    granary(&host, &["config", "set", "site", "url", "a"]).ok();
+    granary(host, &["config", "set", "site", "url", "a"]).ok();
     assert!(!deploy("[needs.site]\nvalues = { url = 'a' }").contains("warning"));
     assert!(deploy("[needs.site]\nvalues = { url = 'b' }").contains("keeps the value that is set for `url`"));
     fs::remove_file(project.0.path().join("web/assets/1.js")).unwrap();
     assert!(deploy("").contains("no file is under /assets/"));
 }
 
-#[test]
-fn other_headers_need_another_validator() {
-    let (project, host) = deployed();
-    let page = get(&host, "/", &[]);
+fn other_headers_need_another_validator(project: &Project, host: &Host) {
+    let page = get(host, "/", &[]);
     fs::write(
         project.0.path().join("grain.toml"),
         SETTINGS.replace(r#"x-frame-options = "DENY""#, ""),
     )
     .unwrap();
-    project.run(&host, "deploy").ok();
-    get(&host, "/", &[("if-none-match", page.header("etag").unwrap())]).expect(200);
+    project.run(host, "deploy").ok();
+    get(host, "/", &[("if-none-match", page.header("etag").unwrap())]).expect(200);
 }
 
 #[test]
@@ -269,14 +271,12 @@ fn declaring_permits_nothing() {
     get(&host, "/notes/a", &[]).expect(200);
 }
 
-#[test]
-fn a_mount_keeps_its_handler() {
-    let (project, host) = deployed();
+fn a_mount_keeps_its_handler(project: &Project, host: &Host) {
     let counter = built::module("counter");
     let replace = format!("deploy {} --type site --allow site.show", counter.display());
-    let refused = project.run(&host, &replace);
+    let refused = project.run(host, &replace);
     assert!(refused.expect(1).stderr.contains("/notes/{key}"), "{refused:?}");
-    get(&host, "/notes/a", &[]).expect(200);
+    get(host, "/notes/a", &[]).expect(200);
 }
 
 #[test]
