@@ -30,6 +30,7 @@ mod deaths;
 mod deletions;
 mod deploys;
 mod exports;
+mod features;
 mod format_level;
 mod holds;
 mod indexes;
