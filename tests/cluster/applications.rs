@@ -14,7 +14,7 @@ fn call(path: &str, body: &str) -> Request<'static> {
 }
 
 #[test]
-fn ids_and_a_callees_status_are_the_same_on_every_host() {
+fn slow_ids_and_a_callees_status_are_the_same_on_every_host() {
     let cluster = Cluster::start(3);
     cluster.deploy("invoice");
     let ids = call("invoice/a/ids", r#"[["refusing"]]"#).header("idempotency-key", "k");
@@ -29,7 +29,7 @@ fn ids_and_a_callees_status_are_the_same_on_every_host() {
 }
 
 #[test]
-fn a_host_that_missed_a_deletion_brings_no_grain_back() {
+fn slow_a_host_that_missed_a_deletion_brings_no_grain_back() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");
     let delete = Request::new("DELETE", "/v1/modules/counter?confirm=counter");

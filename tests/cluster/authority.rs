@@ -39,7 +39,7 @@ fn a_host_that_does_not_vote_has_no_key_of_the_authority_and_gets_tokens_all_the
 }
 
 #[test]
-fn a_cluster_goes_over_to_a_new_authority_without_a_failed_call() {
+fn slow_a_cluster_goes_over_to_a_new_authority_without_a_failed_call() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");
     let add = |host: &Host| host.client().call("counter/a/add", "[1]").expect(200).integer();
@@ -85,7 +85,7 @@ fn a_cluster_goes_over_to_a_new_authority_without_a_failed_call() {
 
 /// A host that was away while the authority was replaced is let in again by a token, with all its data.
 #[test]
-fn a_host_that_missed_a_new_authority_comes_back_by_a_token() {
+fn slow_a_host_that_missed_a_new_authority_comes_back_by_a_token() {
     let mut cluster = Cluster::start_with(3, &["--cluster-remove-after", "5s"]);
     cluster.join();
     cluster.settle();

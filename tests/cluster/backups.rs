@@ -198,9 +198,9 @@ fn the_bank_survives_the_loss_of_all_disks() {
 }
 
 #[test]
-fn an_outage_of_the_bucket_fails_no_call_and_the_archive_recovers() {
+fn slow_an_outage_of_the_bucket_fails_no_call_and_the_archive_recovers() {
     if !tool::is_there(
-        "an_outage_of_the_bucket_fails_no_call_and_the_archive_recovers",
+        "slow_an_outage_of_the_bucket_fails_no_call_and_the_archive_recovers",
         "garage",
     ) {
         return;

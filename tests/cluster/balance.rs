@@ -57,7 +57,7 @@ fn a_host_whose_memory_is_nearly_full_gives_grains_to_the_others() {
 }
 
 #[test]
-fn grains_come_to_where_their_callers_are() {
+fn slow_grains_come_to_where_their_callers_are() {
     const CALLERS: usize = 12;
     const CALLEES: usize = 4;
     let cluster = Cluster::start_balanced(3, &[]);

@@ -57,7 +57,7 @@ impl Business {
 }
 
 #[test]
-fn each_customer_is_charged_once_per_period() {
+fn slow_each_customer_is_charged_once_per_period() {
     let (customers, period_ms, outage, patience) = soak::or(
         (12, 500, Duration::from_secs(2), wait::PATIENCE),
         (1000, 20_000, Duration::from_secs(60), Duration::from_secs(300)),

@@ -78,7 +78,7 @@ fn a_copied_directory_sweeps_only_after_an_adoption_and_a_restart_needs_none() {
 }
 
 #[test]
-fn a_copied_directory_is_noticed_on_every_host_of_a_cluster() {
+fn slow_a_copied_directory_is_noticed_on_every_host_of_a_cluster() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("files");
     fill(&cluster.hosts[0]);
@@ -101,7 +101,7 @@ fn a_copied_directory_is_noticed_on_every_host_of_a_cluster() {
 }
 
 #[test]
-fn a_directory_that_has_become_a_new_host_sweeps_only_after_an_adoption() {
+fn slow_a_directory_that_has_become_a_new_host_sweeps_only_after_an_adoption() {
     let mut cluster = Cluster::start(2);
     cluster.deploy("files");
     fill(&cluster.hosts[0]);
@@ -114,8 +114,8 @@ fn a_directory_that_has_become_a_new_host_sweeps_only_after_an_adoption() {
 }
 
 #[test]
-fn a_copied_database_sweeps_only_after_an_adoption_and_a_restart_needs_none() {
-    if !postgres::is_there("a_copied_database_sweeps_only_after_an_adoption_and_a_restart_needs_none") {
+fn slow_a_copied_database_sweeps_only_after_an_adoption_and_a_restart_needs_none() {
+    if !postgres::is_there("slow_a_copied_database_sweeps_only_after_an_adoption_and_a_restart_needs_none") {
         return;
     }
     let (postgres, store) = (Postgres::start(), tempfile::tempdir().unwrap());

@@ -119,7 +119,7 @@ fn a_backup_has_every_piece_or_is_none() {
 }
 
 #[test]
-fn a_backup_has_the_puts_that_the_store_lacks() {
+fn slow_a_backup_has_the_puts_that_the_store_lacks() {
     let host = Host::start();
     host.deploy("files");
     fs::rename(host.blobs(), host.scratch().join("unmounted")).unwrap();
@@ -133,8 +133,8 @@ fn a_backup_has_the_puts_that_the_store_lacks() {
 }
 
 #[test]
-fn blobs_move_between_postgres_databases_through_a_backup_in_a_bucket() {
-    let name = "blobs_move_between_postgres_databases_through_a_backup_in_a_bucket";
+fn slow_blobs_move_between_postgres_databases_through_a_backup_in_a_bucket() {
+    let name = "slow_blobs_move_between_postgres_databases_through_a_backup_in_a_bucket";
     if !postgres::is_there(name) || !tool::is_there(name, "garage") {
         return;
     }
@@ -164,7 +164,7 @@ fn blobs_move_between_postgres_databases_through_a_backup_in_a_bucket() {
 }
 
 #[test]
-fn earlier_states_of_a_cluster_come_back_with_their_blobs_and_a_fork_outlives_its_source() {
+fn slow_earlier_states_of_a_cluster_come_back_with_their_blobs_and_a_fork_outlives_its_source() {
     let archive = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_with(3, &archiving(archive.path()));
     cluster.deploy("files");
@@ -208,7 +208,7 @@ fn earlier_states_of_a_cluster_come_back_with_their_blobs_and_a_fork_outlives_it
 }
 
 #[test]
-fn a_damaged_grain_is_restored_from_the_archive_with_its_blobs() {
+fn slow_a_damaged_grain_is_restored_from_the_archive_with_its_blobs() {
     let archive = tempfile::tempdir().unwrap();
     let mut host = Host::start_with(&[&archiving(archive.path())[..], &["--scrub-interval", "200ms"]].concat());
     host.deploy("files");
@@ -225,7 +225,7 @@ fn a_damaged_grain_is_restored_from_the_archive_with_its_blobs() {
 }
 
 #[test]
-fn a_copy_from_the_archive_finds_deleted_files_and_never_deletes_the_originals() {
+fn slow_a_copy_from_the_archive_finds_deleted_files_and_never_deletes_the_originals() {
     let archive = tempfile::tempdir().unwrap();
     let mut original = Host::start_with(&archiving(archive.path()));
     original.deploy("files");

@@ -104,7 +104,7 @@ fn the_sweep_leaves_nothing_of_a_deleted_blob_grain_or_type() {
 }
 
 #[test]
-fn a_cluster_never_keeps_blobs_in_a_data_directory() {
+fn slow_a_cluster_never_keeps_blobs_in_a_data_directory() {
     let alone = Cluster::of(without_store);
     alone.hosts[0].deploy("files");
     put(&alone.hosts[0], "files/a", "kept");

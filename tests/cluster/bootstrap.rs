@@ -163,7 +163,7 @@ fn identical_hosts_form_one_cluster_and_a_wiped_founder_rejoins_it_at_new_addres
 }
 
 #[test]
-fn two_hosts_that_swap_addresses_find_each_other_without_a_seed() {
+fn slow_two_hosts_that_swap_addresses_find_each_other_without_a_seed() {
     let addresses = [(); 2].map(|()| port::own().to_string());
     let flags = |at: usize| ["--cluster-listen", &addresses[at], "--cluster-join-after", "200ms"];
     let mut cluster = Cluster::of(|| Host::start_with(&flags(0)));
@@ -184,7 +184,7 @@ fn two_hosts_that_swap_addresses_find_each_other_without_a_seed() {
 }
 
 #[test]
-fn a_joining_host_waits_for_the_host_that_issued_its_token() {
+fn slow_a_joining_host_waits_for_the_host_that_issued_its_token() {
     let mut cluster = Cluster::start(1);
     let token = cluster.token();
     cluster.hosts[0].kill();
@@ -197,7 +197,7 @@ fn a_joining_host_waits_for_the_host_that_issued_its_token() {
 }
 
 #[test]
-fn identical_hosts_form_a_cluster_around_the_one_that_was_restored() {
+fn slow_identical_hosts_form_a_cluster_around_the_one_that_was_restored() {
     let (source, deployment) = (Host::start(), Deployment::new());
     source.deploy("counter");
     assert_eq!(add(&source), 1);

@@ -15,7 +15,7 @@ const END: [u64; 3] = [(GRAINS - FAILING) as u64, FAILING as u64, 0];
 const TAKEOVER_MOST: Duration = Duration::from_secs(60);
 
 #[test]
-fn every_host_upgrades_its_share_and_one_that_dies_leaves_it_to_the_others() {
+fn slow_every_host_upgrades_its_share_and_one_that_dies_leaves_it_to_the_others() {
     let mut cluster = Cluster::start(4);
     fill(&cluster);
     deploy(&cluster, "shape-2");
@@ -43,7 +43,7 @@ fn every_host_upgrades_its_share_and_one_that_dies_leaves_it_to_the_others() {
 }
 
 #[test]
-fn a_dry_run_tries_every_grain_once_whichever_hosts_have_it() {
+fn slow_a_dry_run_tries_every_grain_once_whichever_hosts_have_it() {
     // With four hosts, none has a replica of every grain.
     let cluster = Cluster::start(4);
     deploy(&cluster, "shape-1");

@@ -77,13 +77,13 @@ fn rounds_under_load(cluster: Cluster) {
 }
 
 #[test]
-fn deploys_and_rollbacks_fail_no_keyed_call_and_repeat_no_effect() {
+fn slow_deploys_and_rollbacks_fail_no_keyed_call_and_repeat_no_effect() {
     rounds_under_load(Cluster::start(3));
 }
 
 #[test]
-fn deploys_and_rollbacks_on_postgres() {
-    on_postgres("deploys_and_rollbacks_on_postgres", rounds_under_load);
+fn slow_deploys_and_rollbacks_on_postgres() {
+    on_postgres("slow_deploys_and_rollbacks_on_postgres", rounds_under_load);
 }
 
 /// Cuts changes off at random moments of their duration, by hanging up or by killing a host.
@@ -128,13 +128,13 @@ fn interrupted_changes(mut cluster: Cluster) {
 }
 
 #[test]
-fn an_interrupted_change_switches_all_types_or_none() {
+fn slow_an_interrupted_change_switches_all_types_or_none() {
     interrupted_changes(Cluster::start(3));
 }
 
 #[test]
-fn an_interrupted_change_on_postgres() {
-    on_postgres("an_interrupted_change_on_postgres", interrupted_changes);
+fn slow_an_interrupted_change_on_postgres() {
+    on_postgres("slow_an_interrupted_change_on_postgres", interrupted_changes);
 }
 
 fn pending_work_is_counted_once(cluster: Cluster) {
@@ -169,12 +169,12 @@ fn pending_work_is_counted_once_on_all_hosts() {
 }
 
 #[test]
-fn pending_work_is_counted_on_postgres() {
-    on_postgres("pending_work_is_counted_on_postgres", pending_work_is_counted_once);
+fn slow_pending_work_is_counted_on_postgres() {
+    on_postgres("slow_pending_work_is_counted_on_postgres", pending_work_is_counted_once);
 }
 
 #[test]
-fn a_module_that_one_host_refuses_is_not_deployed() {
+fn slow_a_module_that_one_host_refuses_is_not_deployed() {
     let mut cluster = Cluster::start(2);
     let strict = cluster.join_with(&["--memory-limit", "64KiB"]);
     cluster.settle();

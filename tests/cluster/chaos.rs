@@ -105,7 +105,7 @@ impl Chaos {
 }
 
 #[test]
-fn what_clients_saw_is_what_one_correct_host_could_have_shown_them() {
+fn slow_what_clients_saw_is_what_one_correct_host_could_have_shown_them() {
     let mut random = Random::new(seed::of_this_run());
     let cluster = Cluster::start_apart(number("GRANARY_CHAOS_HOSTS", soak::or(3, 5)) as usize);
     cluster.deploy("counter");

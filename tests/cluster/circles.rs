@@ -18,7 +18,7 @@ const ROUNDS: usize = 200;
 const START: i64 = 1000;
 
 #[test]
-fn circles_of_other_shapes_are_told_at_once() {
+fn slow_circles_of_other_shapes_are_told_at_once() {
     let cluster = Cluster::start(3);
     cluster.deploy("probe");
     let mut places = Places::new(&cluster);

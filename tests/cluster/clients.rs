@@ -150,7 +150,7 @@ fn committed_covers_all_attempts(host: &Host, language: Language) {
 }
 
 #[test]
-fn calls_streams_and_tasks_continue_when_their_host_is_killed() {
+fn slow_calls_streams_and_tasks_continue_when_their_host_is_killed() {
     const DEPOSITS: i64 = 30;
     let mut cluster = Cluster::start(3);
     cluster.deploy("wallet");
@@ -213,7 +213,7 @@ fn short_timeouts_do_not_keep_a_client_on_a_silent_host(host: &Host, language: L
 }
 
 #[test]
-fn an_expired_token_is_replaced_and_streams_resume() {
+fn slow_an_expired_token_is_replaced_and_streams_resume() {
     let keys = Keys::generate();
     let host = host_with(&user_flags("--users-public-key", &keys.path("public.pem")));
     let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();

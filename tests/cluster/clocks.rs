@@ -49,7 +49,7 @@ impl Clocks {
 
 /// All clocks jump together, as with one source of time; or one jumps alone.
 #[test]
-fn clocks_that_jump_by_hours_either_way_fail_no_call_and_keep_no_host_out() {
+fn slow_clocks_that_jump_by_hours_either_way_fail_no_call_and_keep_no_host_out() {
     let mut random = Random::new(seed::of_this_run());
     let mut clocks = Clocks::start();
     let targets = Arc::new(Targets::new(&clocks.cluster));

@@ -109,7 +109,7 @@ fn a_connection_ends_once_after_a_close_or_a_kill_and_outlasts_a_reconnection() 
 }
 
 #[test]
-fn a_host_on_its_own_ends_the_connections_from_before_its_crash() {
+fn slow_a_host_on_its_own_ends_the_connections_from_before_its_crash() {
     let keys = Keys::generate();
     let public_key = keys.path("public.pem");
     let mut host = Host::start_with(&user_flags("--users-public-key", &public_key));

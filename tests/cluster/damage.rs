@@ -70,7 +70,7 @@ fn check_alone(mut cluster: Cluster, expected: &[Value]) {
 }
 
 #[test]
-fn the_scrub_repairs_a_flipped_bit_in_each_kind_of_file_of_a_running_host() {
+fn slow_the_scrub_repairs_a_flipped_bit_in_each_kind_of_file_of_a_running_host() {
     let (mut cluster, expected) = start();
     let (host, id) = (&cluster.hosts[2], cluster.id(2));
     for kind in [
@@ -104,7 +104,7 @@ fn the_scrub_repairs_a_flipped_bit_in_each_kind_of_file_of_a_running_host() {
 }
 
 #[test]
-fn a_host_that_cannot_start_on_its_directory_sets_it_aside_and_rejoins() {
+fn slow_a_host_that_cannot_start_on_its_directory_sets_it_aside_and_rejoins() {
     let all = [
         "identity",
         "cluster/journal",
@@ -188,7 +188,7 @@ fn with_damaged_grain(flags: &[&str]) -> Cluster {
 }
 
 #[test]
-fn a_damaged_grain_never_answers_as_new_before_its_deletion_is_committed() {
+fn slow_a_damaged_grain_never_answers_as_new_before_its_deletion_is_committed() {
     let archive = tempfile::tempdir().unwrap();
     let flags = [
         "--scrub-interval",
@@ -228,7 +228,7 @@ fn a_damaged_grain_never_answers_as_new_before_its_deletion_is_committed() {
 }
 
 #[test]
-fn a_damaged_grain_that_has_stopped_the_archive_is_restored_to_its_last_point() {
+fn slow_a_damaged_grain_that_has_stopped_the_archive_is_restored_to_its_last_point() {
     let archive = tempfile::tempdir().unwrap();
     let flags = [
         "--scrub-interval",
@@ -297,7 +297,7 @@ fn damage_all_replicas(flags: &[&str]) -> Cluster {
 }
 
 #[test]
-fn a_grain_that_is_damaged_on_all_replicas_can_be_deleted_once_all_of_them_say_so() {
+fn slow_a_grain_that_is_damaged_on_all_replicas_can_be_deleted_once_all_of_them_say_so() {
     let mut cluster = damage_all_replicas(&["--scrub-interval", "200ms"]);
     cluster.hosts[2].kill();
     let refused = cluster.hosts[0]
@@ -315,7 +315,7 @@ fn a_grain_that_is_damaged_on_all_replicas_can_be_deleted_once_all_of_them_say_s
 }
 
 #[test]
-fn a_grain_that_is_damaged_on_all_replicas_is_restored_from_the_archive() {
+fn slow_a_grain_that_is_damaged_on_all_replicas_is_restored_from_the_archive() {
     let archive = tempfile::tempdir().unwrap();
     let cluster = damage_all_replicas(&[
         "--scrub-interval",
@@ -330,7 +330,7 @@ fn a_grain_that_is_damaged_on_all_replicas_is_restored_from_the_archive() {
 }
 
 #[test]
-fn a_grain_in_memory_repairs_replicas_that_are_all_damaged() {
+fn slow_a_grain_in_memory_repairs_replicas_that_are_all_damaged() {
     let mut cluster = with_images(&["--scrub-interval", "200ms"]);
     cluster.hosts.iter_mut().for_each(Host::start_again);
     until_whole(&cluster);

@@ -51,7 +51,7 @@ const NAME_BYTES: usize = 15;
 const EXIT_STATUS: &str = "exit status: 70";
 
 #[test]
-fn a_host_of_which_a_thread_has_died_ends() {
+fn slow_a_host_of_which_a_thread_has_died_ends() {
     let mut cluster = Cluster::start_with(2, &["--cluster-threads", "2"]);
     let host = &mut cluster.hosts[1];
     assert_eq!(unknown(host), BTreeSet::new(), "threads that this test doesn't kill");

@@ -14,7 +14,7 @@ const TAKEOVER: Duration = Duration::from_secs(5);
 const EACH: u64 = 20;
 
 #[test]
-fn hosts_are_killed_in_turn_and_nothing_acknowledged_is_lost() {
+fn smoke_hosts_are_killed_in_turn_and_nothing_acknowledged_is_lost() {
     let mut random = Random::new(seed::of_this_run());
     // Each layout of the threads runs on one host, however many cores the machine has.
     let mut cluster = Cluster::start_first(&[]);
@@ -57,7 +57,7 @@ fn logs_after_the_third_death(cluster: &Cluster) -> String {
 }
 
 #[test]
-fn a_killed_host_is_known_by_its_closed_port_and_a_paused_one_is_not() {
+fn slow_a_killed_host_is_known_by_its_closed_port_and_a_paused_one_is_not() {
     let mut cluster = Cluster::start(3);
     cluster.freeze(2, true);
     let logs = logs_after_the_third_death(&cluster);
@@ -144,7 +144,7 @@ fn a_host_that_reaches_no_majority_takes_no_turns_and_goes_on_when_it_does_again
 }
 
 #[test]
-fn keyed_calls_and_reads_outlast_a_dead_host_and_never_deny_a_commit() {
+fn slow_keyed_calls_and_reads_outlast_a_dead_host_and_never_deny_a_commit() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("probe");
     let mut client = cluster.hosts[0].client();
@@ -186,7 +186,7 @@ fn keyed_calls_and_reads_outlast_a_dead_host_and_never_deny_a_commit() {
 }
 
 #[test]
-fn one_low_disk_of_three_is_shown_and_stops_no_writes() {
+fn slow_one_low_disk_of_three_is_shown_and_stops_no_writes() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");
     cluster.hosts[2].kill();

@@ -36,7 +36,7 @@ fn delete(client: &mut Client, key: &str) {
 
 /// Unless told otherwise a host is a cluster of one; a host that is `--alone` may become that later.
 #[test]
-fn a_key_that_was_deleted_is_used_again_after_a_crash() {
+fn slow_a_key_that_was_deleted_is_used_again_after_a_crash() {
     let one = ["--cluster-listen", "127.0.0.1:0"];
     let starts: [(&[&str], &[&str]); 3] = [(&one, &one), (&["--alone"], &one), (&["--alone"], &["--alone"])];
     for (first, later) in starts {

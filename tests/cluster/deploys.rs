@@ -55,7 +55,7 @@ fn a_host_that_was_away_has_what_was_deployed_when_it_is_back() {
 }
 
 #[test]
-fn deploys_at_once_on_two_hosts_get_one_order_that_all_hosts_have() {
+fn slow_deploys_at_once_on_two_hosts_get_one_order_that_all_hosts_have() {
     let cluster = Cluster::start(3);
     cluster.hosts[2]
         .client()

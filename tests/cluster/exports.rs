@@ -6,7 +6,7 @@ use granary_tests::past::archived;
 use serde_json::json;
 
 #[test]
-fn large_states_pass_between_hosts_and_survive_the_loss_of_their_own() {
+fn slow_large_states_pass_between_hosts_and_survive_the_loss_of_their_own() {
     let archive = tempfile::tempdir().unwrap();
     let flags = [
         "--archive",

@@ -47,8 +47,8 @@ fn the_level_rises_after_the_last_member_is_upgraded_and_never_falls() {
 }
 
 #[test]
-fn a_database_stays_at_its_level_while_a_host_of_0_4_0_uses_it() {
-    if !postgres::is_there("format_level::a_database_stays_at_its_level") {
+fn slow_a_database_stays_at_its_level_while_a_host_of_0_4_0_uses_it() {
+    if !postgres::is_there("format_level::slow_a_database_stays_at_its_level") {
         return;
     }
     let server = Postgres::start();

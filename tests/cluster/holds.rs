@@ -9,7 +9,7 @@ use serde_json::json;
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
 #[test]
-fn a_hold_shows_in_the_status_the_activity_the_metrics_and_the_trace() {
+fn slow_a_hold_shows_in_the_status_the_activity_the_metrics_and_the_trace() {
     let collector = Collector::start();
     let cluster = Cluster::start_with(2, &["--otlp", collector.url(), "--traced-share", "0"]);
     cluster.deploy("teller");

@@ -46,7 +46,7 @@ fn remove(cluster: &Cluster, host: &str) {
 }
 
 #[test]
-fn every_host_finds_watches_and_guards_the_same_rows() {
+fn slow_every_host_finds_watches_and_guards_the_same_rows() {
     let access = Access::generate();
     let cluster = Cluster::start_with(3, &[&access.flags()[..], &EVICTING].concat());
     let hosts = &cluster.hosts;
@@ -76,7 +76,7 @@ fn every_host_finds_watches_and_guards_the_same_rows() {
 }
 
 #[test]
-fn lookups_and_the_feed_agree_with_a_model_while_hosts_come_and_go() {
+fn slow_lookups_and_the_feed_agree_with_a_model_while_hosts_come_and_go() {
     let mut cluster = Cluster::start_with(3, &EVICTING);
     let mut model = Model::deploy(&cluster.hosts);
     model.round(&cluster.hosts, "new");
@@ -117,7 +117,7 @@ fn lookups_and_the_feed_agree_with_a_model_while_hosts_come_and_go() {
 }
 
 #[test]
-fn a_host_that_cannot_run_a_unique_index_adds_no_duplicate_to_it() {
+fn slow_a_host_that_cannot_run_a_unique_index_adds_no_duplicate_to_it() {
     let mut cluster = Cluster::start(3);
     // It has the machine code of the first revision, and cannot compile the second.
     let lagging = cluster.join_with(&["--compile-deadline", "1ms"]);
@@ -159,7 +159,7 @@ fn a_host_that_cannot_run_a_unique_index_adds_no_duplicate_to_it() {
 }
 
 #[test]
-fn a_unique_index_is_not_checked_again_for_a_new_host_or_another_revision() {
+fn slow_a_unique_index_is_not_checked_again_for_a_new_host_or_another_revision() {
     let mut cluster = Cluster::start(2);
     let checks = |cluster: &Cluster| -> usize {
         let logs = cluster.hosts.iter().map(Host::log);
@@ -182,7 +182,7 @@ fn a_unique_index_is_not_checked_again_for_a_new_host_or_another_revision() {
 }
 
 #[test]
-fn a_new_unique_index_is_checked_without_a_lookup_and_waits_for_the_turns_before_it() {
+fn slow_a_new_unique_index_is_checked_without_a_lookup_and_waits_for_the_turns_before_it() {
     let hosts = [Host::start()];
     let (members, mut client) = (Members::on(&hosts, "member"), hosts[0].client());
     members.deploy("member", "").expect(201);
@@ -199,7 +199,7 @@ fn a_new_unique_index_is_checked_without_a_lookup_and_waits_for_the_turns_before
 }
 
 #[test]
-fn a_claim_does_not_wait_for_an_index_that_is_dropped() {
+fn slow_a_claim_does_not_wait_for_an_index_that_is_dropped() {
     let cluster = Cluster::start(3);
     let members = Members::deployed(&cluster.hosts, "member");
     members.deploy_second();

@@ -59,7 +59,7 @@ fn a_token_is_good_for_one_host_and_a_folder_with_state_joins_nothing() {
 /// A host that has joined never founds a cluster, whatever a crash has left: two configurations of one number would
 /// meet.
 #[test]
-fn a_host_that_crashes_while_it_joins_founds_nothing_and_stops_nobody() {
+fn slow_a_host_that_crashes_while_it_joins_founds_nothing_and_stops_nobody() {
     let mut cluster = Cluster::start(1);
     cluster.deploy("counter");
     let joining = ["--cluster-listen", "127.0.0.1:0", "--join", &cluster.token()];
@@ -81,7 +81,7 @@ fn a_host_that_crashes_while_it_joins_founds_nothing_and_stops_nobody() {
 
 /// A host that was started without a token by mistake may start again with one, as long as it stores nothing.
 #[test]
-fn a_host_that_nobody_has_joined_and_that_has_nothing_joins_another_cluster() {
+fn slow_a_host_that_nobody_has_joined_and_that_has_nothing_joins_another_cluster() {
     let mut cluster = Cluster::start(1);
     let mut host = Host::start_with(&["--cluster-listen", "127.0.0.1:0"]);
     host.stop();
@@ -92,7 +92,7 @@ fn a_host_that_nobody_has_joined_and_that_has_nothing_joins_another_cluster() {
 }
 
 #[test]
-fn a_host_that_was_alone_becomes_a_cluster_with_what_it_has_and_never_alone_again() {
+fn slow_a_host_that_was_alone_becomes_a_cluster_with_what_it_has_and_never_alone_again() {
     let mut cluster = Cluster::of(|| {
         let mut host = Host::start();
         what_needs_a_cluster_is_refused_by_a_host_alone(&host);
@@ -130,7 +130,7 @@ fn what_needs_a_cluster_is_refused_by_a_host_alone(host: &Host) {
 }
 
 #[test]
-fn a_host_that_is_told_nothing_is_a_cluster_of_one_and_prints_how_to_join_it_when_asked() {
+fn slow_a_host_that_is_told_nothing_is_a_cluster_of_one_and_prints_how_to_join_it_when_asked() {
     let mut granary = Command::new(built::granary());
     let folder = tempfile::tempdir().unwrap();
     granary

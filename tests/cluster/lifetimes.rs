@@ -31,7 +31,7 @@ const HEALING_MOST: Duration = Duration::from_secs(60);
 type Histories = BTreeMap<String, Vec<Operation>>;
 
 #[test]
-fn what_clients_saw_of_counters_that_are_deleted_and_made_again_is_one_order_of_it_all() {
+fn slow_what_clients_saw_of_counters_that_are_deleted_and_made_again_is_one_order_of_it_all() {
     let mut random = Random::new(seed::of_this_run());
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");

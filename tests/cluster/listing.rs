@@ -30,7 +30,7 @@ fn pages(client: &mut Client) -> Vec<String> {
 }
 
 #[test]
-fn a_list_is_complete_without_one_of_three_hosts_and_refused_without_two() {
+fn slow_a_list_is_complete_without_one_of_three_hosts_and_refused_without_two() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");
     for number in 0..KEYS {

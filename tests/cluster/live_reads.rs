@@ -5,7 +5,7 @@ use granary_tests::live_reads::{self, set, until_column, watch_column};
 use serde_json::json;
 
 #[test]
-fn a_live_read_follows_its_sources_on_every_host_through_migration_and_a_crash() {
+fn smoke_a_live_read_follows_its_sources_on_every_host_through_migration_and_a_crash() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("board");
     let hosts = Vec::from_iter(cluster.running());

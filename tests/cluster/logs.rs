@@ -22,7 +22,7 @@ fn messages(page: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn any_host_tells_and_follows_the_records_of_all_and_names_those_that_are_silent() {
+fn slow_any_host_tells_and_follows_the_records_of_all_and_names_those_that_are_silent() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("probe");
     let mut places = Places::new(&cluster);

@@ -49,7 +49,7 @@ fn messages_arrive_once_and_in_order_through_migrations_and_a_frozen_sender() {
 }
 
 #[test]
-fn schedules_client_messages_and_dead_letters_survive_their_host() {
+fn smoke_schedules_client_messages_and_dead_letters_survive_their_host() {
     let mut cluster = start();
     let host = &cluster.hosts[2];
     call(host, "a", "record", json!([0])).expect(200);
@@ -75,7 +75,7 @@ fn schedules_client_messages_and_dead_letters_survive_their_host() {
 }
 
 #[test]
-fn a_host_that_joins_later_gets_the_schedules_with_the_grains() {
+fn slow_a_host_that_joins_later_gets_the_schedules_with_the_grains() {
     let mut cluster = Cluster::start(1);
     cluster.deploy("courier");
     call(&cluster.hosts[0], "a", "schedule", json!(["tick", { "every": 100 }, 1])).expect(200);
@@ -101,7 +101,7 @@ fn a_host_that_joins_later_gets_the_schedules_with_the_grains() {
 }
 
 #[test]
-fn the_record_of_a_failed_turn_crosses_hosts_and_survives_a_fail_over() {
+fn slow_the_record_of_a_failed_turn_crosses_hosts_and_survives_a_fail_over() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("payer");
     for (key, to) in [("order", 0), ("card", 1), ("relay", 1), ("fee", 2), ("bank", 2)] {
@@ -117,7 +117,7 @@ fn the_record_of_a_failed_turn_crosses_hosts_and_survives_a_fail_over() {
 }
 
 #[test]
-fn a_cluster_with_an_older_host_refuses_effects() {
+fn slow_a_cluster_with_an_older_host_refuses_effects() {
     let cluster = Cluster::start_sabotaged(2, "older-wire");
     cluster.deploy("counter");
     let mut client = cluster.hosts[0].client();
@@ -149,7 +149,7 @@ fn a_cluster_with_an_older_host_refuses_effects() {
 }
 
 #[test]
-fn a_delivery_does_not_wait_for_a_callee_without_a_quorum() {
+fn slow_a_delivery_does_not_wait_for_a_callee_without_a_quorum() {
     let mut cluster = Cluster::start(5);
     cluster.deploy("payer");
     let ids: Vec<String> = (0..5).map(|at| cluster.id(at)).collect();

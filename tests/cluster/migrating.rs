@@ -51,7 +51,7 @@ fn the_reply_to_a_forwarded_call_names_the_grains_host(cluster: &Cluster) {
 }
 
 #[test]
-fn the_reply_at_a_tasks_deadline_names_the_grains_host() {
+fn slow_the_reply_at_a_tasks_deadline_names_the_grains_host() {
     let cluster = Cluster::start(3);
     cluster.deploy("worker");
     let start = |at: usize, (name, value)| {
@@ -89,7 +89,7 @@ fn a_refused_migration_names_its_cause_and_leaves_the_grain(mut cluster: Cluster
 }
 
 #[test]
-fn a_grain_can_be_inspected_although_two_hosts_each_believe_it_is_on_the_other() {
+fn slow_a_grain_can_be_inspected_although_two_hosts_each_believe_it_is_on_the_other() {
     let cluster = Cluster::start_with(3, &["--idle-timeout", "2s"]);
     cluster.deploy("counter");
     // What the hosts cache depends on where a grain begins.
@@ -114,7 +114,7 @@ fn a_grain_can_be_inspected_although_two_hosts_each_believe_it_is_on_the_other()
 }
 
 #[test]
-fn a_drained_host_is_left_by_all_grains_without_a_failed_call_and_can_be_stopped() {
+fn slow_a_drained_host_is_left_by_all_grains_without_a_failed_call_and_can_be_stopped() {
     let mut random = Random::new(seed::of_this_run());
     let mut cluster = Cluster::start(4);
     cluster.deploy("counter");

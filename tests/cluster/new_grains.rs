@@ -16,7 +16,7 @@ fn total(cluster: &Cluster, metric: &str) -> usize {
 }
 
 #[test]
-fn first_calls_run_speculatively_and_once() {
+fn slow_first_calls_run_speculatively_and_once() {
     if postgres::is_selected() {
         return;
     }

@@ -37,7 +37,7 @@ fn kill_a_sender(cluster: &mut Cluster) {
 }
 
 #[test]
-fn a_migration_neither_repeats_nor_loses_a_request() {
+fn slow_a_migration_neither_repeats_nor_loses_a_request() {
     let (cluster, server) = start();
     request(&cluster, &server, "/again");
     request(&cluster, &server, "/once");
@@ -101,7 +101,7 @@ fn charge(request: &Received, _: usize) -> (u16, Vec<u8>) {
 }
 
 #[test]
-fn checkout_charges_each_order_under_one_key_when_a_host_dies() {
+fn slow_checkout_charges_each_order_under_one_key_when_a_host_dies() {
     const ORDERS: usize = 12;
     let key = Key::of("a");
     let (mut cluster, server) = (Cluster::start_with(3, &key.flags()), WebServer::start(charge));

@@ -11,7 +11,7 @@ const PASSED_ON: &str = "granary_cluster_surplus_refused_total";
 const BY_HTTP: &str = "granary_http_surplus_refused_total";
 
 #[test]
-fn a_host_refuses_the_surplus_that_others_pass_on_to_it() {
+fn slow_a_host_refuses_the_surplus_that_others_pass_on_to_it() {
     // The first host refuses nearly every call that has to wait, and the second none.
     let mut cluster = Cluster::start_first(&["--http-latency", "1ms"]);
     cluster.join_with(&["--http-latency", "60s"]);

@@ -43,15 +43,15 @@ fn check_shared_writes(cluster: &Cluster, writes: &str) {
 }
 
 #[test]
-fn calls_share_syncs_through_any_host() {
+fn slow_calls_share_syncs_through_any_host() {
     if !postgres::is_selected() {
         check_shared_writes(&Cluster::start(3), "granary_log_groups_total");
     }
 }
 
 #[test]
-fn calls_share_database_transactions_through_any_host() {
-    if !postgres::is_there("calls_share_database_transactions_through_any_host") {
+fn slow_calls_share_database_transactions_through_any_host() {
+    if !postgres::is_there("slow_calls_share_database_transactions_through_any_host") {
         return;
     }
     let postgres = Postgres::start();

@@ -62,7 +62,7 @@ fn sockets_lose_and_repeat_nothing_while_their_grain_moves_and_its_host_dies() {
 }
 
 #[test]
-fn a_revision_with_another_state_closes_sockets_on_other_hosts() {
+fn slow_a_revision_with_another_state_closes_sockets_on_other_hosts() {
     let ((cluster, _key), file) = (start(), with_another_state());
     cluster.hosts[0].served("portal/changed/announce", r#"["x"]"#);
     move_to(&cluster, "portal/changed", 0);
@@ -71,7 +71,7 @@ fn a_revision_with_another_state_closes_sockets_on_other_hosts() {
 }
 
 #[test]
-fn a_close_is_delivered_when_only_the_accepting_host_dies() {
+fn slow_a_close_is_delivered_when_only_the_accepting_host_dies() {
     let (mut cluster, _key) = start();
     let _peer = Peer::join(&cluster.hosts[0], "a", "ann");
     move_to(&cluster, "portal/a", 1);

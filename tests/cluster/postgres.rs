@@ -140,8 +140,8 @@ fn the_last_of_three_hosts_carries_on_their_grains_messages_schedules_and_stream
 }
 
 #[test]
-fn drains_deadlines_a_full_disk_and_old_modules_are_handled() {
-    if !postgres::is_there("drains_deadlines_a_full_disk_and_old_modules_are_handled") {
+fn slow_drains_deadlines_a_full_disk_and_old_modules_are_handled() {
+    if !postgres::is_there("slow_drains_deadlines_a_full_disk_and_old_modules_are_handled") {
         return;
     }
     let postgres = Postgres::start();

@@ -10,8 +10,8 @@ fn start(url: &str) -> Host {
 }
 
 #[test]
-fn a_publication_a_statement_timeout_and_a_large_grain_stop_nothing() {
-    if !postgres::is_there("a_publication_a_statement_timeout_and_a_large_grain_stop_nothing") {
+fn slow_a_publication_a_statement_timeout_and_a_large_grain_stop_nothing() {
+    if !postgres::is_there("slow_a_publication_a_statement_timeout_and_a_large_grain_stop_nothing") {
         return;
     }
     let postgres = Postgres::start().pooled();
@@ -100,8 +100,8 @@ fn a_deploy_that_a_failover_has_lost_is_stored_again_and_a_copy_stays_apart() {
 }
 
 #[test]
-fn a_certificate_of_version_1_is_verified_as_libpq_does() {
-    if !postgres::is_there("a_certificate_of_version_1_is_verified_as_libpq_does") {
+fn slow_a_certificate_of_version_1_is_verified_as_libpq_does() {
+    if !postgres::is_there("slow_a_certificate_of_version_1_is_verified_as_libpq_does") {
         return;
     }
     let (postgres, keys) = (Postgres::start(), tempfile::tempdir().unwrap());
@@ -147,8 +147,8 @@ fn a_certificate_of_version_1_is_verified_as_libpq_does() {
 }
 
 #[test]
-fn a_schedule_resumes_after_its_host_has_died_with_a_clock_that_was_ahead() {
-    if !postgres::is_there("a_schedule_resumes_after_its_host_has_died_with_a_clock_that_was_ahead") {
+fn slow_a_schedule_resumes_after_its_host_has_died_with_a_clock_that_was_ahead() {
+    if !postgres::is_there("slow_a_schedule_resumes_after_its_host_has_died_with_a_clock_that_was_ahead") {
         return;
     }
     let postgres = Postgres::start().pooled();

@@ -196,8 +196,8 @@ fn the_feed_waits_only_for_commits_and_resets_a_consumer_behind_purged_deletions
 }
 
 #[test]
-fn rows_are_kept_up_beside_open_transactions_and_locks() {
-    if !postgres::is_there("rows_are_kept_up_beside_open_transactions_and_locks") {
+fn slow_rows_are_kept_up_beside_open_transactions_and_locks() {
+    if !postgres::is_there("slow_rows_are_kept_up_beside_open_transactions_and_locks") {
         return;
     }
     let postgres = Postgres::start();
@@ -237,8 +237,8 @@ fn a_lookup_does_not_read_the_old_versions_that_an_open_transaction_keeps(postgr
 }
 
 #[test]
-fn a_failover_a_dump_and_a_restore_keep_the_rows_and_reset_the_feed() {
-    if !postgres::is_there("a_failover_a_dump_and_a_restore_keep_the_rows_and_reset_the_feed") {
+fn slow_a_failover_a_dump_and_a_restore_keep_the_rows_and_reset_the_feed() {
+    if !postgres::is_there("slow_a_failover_a_dump_and_a_restore_keep_the_rows_and_reset_the_feed") {
         return;
     }
     let primary = Postgres::start();
@@ -286,8 +286,8 @@ fn a_failover_a_dump_and_a_restore_keep_the_rows_and_reset_the_feed() {
 }
 
 #[test]
-fn going_back_to_a_snapshot_of_the_servers_disk_resets_the_feed() {
-    if !postgres::is_there("going_back_to_a_snapshot_of_the_servers_disk_resets_the_feed") {
+fn slow_going_back_to_a_snapshot_of_the_servers_disk_resets_the_feed() {
+    if !postgres::is_there("slow_going_back_to_a_snapshot_of_the_servers_disk_resets_the_feed") {
         return;
     }
     let postgres = Postgres::start();
@@ -349,8 +349,8 @@ fn rows_that_a_host_wrote_without_a_layout_are_indexed_and_what_is_dropped_is_re
 }
 
 #[test]
-fn a_check_finds_values_that_have_no_claim() {
-    if !postgres::is_there("a_check_finds_values_that_have_no_claim") {
+fn slow_a_check_finds_values_that_have_no_claim() {
+    if !postgres::is_there("slow_a_check_finds_values_that_have_no_claim") {
         return;
     }
     let postgres = Postgres::start();

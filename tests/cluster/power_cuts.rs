@@ -21,7 +21,7 @@ fn one_host_loses_nothing() {
 }
 
 #[test]
-fn three_hosts_lose_nothing() {
+fn slow_three_hosts_lose_nothing() {
     check_cuts(3);
 }
 

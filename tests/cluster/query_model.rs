@@ -154,7 +154,7 @@ impl World {
 }
 
 #[test]
-fn a_query_equals_calling_every_grain() {
+fn slow_a_query_equals_calling_every_grain() {
     let cluster = Cluster::start_with(HOSTS, &["--idle-timeout", "500ms"]);
     cluster.hosts[0]
         .client()

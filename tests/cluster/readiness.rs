@@ -36,7 +36,7 @@ fn only_a_host_without_a_quorum_is_not_ready_and_it_recovers() {
 }
 
 #[test]
-fn a_new_host_is_ready_only_when_it_has_compiled_the_deployed_modules() {
+fn slow_a_new_host_is_ready_only_when_it_has_compiled_the_deployed_modules() {
     let mut cluster = Cluster::start(2);
     cluster.deploy("counter");
     let mut host = Host::prepared(&["--cluster-listen", "127.0.0.1:0", "--join", &cluster.token()]).compiling();

@@ -42,7 +42,7 @@ fn check(host: &Host) {
 }
 
 #[test]
-fn the_status_names_the_disks_that_are_needed_until_an_operator_gives_them_up() {
+fn slow_the_status_names_the_disks_that_are_needed_until_an_operator_gives_them_up() {
     let mut cluster = start(5, &["--cluster-remove-after", "5s"]);
     let ids = [3, 4].map(|at| cluster.id(at));
     assert!(
@@ -117,7 +117,7 @@ fn a_dead_host_is_removed_by_a_command_and_the_last_host_recovers_its_cluster() 
 }
 
 #[test]
-fn hosts_that_were_given_up_keep_their_data_and_rejoin_as_new_ones() {
+fn slow_hosts_that_were_given_up_keep_their_data_and_rejoin_as_new_ones() {
     let mut cluster = start(3, &["--cluster-remove-after", "1h"]);
     let ids = [1, 2].map(|at| cluster.id(at));
     let set = |host: &Host, value: &str| _ = cli::granary(host, &["config", "set", "counter", "name", value]).ok();
@@ -149,7 +149,7 @@ fn hosts_that_were_given_up_keep_their_data_and_rejoin_as_new_ones() {
 }
 
 #[test]
-fn a_majority_that_was_given_up_by_mistake_keeps_its_writes_and_reports_the_split() {
+fn slow_a_majority_that_was_given_up_by_mistake_keeps_its_writes_and_reports_the_split() {
     let cluster = start(3, &["--cluster-remove-after", "1h"]);
     (0..2).for_each(|at| cluster.freeze(at, true));
     until_down(&cluster.hosts[2], 2);
@@ -167,7 +167,7 @@ fn a_majority_that_was_given_up_by_mistake_keeps_its_writes_and_reports_the_spli
 }
 
 #[test]
-fn a_host_whose_clock_is_days_ahead_says_so_and_cannot_be_recovered() {
+fn slow_a_host_whose_clock_is_days_ahead_says_so_and_cannot_be_recovered() {
     let mut cluster = start(3, &[]);
     let host = &mut cluster.hosts[2];
     host.kill();
@@ -200,7 +200,7 @@ fn a_drain_beside_a_dead_host_is_refused(cluster: &mut Cluster) {
 }
 
 #[test]
-fn two_hosts_that_were_each_recovered_alone_report_the_split_when_they_meet() {
+fn slow_two_hosts_that_were_each_recovered_alone_report_the_split_when_they_meet() {
     let mut cluster = start(3, &["--cluster-remove-after", "1h"]);
     let ids = [1, 0].map(|at| cluster.id(at));
     a_drain_beside_a_dead_host_is_refused(&mut cluster);
@@ -219,7 +219,7 @@ fn two_hosts_that_were_each_recovered_alone_report_the_split_when_they_meet() {
 }
 
 #[test]
-fn a_drained_host_is_not_ready_and_comes_back_when_the_drain_is_cancelled() {
+fn smoke_a_drained_host_is_not_ready_and_comes_back_when_the_drain_is_cancelled() {
     let cluster = start(3, &[]);
     let host = &cluster.hosts[2];
     cli::granary(host, &["drain"]).ok();
@@ -244,7 +244,7 @@ fn a_drained_host_is_not_ready_and_comes_back_when_the_drain_is_cancelled() {
 }
 
 #[test]
-fn hosts_that_are_scaled_away_together_drain_by_themselves() {
+fn slow_hosts_that_are_scaled_away_together_drain_by_themselves() {
     let mut cluster = start(5, &["--drain-on-stop", "--cluster-remove-after", "1h"]);
     // One host alone is a rolling update.
     assert!(cluster.hosts[4].stop().success());

@@ -25,7 +25,7 @@ fn damage(data: &Path, key: &str) {
 }
 
 #[test]
-fn a_member_that_a_repair_took_something_from_votes_no_more_and_joins_as_a_new_host() {
+fn slow_a_member_that_a_repair_took_something_from_votes_no_more_and_joins_as_a_new_host() {
     const KEY: &str = "kkkkkkkk";
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");

@@ -45,7 +45,7 @@ fn the_program_of_a_host_is_replaced_and_no_call_of_the_others_clients_fails() {
 /// Otherwise the others would look for the grains where the directory says, two hosts would activate one, and its caller
 /// wouldn't know what came of the call.
 #[test]
-fn a_host_that_restarts_is_there_until_the_others_have_taken_its_grains() {
+fn slow_a_host_that_restarts_is_there_until_the_others_have_taken_its_grains() {
     /// Enough for the host to have let its grains go, and too little for the others to seem dead.
     const STANDSTILL: Duration = Duration::from_secs(1);
     /// Enough that the host has some, whatever its random ID.
@@ -76,7 +76,7 @@ fn a_host_that_restarts_is_there_until_the_others_have_taken_its_grains() {
 
 /// The hosts begin as those of the release before, and talk in its form to each other until the last one is new.
 #[test]
-fn a_rollout_takes_a_cluster_to_the_next_release_and_no_call_under_a_key_fails() {
+fn slow_a_rollout_takes_a_cluster_to_the_next_release_and_no_call_under_a_key_fails() {
     let mut random = Random::new(seed::of_this_run());
     let cluster = Cluster::start_sabotaged(3, "older-wire");
     cluster.deploy("counter");
@@ -122,7 +122,7 @@ fn fill(cluster: &Cluster, grains: usize) {
 }
 
 #[test]
-fn a_rollout_ends_at_the_first_host_that_does_not_take_the_program() {
+fn slow_a_rollout_ends_at_the_first_host_that_does_not_take_the_program() {
     let cluster = Cluster::start(2);
     let program = built::spoilt(cluster.hosts[0].scratch(), "--memory-limit nonsense");
     for (binary, why) in [
@@ -151,7 +151,7 @@ fn add(cluster: &Cluster, at: usize, grains: impl IntoIterator<Item = usize>, va
 
 /// A grain that was called on another host meanwhile has a newer state than the one in memory.
 #[test]
-fn a_host_of_a_cluster_goes_on_with_the_memories_of_grains_that_nobody_has_called_since() {
+fn slow_a_host_of_a_cluster_goes_on_with_the_memories_of_grains_that_nobody_has_called_since() {
     const GRAINS: usize = 60;
     /// Grains that were called later go to other hosts.
     const LATELY: Duration = Duration::from_millis(2_500);
@@ -187,7 +187,7 @@ fn memories(host: &Host) -> [f64; 2] {
 }
 
 #[test]
-fn memories_that_a_restart_has_kept_go_on_in_a_cluster_founded_later() {
+fn slow_memories_that_a_restart_has_kept_go_on_in_a_cluster_founded_later() {
     /// Hosts' IDs are random. The first host keeps none of so many grains in one run of 10^10.
     const GRAINS: usize = 60;
     let mut cluster = Cluster::start_first(&[]);
@@ -207,7 +207,7 @@ fn memories_that_a_restart_has_kept_go_on_in_a_cluster_founded_later() {
 }
 
 #[test]
-fn all_hosts_restart_in_turn_and_no_call_under_a_key_fails() {
+fn slow_all_hosts_restart_in_turn_and_no_call_under_a_key_fails() {
     /// Hashing leaves none of three hosts without any of so many, but for one run in a million.
     const GRAINS: usize = 36;
     let mut random = Random::new(seed::of_this_run());

@@ -34,7 +34,7 @@ fn a_rolling_update_leaves_no_gap_in_the_archive() {
 }
 
 #[test]
-fn hosts_that_join_together_leave_no_gap_in_the_archive() {
+fn slow_hosts_that_join_together_leave_no_gap_in_the_archive() {
     let directory = tempfile::tempdir().unwrap();
     let flags = ["--archive", text(directory.path()), "--archive-interval", "100ms"];
     let mut cluster = Cluster::start_with(3, &flags);
@@ -66,7 +66,7 @@ fn hosts_that_join_together_leave_no_gap_in_the_archive() {
 }
 
 #[test]
-fn a_copy_of_a_whole_cluster_stays_away_from_the_archive_when_its_writer_changes() {
+fn slow_a_copy_of_a_whole_cluster_stays_away_from_the_archive_when_its_writer_changes() {
     let directory = tempfile::tempdir().unwrap();
     let flags = ["--archive", text(directory.path()), "--archive-interval", "100ms"];
     let mut cluster = Cluster::start_with(3, &flags);
@@ -96,7 +96,7 @@ fn a_copy_of_a_whole_cluster_stays_away_from_the_archive_when_its_writer_changes
 }
 
 #[test]
-fn every_host_can_read_every_secret_throughout_a_rotation_of_the_key() {
+fn slow_every_host_can_read_every_secret_throughout_a_rotation_of_the_key() {
     let (old, new) = (Key::of("a"), Key::of("b"));
     let mut cluster = Cluster::start_with(3, &old.flags());
     let is_readable = |cluster: &Cluster| {

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::circles::{Places, assert_told_at_once};
 
 #[test]
-fn any_host_takes_any_call_deploys_for_all_and_knows_of_all_grains() {
+fn smoke_any_host_takes_any_call_deploys_for_all_and_knows_of_all_grains() {
     let cluster = Cluster::start(3);
     cluster.hosts[1].deploy("counter");
     // The type is ready on all hosts that answer when the deploy on one returns.
@@ -42,7 +42,7 @@ fn any_host_takes_any_call_deploys_for_all_and_knows_of_all_grains() {
 }
 
 #[test]
-fn grains_call_one_another_across_hosts_and_circles_are_refused_at_once() {
+fn slow_grains_call_one_another_across_hosts_and_circles_are_refused_at_once() {
     let cluster = Cluster::start(3);
     cluster.deploy("counter");
     cluster.deploy("sync-bank");
@@ -127,7 +127,7 @@ fn grains_that_prefer_it_are_activated_where_they_are_called_first(cluster: &Clu
 }
 
 #[test]
-fn a_one_way_link_is_relayed_and_shown_until_it_heals() {
+fn slow_a_one_way_link_is_relayed_and_shown_until_it_heals() {
     let cluster = Cluster::start_apart(3);
     cluster.deploy("counter");
     let add = || cluster.hosts[0].client().call("counter/far/add", "[1]");

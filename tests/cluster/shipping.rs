@@ -115,8 +115,8 @@ fn three_hosts_ship_an_application_and_take_it_back() {
 }
 
 #[test]
-fn hosts_on_postgresql_ship_an_application_and_take_it_back() {
-    if !postgres::is_there("hosts_on_postgresql_ship_an_application_and_take_it_back") {
+fn slow_hosts_on_postgresql_ship_an_application_and_take_it_back() {
+    if !postgres::is_there("slow_hosts_on_postgresql_ship_an_application_and_take_it_back") {
         return;
     }
     let postgres = Postgres::start();
@@ -212,7 +212,7 @@ fn other_headers_need_another_validator(project: &Project, host: &Host) {
 }
 
 #[test]
-fn the_replaced_revision_keeps_its_scripts_after_many_rollbacks() {
+fn slow_the_replaced_revision_keeps_its_scripts_after_many_rollbacks() {
     let (project, host) = deployed();
     for version in 2..8 {
         project.build(version);
@@ -224,7 +224,7 @@ fn the_replaced_revision_keeps_its_scripts_after_many_rollbacks() {
 }
 
 #[test]
-fn a_secret_for_another_origin_is_missing() {
+fn slow_a_secret_for_another_origin_is_missing() {
     let directory = TempDir::new().unwrap();
     let key = directory.path().join("key");
     fs::write(&key, "7".repeat(64)).unwrap();
@@ -280,7 +280,7 @@ fn a_mount_keeps_its_handler(project: &Project, host: &Host) {
 }
 
 #[test]
-fn a_restart_and_a_backup_keep_the_application() {
+fn slow_a_restart_and_a_backup_keep_the_application() {
     let (project, mut host) = deployed();
     project.build(2);
     project.run(&host, "deploy").ok();

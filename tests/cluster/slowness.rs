@@ -30,7 +30,7 @@ fn check_all_stay(cluster: &Cluster, disturb: impl FnOnce(Duration)) {
 }
 
 #[test]
-fn links_with_long_and_uneven_delays_remove_no_host() {
+fn slow_links_with_long_and_uneven_delays_remove_no_host() {
     let cluster = Cluster::start_apart(3);
     check_all_stay(&cluster, |time| {
         cluster.network.as_ref().unwrap().delay(20..220);
@@ -39,7 +39,7 @@ fn links_with_long_and_uneven_delays_remove_no_host() {
 }
 
 #[test]
-fn full_cpu_load_removes_no_host() {
+fn slow_full_cpu_load_removes_no_host() {
     // An ordinary run has other tests for load, which more of it would only slow down.
     let loops = soak::or(0, 4 * std::thread::available_parallelism().unwrap().get());
     check_all_stay(&Cluster::start(3), |time| {
@@ -77,12 +77,12 @@ fn check_outage(name: &str, fault: fn(&Cluster), heal: fn(&Cluster)) {
 }
 
 #[test]
-fn writers_get_past_a_frozen_host() {
+fn slow_writers_get_past_a_frozen_host() {
     check_outage("a frozen host", |it| it.freeze(2, true), |it| it.freeze(2, false));
 }
 
 #[test]
-fn writers_get_past_a_cut_link() {
+fn slow_writers_get_past_a_cut_link() {
     let cut = |cluster: &Cluster| {
         for (from, to) in [(0, 2), (2, 0)] {
             cluster.network.as_ref().unwrap().cut(from, to);

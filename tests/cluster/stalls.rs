@@ -122,7 +122,7 @@ fn a_host_with_a_hung_disk_withdraws_is_named_and_returns() {
 }
 
 #[test]
-fn a_host_whose_log_or_journal_crawls_withdraws() {
+fn slow_a_host_whose_log_or_journal_crawls_withdraws() {
     for (below, cause) in [("log", "commit log"), ("cluster", "cluster journal")] {
         let cluster = cluster(2);
         let id = place(&cluster);
@@ -140,12 +140,12 @@ fn a_host_whose_log_or_journal_crawls_withdraws() {
 }
 
 #[test]
-fn a_host_whose_checkpoints_hang_withdraws_once_its_log_is_full() {
+fn slow_a_host_whose_checkpoints_hang_withdraws_once_its_log_is_full() {
     check_hung_checkpoint("sync");
 }
 
 #[test]
-fn a_checkpoint_that_hangs_in_a_write_is_noticed_too() {
+fn slow_a_checkpoint_that_hangs_in_a_write_is_noticed_too() {
     check_hung_checkpoint("write");
 }
 
@@ -163,7 +163,7 @@ fn check_hung_checkpoint(calls: &'static str) {
 }
 
 #[test]
-fn a_host_whose_reads_hang_withdraws_and_returns() {
+fn slow_a_host_whose_reads_hang_withdraws_and_returns() {
     let cluster = cluster_with_slow("read", 2);
     cluster.deploy("probe");
     let id = place(&cluster);
@@ -182,7 +182,7 @@ fn a_host_whose_reads_hang_withdraws_and_returns() {
 }
 
 #[test]
-fn a_command_is_refused_while_the_audit_log_hangs() {
+fn slow_a_command_is_refused_while_the_audit_log_hangs() {
     let mut host = Host::start();
     host.deploy("counter");
     assert!(host.stop().success());
@@ -202,7 +202,7 @@ fn a_command_is_refused_while_the_audit_log_hangs() {
 }
 
 #[test]
-fn a_start_says_that_the_disk_hangs() {
+fn slow_a_start_says_that_the_disk_hangs() {
     let mut host = Host::start();
     assert!(host.stop().success());
     disk::prepare(&mut host);
@@ -213,7 +213,7 @@ fn a_start_says_that_the_disk_hangs() {
 }
 
 #[test]
-fn a_drain_waits_for_a_disk_that_has_hung_unnoticed() {
+fn slow_a_drain_waits_for_a_disk_that_has_hung_unnoticed() {
     let cluster = cluster(2);
     disk::slow_down(&cluster.hosts[2], "", HUNG);
     let drained = &cluster.hosts[0];
@@ -230,7 +230,7 @@ fn a_drain_waits_for_a_disk_that_has_hung_unnoticed() {
 }
 
 #[test]
-fn a_hung_host_is_no_part_of_a_quorum_refuses_a_restart_and_can_be_stopped() {
+fn slow_a_hung_host_is_no_part_of_a_quorum_refuses_a_restart_and_can_be_stopped() {
     let mut cluster = cluster(2);
     let (id, writers) = (place(&cluster), writers(&cluster));
     disk::slow_down(&cluster.hosts[2], "", HUNG);
@@ -246,7 +246,7 @@ fn a_hung_host_is_no_part_of_a_quorum_refuses_a_restart_and_can_be_stopped() {
 }
 
 #[test]
-fn grains_are_loaded_while_a_checkpoint_hangs() {
+fn slow_grains_are_loaded_while_a_checkpoint_hangs() {
     let mut host = Host::start();
     host.deploy("probe");
     let fill = |host: &Host, key: &str, value: u8| {
@@ -273,8 +273,8 @@ fn grains_are_loaded_while_a_checkpoint_hangs() {
 }
 
 #[test]
-fn a_host_whose_database_connection_crawls_withdraws_and_returns() {
-    if !postgres::is_there("a_host_whose_database_connection_crawls_withdraws_and_returns") {
+fn slow_a_host_whose_database_connection_crawls_withdraws_and_returns() {
+    if !postgres::is_there("slow_a_host_whose_database_connection_crawls_withdraws_and_returns") {
         return;
     }
     let (postgres, delay_ms) = (Postgres::start(), Arc::new(AtomicU64::new(0)));

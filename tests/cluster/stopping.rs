@@ -51,7 +51,7 @@ fn each_host_stops_in_turn_and_no_call_of_the_others_clients_fails() {
 /// Two turns are under way on a host that is told to stop. One has called grains on all hosts; such a turn waits for
 /// the other.
 #[test]
-fn what_was_under_way_on_a_host_that_stops_is_finished_there() {
+fn slow_what_was_under_way_on_a_host_that_stops_is_finished_there() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("probe");
     let at = 2;

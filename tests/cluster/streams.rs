@@ -66,7 +66,7 @@ fn streams_on_every_host_survive_eviction_migration_a_deploy_and_a_crash() {
 }
 
 #[test]
-fn the_polls_of_another_hosts_streams_do_not_hold_up_a_restart() {
+fn slow_the_polls_of_another_hosts_streams_do_not_hold_up_a_restart() {
     let cluster = Cluster::start(2);
     cluster.deploy("courier");
     let mut followers = [Follower::open(&cluster.hosts[1])];

@@ -12,7 +12,7 @@ fn a_task_survives_migration_and_fail_over_while_its_caller_waits_elsewhere() {
 }
 
 #[test]
-fn a_cycle_through_upgrades_on_several_hosts_is_broken() {
+fn slow_a_cycle_through_upgrades_on_several_hosts_is_broken() {
     let cluster = Cluster::start(3);
     cluster.deploy("worker");
     break_upgrade_cycles(&Vec::from_iter(&cluster.hosts));

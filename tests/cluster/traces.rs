@@ -9,7 +9,7 @@ use crate::circles::Places;
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
 #[test]
-fn a_request_is_followed_through_grains_and_hosts() {
+fn slow_a_request_is_followed_through_grains_and_hosts() {
     let collector = Collector::start();
     // Requests are traced when their callers say so, and no others.
     let cluster = Cluster::start_with(3, &["--otlp", collector.url(), "--traced-share", "0"]);

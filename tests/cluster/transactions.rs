@@ -156,7 +156,7 @@ fn transfers_keep_their_total_through_kills_and_in_a_clusters_backup() {
 }
 
 #[test]
-fn deploys_restarts_a_join_and_a_stop_fail_no_transfer() {
+fn slow_deploys_restarts_a_join_and_a_stop_fail_no_transfer() {
     let mut cluster = Cluster::start_first(&[]);
     cluster.deploy("teller");
     // An empty custom section changes the module's hash and nothing else.
@@ -188,7 +188,7 @@ fn deploys_restarts_a_join_and_a_stop_fail_no_transfer() {
 }
 
 #[test]
-fn a_type_restored_from_the_archive_has_its_total() {
+fn slow_a_type_restored_from_the_archive_has_its_total() {
     let archive = tempfile::tempdir().unwrap();
     // Only in a cluster do most recovery points fall between a decision and the commit that applies it.
     let cluster = Cluster::start_with(
@@ -218,7 +218,7 @@ fn a_type_restored_from_the_archive_has_its_total() {
 }
 
 #[test]
-fn forks_of_one_moment_have_both_halves_of_a_transfer_or_neither() {
+fn slow_forks_of_one_moment_have_both_halves_of_a_transfer_or_neither() {
     let archive = tempfile::tempdir().unwrap();
     let path = archive.path().to_str().unwrap();
     let host = Host::start_with(&["--archive", path, "--archive-interval", "100ms"]);
@@ -250,7 +250,7 @@ fn forks_of_one_moment_have_both_halves_of_a_transfer_or_neither() {
 }
 
 #[test]
-fn participants_of_any_durability_survive_a_kill_and_their_roots_type() {
+fn slow_participants_of_any_durability_survive_a_kill_and_their_roots_type() {
     let (mut host, kinds) = (Host::start(), ["probe-volatile", "probe-relaxed"]);
     host.deploy("teller");
     for kind in kinds {
@@ -270,7 +270,7 @@ fn participants_of_any_durability_survive_a_kill_and_their_roots_type() {
 }
 
 #[test]
-fn a_participant_changes_tens_of_mebibytes() {
+fn slow_a_participant_changes_tens_of_mebibytes() {
     const BYTES: u64 = 32 << 20;
     for count in [1, 3] {
         let mut cluster = Cluster::start_with(count, &["--http-deadline", "60s"]);

@@ -46,7 +46,7 @@ fn changes_reach_hosts_that_join_or_were_away_and_none_is_lost() {
 }
 
 #[test]
-fn a_configured_host_cannot_join_another_cluster() {
+fn slow_a_configured_host_cannot_join_another_cluster() {
     let cluster = Cluster::start(1);
     let mut host = prepared_member(port::own(), &[]);
     host.start_again();

@@ -5,7 +5,7 @@ use granary_tests::{Cluster, Host, wait};
 use serde_json::Value;
 
 #[test]
-fn a_host_joins_gets_a_grain_is_drained_and_leaves_by_the_command_line() {
+fn slow_a_host_joins_gets_a_grain_is_drained_and_leaves_by_the_command_line() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");
     let token = granary(&cluster.hosts[1], &["token", "--valid", "10m"]);

@@ -21,7 +21,7 @@ fn shares(cluster: &Cluster) -> Vec<(String, u64, u64)> {
 }
 
 #[test]
-fn each_slot_has_its_copies_in_different_zones() {
+fn slow_each_slot_has_its_copies_in_different_zones() {
     let mut cluster = Cluster::start_first(&["--zone", "a"]);
     for own in [
         &["--zone", "a", "--weight", "300"][..],

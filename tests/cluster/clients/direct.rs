@@ -31,7 +31,7 @@ fn follow(cluster: &Cluster, at: usize, clients: &mut [Driver], sums: &mut [i64]
 }
 
 #[test]
-fn clients_follow_their_grain_and_fall_back() {
+fn slow_clients_follow_their_grain_and_fall_back() {
     let mut cluster = Cluster::start(2);
     cluster.deploy("wallet");
     let (mut clients, mut sums) = (connect(&[cluster.hosts[0].url()]), [0; 4]);

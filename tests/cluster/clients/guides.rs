@@ -13,7 +13,7 @@ mod rust {
 }
 
 #[test]
-fn the_python_examples_run() {
+fn slow_the_python_examples_run() {
     if !has_interpreters() {
         return;
     }

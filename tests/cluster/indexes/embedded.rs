@@ -63,7 +63,7 @@ fn a_replica_that_is_behind_is_not_believed_and_one_alone_is_incomplete() {
 }
 
 #[test]
-fn a_drained_host_that_still_runs_does_not_undo_the_checks_of_a_new_index() {
+fn slow_a_drained_host_that_still_runs_does_not_undo_the_checks_of_a_new_index() {
     let cluster = Cluster::start(3);
     let (members, drained) = (Members::deployed(&cluster.hosts[..2], "member"), &cluster.hosts[2]);
     cli::granary(drained, &["drain"]).ok();
