@@ -24,7 +24,7 @@ fn smoke_hosts_are_killed_in_turn_and_nothing_acknowledged_is_lost() {
     cluster.deploy("counter");
     let writers = Writers::start(&cluster, 8, 6, &mut random);
     for round in 0..soak::or(3, 6) {
-        writers.until_acknowledged(500);
+        writers.until_acknowledged(soak::or(100, 500));
         let dies = round % 3;
         cluster.hosts[dies].kill();
         writers.retarget(&cluster);
@@ -37,7 +37,7 @@ fn smoke_hosts_are_killed_in_turn_and_nothing_acknowledged_is_lost() {
         writers.retarget(&cluster);
         cluster.settle();
     }
-    writers.until_acknowledged(500);
+    writers.until_acknowledged(soak::or(100, 500));
     writers::check(&cluster, writers.stop());
 }
 
