@@ -198,7 +198,7 @@ impl Table {
 
     fn write(&self) -> String {
         let mut text = format!(
-            "What {ROUNDS} rounds of each script take. `{RENEW}` writes this file; `cargo xtask check` compares.\n\n\
+            "What {ROUNDS} rounds of each script take. `{RENEW}` writes this file; `cargo xtask counts` compares.\n\n\
              compiler: {}\n\n| script | instructions | allocations | steps |\n|---|---|---|---|\n",
             self.compiler
         );

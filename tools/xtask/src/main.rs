@@ -45,7 +45,7 @@ usage: cargo xtask COMMAND
   quick           run the check before a commit: format, tidy, goldens, generated references, the ceilings on tests
   test-shipped    run the `faults` and `cluster` tests against the `dist` binary
   guests          build the example and test guests for wasm32-wasip1
-  check           run the pre-merge checks: format, tidy, lint, licences, clippy, rustdoc, bindings, counts
+  check           run the pre-merge checks: format, tidy, lint, licences, clippy, rustdoc, bindings
   lint            check the Python, shell and JavaScript files; --fix corrects what it can
   tidy            check the project's own source rules
   counts          compare core's instruction and allocation counts with the baseline; --renew updates it

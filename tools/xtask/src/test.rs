@@ -25,7 +25,7 @@ pub(crate) use self::selection::{ANCHOR, TOGETHER, WITH_MUTATIONS};
 use self::tiers::Tier;
 use crate::work::{Failed, all, run_for_output, run_quietly};
 use crate::workspace::{Workspace, printed};
-use crate::{cpu_time, guests, host};
+use crate::{counts, cpu_time, guests, host};
 
 /// The variable that makes the tests' hosts use PostgreSQL.
 pub(crate) const STORAGE: &str = "GRANARY_TEST_STORAGE";
@@ -35,19 +35,21 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     let (workspace, options) = (&Workspace::find()?, &Options::parse(args)?);
     let is_everything = options.selection.is_everything();
     let mut report = Report::default();
-    let mut tier_costs = Vec::new();
+    let (mut tier_costs, mut checks) = (Vec::new(), Vec::new());
     if options.tiers.is_empty() {
         execute(workspace, options, None, &mut report)?;
     }
     for &tier in &options.tiers {
         execute(workspace, options, Some(tier), &mut report)?;
+        checks.push(match tier {
+            // CI does not run the quick check.
+            Tier::Ci if is_everything => ceilings::check(workspace),
+            // The counts need an optimized build of their own.
+            Tier::Slow if is_everything => counts::run(false),
+            _ => Ok(()),
+        });
         tier_costs.push(TierCost::after(&tier_costs, tier, &report.costs)?);
     }
-    // CI does not run the quick check.
-    let ceilings = match is_everything && options.tiers.contains(&Tier::Ci) {
-        true => ceilings::check(workspace),
-        false => Ok(()),
-    };
 
     // CI runs two tiers, and the second must not replace the first one's times.
     let suffix: String = options.tiers.iter().map(|tier| format!("-{}", tier.name())).collect();
@@ -61,7 +63,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     if options.tiers == [Tier::Smoke] {
         print!("{}", tiers::LEFT_OUT);
     }
-    all([report.finish(), ceilings])
+    all([report.finish()].into_iter().chain(checks))
 }
 
 /// Runs the tests whose name contains `name`, and prints only their result.
