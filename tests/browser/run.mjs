@@ -1,4 +1,4 @@
-// `run.mjs client|short|files|react|shipping|sessions|live|long|agent DIR`: copies the scripts to DIR, installs their packages there, and runs one suite.
+// `run.mjs client|short|rows|files|react|shipping|sessions|live|long|agent DIR`: copies the scripts to DIR, installs their packages there, and runs one suite.
 // `long` includes `agent`. The suite `scenarios` only installs the clients, for `tests/cluster/clients.rs`.
 //
 // `cargo xtask test` and `cargo xtask browser` call this, with the paths of the binary and the modules in the environment.
@@ -82,8 +82,8 @@ if (suite === 'scenarios') {
   process.env.CHROMIUM ??= candidates.find((path) => existsSync(path));
   if (process.env.GRANARY_SCREENSHOTS) mkdirSync(process.env.GRANARY_SCREENSHOTS, { recursive: true });
   if (suite !== 'agent') test(`tests/browser/${suite}.test.mjs`);
-  if (suite === 'short') {
-    for (const name of ['ports', 'direct', 'rows', 'indexes']) test(`tests/browser/${name}.test.mjs`);
+  if (suite === 'rows') {
+    for (const name of ['ports', 'direct', 'indexes']) test(`tests/browser/${name}.test.mjs`);
   }
   if (suite === 'long' || suite === 'agent') {
     stage('guest-sdk/typescript/templates/agent');

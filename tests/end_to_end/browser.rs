@@ -25,6 +25,13 @@ fn chat_and_the_dashboard_work_in_chromium() {
 }
 
 #[test]
+fn slow_lookups_and_direct_calls_work_in_the_client_and_the_dashboard() {
+    if has_tools("browser::slow_lookups_and_direct_calls", &["chromium", "node", "npm"]) {
+        run("rows");
+    }
+}
+
+#[test]
 fn slow_files_are_uploaded_and_played_in_chromium_and_run_no_scripts() {
     if has_tools("browser::slow_files_are_uploaded", &["chromium", "node", "npm"]) {
         run("files");
