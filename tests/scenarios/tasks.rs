@@ -111,11 +111,8 @@ fn ended_tasks_leave_room(world: &mut dyn World) {
     world.deploy("machine");
     let padding = "x".repeat(1_000_000);
     for _ in 0..40 {
-        // The step never runs, because the one before it ends the task.
-        let script = json!([["fail", {"cancel": padding}]]);
-        assert_eq!(
-            world.invoke("machine/a/run", script, None).unwrap_err().code,
-            "unknown_method"
-        );
+        // The compensation never runs, because the saga has no step that could fail.
+        let script = json!([[{"saga": [[], [{"cancel": padding}]]}]]);
+        assert_eq!(world.call("machine/a/run", script), json!([]));
     }
 }
