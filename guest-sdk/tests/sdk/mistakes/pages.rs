@@ -33,7 +33,7 @@ struct Mistake {
 }
 
 #[test]
-fn an_author_is_told_what_would_have_been_right() {
+fn slow_an_author_is_told_what_would_have_been_right() {
     let mistakes: Vec<Mistake> = pages().iter().flat_map(read).collect();
     let said = compile(&mistakes);
     let mut is_compared = compiler::version().starts_with(WRITTEN_BY);
