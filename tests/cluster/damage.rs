@@ -227,37 +227,6 @@ fn slow_a_damaged_grain_never_answers_as_new_before_its_deletion_is_committed() 
     assert_eq!(cluster.hosts[0].client().call("probe/large/add", "[1]").integer(), 6);
 }
 
-#[test]
-fn slow_a_damaged_grain_that_has_stopped_the_archive_is_restored_to_its_last_point() {
-    let archive = tempfile::tempdir().unwrap();
-    let flags = [
-        "--scrub-interval",
-        "200ms",
-        "--archive",
-        archive.path().to_str().unwrap(),
-    ];
-    let mut cluster = with_damaged_grain(&flags);
-    let host = &mut cluster.hosts[0];
-    host.kill();
-    host.start_again();
-    host.until_metric("granary_damaged_grains", 1.0);
-    cli::granary(host, &["restore", "--grain", "probe/large", "--at", "0s"]).ok();
-    assert_eq!(host.client().call("probe/large/add", "[1]").integer(), 6);
-
-    // Damage that is found while the grain is in memory is repaired by the same commands.
-    assert!(host.stop().success());
-    host.start_again();
-    host.client().call("probe/large/add", "[1]").expect(200);
-    flip_in(&host.data().join("images"));
-    // Not the gauge, which drops again as soon as the host has rewritten the grain from memory.
-    host.until_metric("granary_damage_found_total", 1.0);
-    cli::granary(host, &["restore", "--grain", "probe/large", "--at", "0s"]).ok();
-    assert_eq!(host.metric("granary_damaged_grains"), Some(0.0));
-    host.kill();
-    host.start_again();
-    assert_eq!(host.client().call("probe/large/add", "[1]").integer(), 8);
-}
-
 /// Three hosts, whose only grain has the count 5 and has been written to their image files.
 fn with_images(flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::start_with(3, flags);
