@@ -9,7 +9,7 @@ use crate::work::run_quietly;
 use crate::workspace::{GUEST_TARGET, Workspace};
 use crate::{guests, host};
 
-/// The guests that the bench deploys.
+/// The guests of the main workspace that the bench deploys.
 const GUESTS: [&str; 11] = [
     "counter",
     "courier",
@@ -49,10 +49,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
 pub(crate) fn build_all_guests(workspace: &Workspace, args: &[&str]) -> Result<PathBuf, String> {
     let modules = build_guests(workspace)?;
     if args.iter().any(|arg| arg.starts_with("indexes")) {
-        for guest in ["ticket", "ticket-plain"] {
-            build_guest(workspace, guest, &workspace.root)?;
-        }
-        build_guest(workspace, "atomic-ticket", &workspace.root.join("tools/bench/guests"))?;
+        build_own_guests(workspace, &["atomic-ticket", "ticket", "ticket-plain"])?;
     }
     if args.contains(&"density") {
         build_density_guests(workspace, &modules)?;
@@ -67,14 +64,17 @@ pub(crate) fn build_all_guests(workspace: &Workspace, args: &[&str]) -> Result<P
 fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
     guests::add_target(GUEST_TARGET)?;
     let target = workspace.shipped().with_file_name("guests");
-    let of_bench = workspace.root.join("tools/bench/guests");
-    let of_root = GUESTS.into_iter().map(|guest| (guest, &workspace.root));
-    for (guest, directory) in
-        of_root.chain(["atomic-account", "atomic-counter", "lounge", "queue"].map(|guest| (guest, &of_bench)))
-    {
-        build_guest(workspace, guest, directory)?;
+    for guest in GUESTS {
+        build_guest(workspace, guest, &workspace.root)?;
     }
+    build_own_guests(workspace, &["atomic-account", "atomic-counter", "lounge", "queue"])?;
     Ok(target.join(GUEST_TARGET).join("release"))
+}
+
+/// Builds guests of the bench's own workspace.
+fn build_own_guests(workspace: &Workspace, guests: &[&str]) -> Result<(), String> {
+    let directory = workspace.root.join("tools/bench/guests");
+    (guests.iter()).try_for_each(|guest| build_guest(workspace, guest, &directory))
 }
 
 fn build_guest(workspace: &Workspace, guest: &str, directory: &Path) -> Result<(), String> {
@@ -105,7 +105,7 @@ fn build_density_guests(workspace: &Workspace, modules: &Path) -> Result<(), Str
         command.env("CARGO_TARGET_DIR", workspace.shipped().with_file_name("guests"));
         run_quietly(&format!("granary {}", args.join(" ")), &mut command)
     };
-    granary(&["build"], &workspace.root.join("tools/bench/guests"))?;
+    build_own_guests(workspace, &["order", "room"])?;
     if Command::new("go").arg("version").output().is_err() {
         return Ok(());
     }
