@@ -116,6 +116,3 @@ impl Account {
 }
 
 granary_sdk::export!(Account);
-
-#[cfg(test)]
-mod tests;

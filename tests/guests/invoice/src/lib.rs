@@ -9,16 +9,16 @@ use uuid::Uuid;
 /// Lines by their ID.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct Invoice {
-    id: Uuid,
-    lines: BTreeMap<Uuid, Line>,
+    pub id: Uuid,
+    pub lines: BTreeMap<Uuid, Line>,
 }
 
 /// A value of each crate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Line {
-    price: Decimal,
-    ordered: chrono::DateTime<chrono::Utc>,
-    due: jiff::Timestamp,
+    pub price: Decimal,
+    pub ordered: chrono::DateTime<chrono::Utc>,
+    pub due: jiff::Timestamp,
 }
 
 /// The error at the end of a chain of calls.
@@ -126,49 +126,3 @@ impl Invoice {
 }
 
 granary_sdk::export!(Invoice);
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use granary_sdk::testing::{Host, upgrade};
-
-    use super::*;
-
-    #[test]
-    fn a_state_with_each_type_upgrades_unchanged() {
-        let line = Line {
-            price: "79228162514264337593543950.330".parse().unwrap(),
-            ordered: "2026-03-01T12:00:00.123456789Z".parse().unwrap(),
-            due: "2026-04-01T00:00:00.000000001Z".parse().unwrap(),
-        };
-        let old = Invoice {
-            id: Uuid::max(),
-            lines: BTreeMap::from([(Uuid::from_u128(7), line)]),
-        };
-        assert_eq!(upgrade::<Invoice, Invoice>(&old).unwrap(), old);
-    }
-
-    #[test]
-    fn the_test_host_repeats_ids_only_for_a_repeated_key() {
-        let host = Host::new().with::<Invoice>();
-        let ids = |ctx: &Context, key: &str| ctx.grain::<Invoice>(key).ids(vec!["callee".into()]).unwrap();
-        let first = ids(&host.idempotent("k"), "a");
-        // `activate` ran the first time, and does not run now.
-        assert_eq!(ids(&host.idempotent("k"), "a"), first);
-        let all = [
-            first,
-            ids(&host.idempotent("k"), "b"),
-            ids(&host.idempotent("l"), "a"),
-            ids(host.outside(), "a"),
-            ids(host.outside(), "a"),
-        ];
-        assert_eq!(all.iter().flatten().collect::<BTreeSet<_>>().len(), 20);
-    }
-
-    #[test]
-    fn the_question_mark_keeps_using_a_conversion_of_the_guests_own() {
-        let refused = Host::new().with::<Invoice>().grain::<Invoice>("a").convert();
-        assert_eq!(refused, Err(CallError::Guest(Converted::Refused)));
-    }
-}

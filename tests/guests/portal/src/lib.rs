@@ -1,9 +1,6 @@
 //! WebSockets, webhooks, streamed responses, single-use URLs and visitors. The host's tests run it beside a TypeScript
 //! twin, so the two must behave alike.
 
-#[cfg(test)]
-mod tests;
-
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 

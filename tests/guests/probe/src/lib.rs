@@ -439,32 +439,3 @@ mod memory {
 }
 
 granary_sdk::export!(Probe);
-
-#[cfg(test)]
-mod tests {
-    use granary_sdk::testing::Host;
-
-    use super::*;
-
-    #[test]
-    fn an_outcome_says_value_or_code() {
-        let host = Host::new().with::<Probe>();
-        let probe = host.grain::<Probe>("a");
-        let call = |method: &str, args: Value| {
-            let (grain_type, key) = ("probe".to_owned(), "b".to_owned());
-            probe.call(grain_type, key, method.to_owned(), args).unwrap()
-        };
-        assert_eq!(call("add", Value::from(vec![5])).value, Value::from(5));
-        let refused = call("fail_status", Value::Array(Vec::new()));
-        assert_eq!(refused.code, "guest_error");
-        assert_eq!(refused.error["Conflict"]["value"], 5);
-        assert_eq!(call("add", Value::Array(Vec::new())).code, "bad_arguments");
-        assert_eq!(call("no", Value::Array(Vec::new())).code, "unknown_method");
-    }
-
-    #[test]
-    fn a_chain_is_as_deep_as_it_is_told() {
-        let host = Host::new().with::<Probe>();
-        assert_eq!(host.grain::<Probe>("a").chain(5), Ok(5));
-    }
-}

@@ -85,6 +85,3 @@ impl Account {
 }
 
 granary_sdk::export!(Account);
-
-#[cfg(test)]
-mod tests;

@@ -1,11 +1,15 @@
-//! The guest on the test host, which must treat it as a real host does.
+//! WebSockets, webhooks, streamed responses, single-use URLs and visitors.
 
 #![allow(unreachable_pub, reason = "the methods of a test grain must be `pub`")]
 
-use granary_sdk::access::User;
-use granary_sdk::testing::{ConnectError, DeliveryOutcome, Host, SocketClient, Waiting, take_logs};
+use std::time::Duration;
 
-use super::*;
+use granary_sdk::access::{Token, User};
+use granary_sdk::handlers::{Request, Response};
+use granary_sdk::prelude::*;
+use granary_sdk::sockets::Message;
+use granary_sdk::testing::{ConnectError, DeliveryOutcome, Host, SocketClient, Waiting, take_logs};
+use portal::Portal;
 
 const KEY: &str = "whsec_c2VjcmV0";
 
@@ -119,7 +123,7 @@ fn a_socket_goes_although_its_hook_traps_or_its_grain_is_deleted() {
     assert_eq!(ask(&ann, "list"), ["2".into()]);
     ann.send("delete");
     assert_eq!([ann, bob].map(|it| it.close_status().unwrap().code), [1001; 2]);
-    assert_eq!(host.state("p", |portal: &Portal| portal.messages), None);
+    assert_eq!(host.state("p", |_: &Portal| ()), None);
 }
 
 #[test]
