@@ -2,7 +2,7 @@
 
 use granary_testkit::Host;
 use granary_tests::built;
-use sync_bank::Account;
+use plain_types::sync_bank::Account;
 
 fn bank() -> Host {
     let host = Host::start_from(built::granary());

@@ -31,7 +31,7 @@ pub fn spoilt(folder: &Path, argument: &str) -> String {
     script.to_str().unwrap().to_owned()
 }
 
-/// The module of one of this repository's guests, by its crate's name.
+/// The module of one of this repository's guests, by its name.
 pub fn module(name: &str) -> PathBuf {
     let folder = named("GRANARY_GUESTS").unwrap_or_else(|| release_folder().join("../wasm32-wasip1/release"));
     existing(folder.join(format!("{}.wasm", name.replace('-', "_"))))
@@ -44,7 +44,7 @@ pub fn component(name: &str) -> PathBuf {
     existing(release.join(module.file_name().unwrap()))
 }
 
-/// The bytes of a guest's module, by its crate's name.
+/// The bytes of a guest's module, by its name.
 pub fn module_bytes(name: &str) -> Vec<u8> {
     let path = module(name);
     std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))

@@ -1,26 +1,26 @@
-//! The guests that scenarios can deploy in virtual time. Each is a dev-dependency of this package.
+//! The guests that scenarios can deploy in virtual time. Their crates are dev-dependencies of this package.
 
 use granary_sdk::Grain;
 use granary_sdk::testing::Host;
 
-/// Deploys a guest by its crate's name.
+/// Deploys a guest by its module's name.
 pub(super) fn deploy(host: Host, guest: &str, upgrades_now: bool) -> Host {
     let deploy = match guest {
         "bank" => deploy_type::<bank::Account>,
         "courier" => deploy_type::<courier::Courier>,
         "fetcher" => deploy_type::<fetcher::Fetcher>,
         "files" => deploy_type::<files::Files>,
-        "job" => deploy_type::<job::Job>,
+        "job" => deploy_type::<mixed_types::job::Job>,
         "machine" => deploy_type::<machine::Machine>,
         "machine-2" => deploy_type::<machine_2::Machine>,
         "member" => deploy_type::<member::Member>,
-        "parcel" => deploy_type::<parcel::Parcel>,
-        "parcel-2" => deploy_type::<parcel_2::Parcel>,
+        "parcel" => deploy_type::<mixed_types::parcel::Parcel>,
+        "parcel-2" => deploy_type::<revised_types::parcel_2::Parcel>,
         "payer" => deploy_type::<payer::Payer>,
-        "payer-1" => deploy_type::<payer_1::Payer>,
+        "payer-1" => deploy_type::<plain_types::payer_1::Payer>,
         "portal" => deploy_type::<portal::Portal>,
         "probe" => deploy_type::<probe::Probe>,
-        "probe-stateless" => deploy_type::<probe_stateless::ProbeStateless>,
+        "probe-stateless" => deploy_type::<plain_types::probe_stateless::ProbeStateless>,
         "saga" => deploy_type::<saga::Machine>,
         "teller" => deploy_type::<teller::Teller>,
         "worker" => deploy_type::<worker::Worker>,

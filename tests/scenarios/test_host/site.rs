@@ -3,7 +3,7 @@
 use granary_sdk::access::User;
 use granary_sdk::handlers::Request;
 use granary_sdk::testing::Host;
-use site::{Door, Site};
+use web_types::site::{Door, Site};
 
 fn post(path: &str) -> Request<&'static str> {
     Request::post(path).body("a\r\nb").expect("the path is valid")

@@ -10,7 +10,7 @@ use crate::workspace::{GUEST_TARGET, Workspace};
 use crate::{guests, host};
 
 /// The guests of the main workspace that the bench deploys.
-const GUESTS: [&str; 11] = [
+const GUESTS: [&str; 9] = [
     "counter",
     "courier",
     "fetcher",
@@ -18,8 +18,6 @@ const GUESTS: [&str; 11] = [
     "presence-player",
     "presence-session",
     "probe",
-    "probe-volatile",
-    "job",
     "teller",
     "worker",
 ];
@@ -67,7 +65,17 @@ fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
     for guest in GUESTS {
         build_guest(workspace, guest, &workspace.root)?;
     }
-    build_own_guests(workspace, &["atomic-account", "atomic-counter", "lounge", "queue"])?;
+    build_own_guests(
+        workspace,
+        &[
+            "atomic-account",
+            "atomic-counter",
+            "job",
+            "lounge",
+            "probe-volatile",
+            "queue",
+        ],
+    )?;
     Ok(target.join(GUEST_TARGET).join("release"))
 }
 

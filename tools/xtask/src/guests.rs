@@ -1,6 +1,7 @@
 //! `cargo xtask guests`: this repository's guests as wasm modules, in the `release` profile.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::work::run_quietly;
@@ -12,6 +13,10 @@ const USUAL_LTO: &str = "profile.release.lto=false";
 /// Makes the tables for writing floats small, as in `granary build`: else they take 17 KiB of every grain in memory.
 /// For guests only: the host's own copy may be fast.
 const SMALL_TABLES: &str = r#"profile.release.package.zmij.opt-level="s""#;
+/// The text in a module with several types that the name of one replaces, as in `tools/granary/src/crate_types.rs`.
+const BLANK: &[u8] = b"granary dev writes the name of the module's grain type here....";
+/// The custom section from which `granary deploy` takes the type's name. The last one counts.
+const NAME_SECTION: &str = "granary:grain/type";
 
 /// Builds all guests.
 pub(crate) fn run() -> Result<(), String> {
@@ -25,12 +30,23 @@ pub(crate) fn build(workspace: &Workspace) -> Result<(), String> {
     let calls_another = |guest: &&Package| guests.iter().any(|other| guest.dependencies.contains(&other.name));
     let (callers, others): (Vec<&Package>, Vec<&Package>) = guests.iter().copied().partition(calls_another);
     build_together(workspace, &others, GUEST_TARGET, &workspace.target)?;
+    others.iter().try_for_each(|guest| write_modules(workspace, guest))?;
     // Cargo unifies the features of the packages in one build, so a caller would export its callee too. It also keeps only
     // one variant of a cdylib per build directory, so in a shared one each build would invalidate the other.
     let directory = workspace.target.join("guest-callers");
     callers
         .iter()
         .try_for_each(|caller| build_together(workspace, &[caller], GUEST_TARGET, &directory))
+}
+
+/// The files that [`build`] leaves for deploys.
+pub(crate) fn modules(workspace: &Workspace) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for guest in workspace.guests() {
+        files.extend(guest.modules.is_empty().then(|| workspace.module(&guest.name)));
+        files.extend(guest.modules.iter().map(|(name, _)| workspace.module(name)));
+    }
+    files
 }
 
 /// Builds one guest that calls no other.
@@ -75,6 +91,35 @@ fn build_together(
     )
 }
 
+/// Writes a module for each type of a crate with several. They differ only in their data, so they share machine code.
+fn write_modules(workspace: &Workspace, guest: &Package) -> Result<(), String> {
+    let all = workspace.module(&guest.name);
+    for (name, kind) in &guest.modules {
+        let bytes = fs::read(&all).map_err(|error| format!("{}: {error}", all.display()))?;
+        let module = select(bytes, kind).ok_or_else(|| format!("`{}` must be built by all_types.rs", guest.name))?;
+        let file = workspace.module(name);
+        if fs::read(&file).is_ok_and(|old| old == module) {
+            continue;
+        }
+        // The old file may be a hard link to one in cargo's cache.
+        let _ = fs::remove_file(&file);
+        fs::write(&file, module).map_err(|error| format!("{}: {error}", file.display()))?;
+    }
+    Ok(())
+}
+
+/// Turns a module with several types into that of `kind`, which must have no init hook.
+fn select(mut module: Vec<u8>, kind: &str) -> Option<Vec<u8>> {
+    let at = module.windows(BLANK.len()).position(|bytes| bytes == BLANK)?;
+    let name = &mut module[at..at + BLANK.len()];
+    name.fill(b' ');
+    name[..kind.len()].copy_from_slice(kind.as_bytes());
+    // Both lengths are below 128, so LEB128 has one byte for each.
+    module.extend([0, (1 + NAME_SECTION.len() + kind.len()) as u8, NAME_SECTION.len() as u8]);
+    module.extend(NAME_SECTION.bytes().chain(kind.bytes()));
+    Some(module)
+}
+
 /// Makes sure that rustc can build for a target.
 pub(crate) fn add_target(target: &str) -> Result<(), String> {
     if has_target(target) {
@@ -97,6 +142,6 @@ fn has_target(target: &str) -> bool {
         .output();
     output.is_ok_and(|output| {
         let folder = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        std::fs::read_dir(folder).is_ok_and(|mut files| files.next().is_some())
+        fs::read_dir(folder).is_ok_and(|mut files| files.next().is_some())
     })
 }

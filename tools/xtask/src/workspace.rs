@@ -29,6 +29,8 @@ pub(crate) struct Package {
     pub(crate) folder: PathBuf,
     /// Whether it is built into a module for grains.
     pub(crate) is_guest: bool,
+    /// The table `package.metadata.modules` of a crate with several guests: each module's name, and that of its type.
+    pub(crate) modules: Vec<(String, String)>,
     /// The names of the package's dependencies, tests' needs included.
     pub(crate) dependencies: Vec<String>,
     /// The cargo flags that select its targets with tests, such as `--lib` and `--test=cluster`.
@@ -86,6 +88,11 @@ impl Workspace {
     /// The folder with the guests' modules.
     pub(crate) fn modules(&self) -> PathBuf {
         self.target.join(GUEST_TARGET).join("release")
+    }
+
+    /// The module with this name.
+    pub(crate) fn module(&self, name: &str) -> PathBuf {
+        self.modules().join(format!("{}.wasm", name.replace('-', "_")))
     }
 
     /// `cargo ARGS` in the workspace's root.
@@ -157,6 +164,7 @@ fn package(value: &Value) -> Package {
         .flatten()
         .flat_map(|target| target["crate_types"].as_array().into_iter().flatten())
         .any(|kind| kind == "cdylib");
+    let modules = value["metadata"]["modules"].as_object().into_iter().flatten();
     Package {
         name: text(&value["name"]).to_owned(),
         folder: Path::new(text(&value["manifest_path"]))
@@ -164,6 +172,9 @@ fn package(value: &Value) -> Package {
             .map(Path::to_owned)
             .unwrap_or_default(),
         is_guest: is_cdylib && dependencies.iter().any(|name| name == "granary-sdk"),
+        modules: modules
+            .map(|(name, kind)| (name.clone(), text(kind).to_owned()))
+            .collect(),
         dependencies,
         test_targets: targets.into_iter().flatten().filter_map(test_flag).collect(),
         targets: targets.into_iter().flatten().filter_map(target).collect(),

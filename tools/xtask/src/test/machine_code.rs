@@ -15,9 +15,9 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use crate::host::Host;
-use crate::http;
 use crate::work::run_quietly;
 use crate::workspace::Workspace;
+use crate::{guests, http};
 
 /// Other modules that many tests upload, as a guest and the bytes appended to it. `granary deploy` runs the init hook of
 /// `probe_relaxed` and uploads the result, whereas most tests upload the file itself.
@@ -53,7 +53,7 @@ pub(super) fn folder(workspace: &Workspace, with_releases: bool) -> Result<PathB
         run_quietly(&format!("machine code of {name}"), &mut deploy)?;
     }
     for (index, (guest, appended)) in VARIANTS.into_iter().enumerate() {
-        let file = workspace.modules().join(format!("{guest}.wasm"));
+        let file = workspace.module(guest);
         let module = [&fs::read(&file).map_err(|error| said(&file, error))?, appended].concat();
         let reply = http::request(host.address(), "PUT", &format!("/v1/modules/variant-{index}"), module)?;
         if reply.status != 201 {
@@ -135,11 +135,8 @@ fn remove_entries(directory: &Path, is_selected: impl Fn(&Path) -> bool) -> Resu
 /// The guests' modules, in order.
 fn modules(workspace: &Workspace) -> Result<Vec<PathBuf>, String> {
     let folder = workspace.modules();
-    let guests = workspace.guests();
-    let paths = guests
-        .iter()
-        .map(|guest| folder.join(format!("{}.wasm", guest.name.replace('-', "_"))));
-    let mut paths: Vec<PathBuf> = paths.filter(|path| path.exists()).collect();
+    let mut paths = guests::modules(workspace);
+    paths.retain(|path| path.exists());
     paths.sort();
     if paths.is_empty() {
         return Err(format!("{} has no modules of guests", folder.display()));

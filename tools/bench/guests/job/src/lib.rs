@@ -1,0 +1,6 @@
+//! The test guest `job`, in a module without other types.
+
+#[path = "../../../../../tests/guests/mixed-types/src/job.rs"]
+pub mod job;
+
+granary_sdk::export!(job::Job);
