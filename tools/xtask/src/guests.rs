@@ -1,12 +1,14 @@
 //! `cargo xtask guests`: this repository's guests as wasm modules, in the `release` profile.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use crate::work::run_quietly;
 use crate::workspace::{GUEST_TARGET, Package, Workspace};
 
+/// The guest that `cargo demo` deploys.
+const OF_DEMO: &str = "counter";
 const COMPONENT_TARGET: &str = "wasm32-wasip2";
 /// The default, as in the crates of others: this workspace has another one, for short builds of the host.
 const USUAL_LTO: &str = "profile.release.lto=false";
@@ -27,16 +29,14 @@ pub(crate) fn run() -> Result<(), String> {
 pub(crate) fn build(workspace: &Workspace) -> Result<(), String> {
     add_target(GUEST_TARGET)?;
     let guests = workspace.guests();
-    let calls_another = |guest: &&Package| guests.iter().any(|other| guest.dependencies.contains(&other.name));
-    let (callers, others): (Vec<&Package>, Vec<&Package>) = guests.iter().copied().partition(calls_another);
-    build_together(workspace, &others, GUEST_TARGET, &workspace.target)?;
-    others.iter().try_for_each(|guest| write_modules(workspace, guest))?;
-    // Cargo unifies the features of the packages in one build, so a caller would export its callee too. It also keeps only
-    // one variant of a cdylib per build directory, so in a shared one each build would invalidate the other.
-    let directory = workspace.target.join("guest-callers");
-    callers
-        .iter()
-        .try_for_each(|caller| build_together(workspace, &[caller], GUEST_TARGET, &directory))
+    let calls_another = |guest: &Package| guests.iter().any(|other| guest.dependencies.contains(&other.name));
+    // Cargo unifies the features of the packages in one build, so beside its callee a caller would export that too. The
+    // callers need no features of the SDK, so they and the demo's guest reuse the demo's build.
+    let is_apart = |guest: &&Package| guest.name == OF_DEMO || calls_another(guest);
+    let (apart, others): (Vec<&Package>, Vec<&Package>) = guests.iter().copied().partition(is_apart);
+    build_together(workspace, &apart, GUEST_TARGET)?;
+    build_together(workspace, &others, GUEST_TARGET)?;
+    others.iter().try_for_each(|guest| write_modules(workspace, guest))
 }
 
 /// The files that [`build`] leaves for deploys.
@@ -63,15 +63,10 @@ fn build_named(workspace: &Workspace, name: &str, target: &str) -> Result<(), St
     add_target(target)?;
     let mut guests = workspace.guests();
     guests.retain(|guest| guest.name == name);
-    build_together(workspace, &guests, target, &workspace.target)
+    build_together(workspace, &guests, target)
 }
 
-fn build_together(
-    workspace: &Workspace,
-    guests: &[&Package],
-    target: &str,
-    build_directory: &Path,
-) -> Result<(), String> {
+fn build_together(workspace: &Workspace, guests: &[&Package], target: &str) -> Result<(), String> {
     let mut args = vec![
         "build",
         "--release",
@@ -87,7 +82,7 @@ fn build_together(
     let names: Vec<&str> = guests.iter().map(|guest| guest.name.as_str()).collect();
     run_quietly(
         &format!("guests for {target}: {}", names.join(", ")),
-        workspace.cargo(&args).env("CARGO_BUILD_BUILD_DIR", build_directory),
+        &mut workspace.cargo(&args),
     )
 }
 
