@@ -5,7 +5,6 @@ use granary_tests::releases::{self, surface};
 use granary_tests::{Host, Request, built, wait};
 
 mod effects;
-mod sources;
 mod tasks;
 
 #[test]

@@ -87,7 +87,7 @@ fn top_level(root: &Path) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-/// Reads every Rust file of the tree, in order. Generated code and frozen release fixtures are left out.
+/// Reads every Rust file of the tree, in order. Generated code is left out.
 fn read_sources(root: &Path) -> Result<Vec<Source>, String> {
     let mut paths = Vec::new();
     for folder in ["host", "guest-sdk", "examples", "tests", "tools"] {
@@ -113,10 +113,7 @@ fn collect(folder: &Path, paths: &mut Vec<PathBuf>) -> std::io::Result<()> {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
-            if !["target", "golden", "vendor"].contains(&name.as_str())
-                && !name.starts_with('.')
-                && !path.ends_with("tests/releases")
-            {
+            if !["target", "golden", "vendor"].contains(&name.as_str()) && !name.starts_with('.') {
                 collect(&path, paths)?;
             }
         } else if name.ends_with(".rs") && name != "generated.rs" {
