@@ -78,7 +78,7 @@ fn rolling_upgrade_by_rollout() {
 }
 
 #[test]
-fn rolling_upgrade_by_stop_and_start() {
+fn slow_rolling_upgrade_by_stop_and_start() {
     upgrade_under_load(|cluster, current, serve| {
         for at in 0..cluster.hosts.len() {
             let host = &mut cluster.hosts[at];
