@@ -1,10 +1,12 @@
-//! Data directories, guests and public names of every release still work. See docs/compatibility.md.
+//! Data directories, modules and public names of every release still work. See docs/compatibility.md.
 
 use granary_tests::collector::Collector;
 use granary_tests::releases::{self, surface};
 use granary_tests::{Host, Request, built, wait};
 
 mod effects;
+mod guides;
+mod stores;
 mod tasks;
 
 #[test]

@@ -7,11 +7,15 @@ use tempfile::TempDir;
 
 use crate::{Host, Reply, Request, built, wait};
 
+pub mod application;
+pub mod editions;
 pub mod effects;
 mod fixture;
 mod routes;
+pub mod stores;
 pub mod surface;
 pub mod tasks;
+pub mod transactions;
 
 pub use fixture::Fixture;
 
@@ -40,10 +44,25 @@ pub fn with_tasks() -> Vec<Release> {
     all().split_off(3)
 }
 
+/// The releases that have the fixtures `application`, `transactions` and `guides`: those since 0.5.0.
+pub fn with_applications() -> Vec<Release> {
+    all().split_off(4)
+}
+
+/// The release that has the `editions` fixture.
+pub fn last_with_editions() -> Release {
+    Release("7504adb0".to_owned())
+}
+
 impl Release {
     /// The path of one of the release's fixtures.
     pub fn path(&self, name: &str) -> PathBuf {
         root().join(&self.0).join(name)
+    }
+
+    /// The path of one of the release's archives.
+    pub fn archive(&self, name: &str) -> PathBuf {
+        self.path(&format!("{name}.tar.xz"))
     }
 
     /// Unpacks the archive `stopped`, `killed` or `cluster`.
@@ -55,7 +74,7 @@ impl Release {
     pub fn extract(&self, name: &str) -> TempDir {
         println!("release {}, fixture `{name}`", self.0);
         let directory = tempfile::tempdir().unwrap();
-        granary_unpack::unpack(&self.path(&format!("{name}.tar.xz")), directory.path()).unwrap();
+        granary_unpack::unpack(&self.archive(name), directory.path()).unwrap();
         directory
     }
 }

@@ -1,10 +1,9 @@
 //! Effects, configuration and a TypeScript heap of every release survive in each place where a release stores them.
 
 use std::path::Path;
-use std::process::Command;
 
 use granary_tests::postgres::{self, Postgres};
-use granary_tests::releases::{self, effects};
+use granary_tests::releases::{self, effects, stores};
 use granary_tests::secrets::{self, Key};
 use granary_tests::web_server::WebServer;
 use granary_tests::{Host, built, cli, recovery, wait};
@@ -89,8 +88,7 @@ fn check_import(host: &Host, export: &Path) {
 fn restore(source: &Path, compiled: &Host) -> Host {
     println!("restoring {}", source.display());
     let mut host = Host::prepared(&[]);
-    let mut restore = Command::new(built::granary());
-    cli::run(restore.arg("restore").arg(source).arg("--data").arg(host.data())).ok();
+    stores::restore(source, &host);
     host.take_machine_code_of(compiled);
     host.start_again();
     assert_eq!(recovery::resume(&host)["was_paused"], true);

@@ -1,27 +1,19 @@
 //! Waiting tasks, rows, mounts and secrets of every release survive, and its TypeScript project still builds.
 
-use std::path::Path;
-use std::process::Command;
-
 use granary_tests::postgres::{self, Postgres};
+use granary_tests::releases::stores::{Store, Stores};
 use granary_tests::releases::{self, tasks};
-use granary_tests::{Host, built, cli, recovery, wait};
+use granary_tests::{Host, cli, wait};
 
 use crate::typescript::{has_tools, link_packages};
 
 #[test]
 fn released_tasks_and_rows_survive_in_a_directory_and_a_backup() {
     for release in releases::with_tasks() {
-        let (fixture, key) = (release.extract("tasks"), tasks::key());
-        tasks::check(&start_on(&fixture.path().join("data"), &tasks::flags(&key)));
-
-        let restored = fixture.path().join("restored");
-        let mut restore = Command::new(built::granary());
-        restore.arg("restore").arg(fixture.path().join("backup"));
-        cli::run(restore.arg("--data").arg(&restored)).ok();
-        let host = start_on(&restored, &tasks::flags(&key));
-        recovery::resume(&host);
-        tasks::check(&host);
+        let (stores, key) = (Stores::of(&release, "tasks"), tasks::key());
+        stores.check(&[Store::Directory, Store::Backup], &tasks::flags(&key), |host, _| {
+            tasks::check(host)
+        });
     }
 }
 
@@ -50,15 +42,13 @@ fn released_tasks_and_rows_survive_in_a_database() {
 }
 
 #[test]
-fn a_released_typescript_project_is_deployed_over_its_waiting_tasks() {
+fn slow_a_released_typescript_project_is_deployed_over_its_waiting_tasks() {
     if !has_tools("compatibility::tasks") {
         return;
     }
     for release in releases::with_tasks() {
-        let (fixture, key) = (release.extract("tasks"), tasks::key());
-        let host = start_on(&fixture.path().join("data"), &tasks::flags(&key));
-        tasks::check(&host);
-        let project = fixture.path().join("project");
+        let (stores, key) = (Stores::of(&release, "tasks"), tasks::key());
+        let project = stores.path("project");
         link_packages(&project, &release.0, &["package.json"]);
         // With one more method it is a new revision, even while the SDK has not changed.
         let script = project.join("src/index.ts");
@@ -66,15 +56,10 @@ fn a_released_typescript_project_is_deployed_over_its_waiting_tasks() {
             .unwrap()
             .replace("  refuse(", "  added() {}\n  refuse(");
         std::fs::write(script, edited).unwrap();
-        cli::granary_in(&project, &host, &["deploy"], &[]).ok();
-        tasks::check_rebuilt(&host);
+        stores.check(&[Store::Directory], &tasks::flags(&key), |host, _| {
+            tasks::check(host);
+            cli::granary_in(&project, host, &["deploy"], &[]).ok();
+            tasks::check_rebuilt(host, &release);
+        });
     }
-}
-
-fn start_on(data: &Path, flags: &[&str]) -> Host {
-    let mut host = Host::prepared(flags);
-    std::fs::rename(data, host.data()).unwrap();
-    host.take_machine_code();
-    host.start_again();
-    host
 }
