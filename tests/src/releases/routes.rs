@@ -1,16 +1,18 @@
 //! Requests every route and collects statuses, headers, JSON fields, error codes and metrics.
 //!
 //! A request's method, path and case are its key in each `surface.json`: add requests, but do not change existing ones.
+//! The types in those paths are only names: the modules are `counter`, `bank`, `approval` and the recorded `depot`.
 
 mod applications;
 mod features;
+mod shipping;
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
 use super::surface::Surface;
-use super::{get, revised};
+use super::{get, revised, with_applications};
 use crate::cluster::prepared_member;
 use crate::{Client, Cluster, Host, Reply, Request, built, cli, port, wait};
 
@@ -52,14 +54,18 @@ const PLAIN: &[&str] = &[
 struct Observer {
     client: Client,
     found: Surface,
+    /// A module with a row, a topic, handlers, blobs and every kind of access rule.
+    depot: Vec<u8>,
 }
 
 pub(super) fn observe() -> Surface {
+    let fixture = with_applications()[0].extract("application");
     let mut cluster = Cluster::start_first(&[]);
     let host = &cluster.hosts[0];
     let mut observer = Observer {
         client: host.client(),
         found: Surface::new(),
+        depot: std::fs::read(fixture.path().join("depot.wasm")).unwrap(),
     };
     observer.calls(host);
     observer.upgrades(host);
@@ -71,6 +77,7 @@ pub(super) fn observe() -> Surface {
     drop(cluster);
     observer.features();
     observer.applications();
+    observer.shipping();
     observer.found
 }
 
@@ -119,11 +126,16 @@ impl Observer {
         self.send("POST /v1/modules/counter/rollback", "");
         self.send("DELETE /v1/grains/counter/a", "");
 
-        let [first, second] = ["shape-1", "shape-2"].map(built::module_bytes);
+        // A bank account cannot load a counter's state.
+        let [first, second] = ["counter", "bank"].map(built::module_bytes);
         self.client.deploy("shape", &first).expect(201);
         self.client.call("shape/a-error/add", "[1]").expect(200);
-        self.client.deploy("shape", &second).expect(201);
-        get(host, "/v1/grains/shape/a-error/get");
+        let breaking = request("PUT /v1/modules/shape?allow_breaking=true").body(second);
+        self.client.send(&breaking).expect(201);
+        self.client.call("shape/a-error/deposit", "[1]");
+        wait::until_equal("the grain is stuck", json!(1), || {
+            get(host, "/v1/modules/shape/upgrade")["stuck"].take()
+        });
         self.send("GET /v1/grains/shape/a-error (stuck)", "");
         self.send("GET /v1/modules/shape/upgrade (stuck)", "");
         self.send("PUT /v1/modules/shape (breaking)", &first);
@@ -172,6 +184,8 @@ impl Observer {
         self.note(stale, &request(stale).header("granary-read", "stale"));
         let path = format!("/v1/cluster/hosts/{}", cluster.id(1));
         self.note("GET /v1/cluster/hosts/{host}", &Request::new("GET", path));
+        let path = format!("/v1/cluster/hosts/{}/url", cluster.id(1));
+        self.note("GET /v1/cluster/hosts/{host}/url", &Request::new("GET", path));
         self.send("POST /v1/cluster/token (owner)", r#"{"valid_s": 600}"#);
         for place in ["POST /v1/cluster/migrate", "POST /v1/cluster/move"] {
             let other = cluster.id(1 - cluster.holder("counter/b"));

@@ -11,10 +11,11 @@ use crate::{built, cli};
 /// Levels of subcommands, as in `granary authority rotate`.
 const MAX_DEPTH: usize = 2;
 /// The top level and the sections of `granary.toml`.
-const SECTIONS: [&str; 9] = [
+const SECTIONS: [&str; 10] = [
     "",
     "[app]",
     "[archive]",
+    "[blobs]",
     "[cluster]",
     "[http]",
     "[outgoing]",
@@ -32,6 +33,8 @@ pub fn recorded(releases: &[Release]) -> Surface {
     for release in releases {
         let surface: Surface = serde_json::from_value(read_json(&release.path("surface.json"))).unwrap();
         for (place, names) in surface {
+            // The fields of a grain's row are the guest's.
+            let names = names.into_iter().filter(|name| !name.contains("[].row."));
             all.entry(place).or_default().extend(names);
         }
     }

@@ -14,7 +14,7 @@ impl Observer {
         self.tasks(&host);
         self.rows(&host);
         self.deliveries(&host);
-        host.deploy("site");
+        self.client.deploy("site", &self.depot).expect(201);
         let mount = json!({ "type": "site", "key": "main", "handler": "show" });
         self.send("PUT /v1/mounts/%2Fsite", mount.to_string());
         self.send("GET /v1/mounts", "");
@@ -52,10 +52,19 @@ impl Observer {
             self.note(place, &request(&place.replace("{task}", &task)));
         }
         self.send("POST /v1/tasks/approval/a?action=kill", "");
+        let task = tasks::start(host, "approval/c/submit", "[9000]");
+        for place in [
+            "POST /v1/tasks/{task}/kill",
+            "POST /v1/tasks/{task}/rerun?repeat_effects=true",
+        ] {
+            self.note(place, &request(&place.replace("{task}", &task)));
+        }
+        self.send("POST /v1/tasks/approval?action=drain", "");
+        self.send("GET /v1/stalled-tasks", "");
     }
 
     fn rows(&mut self, host: &Host) {
-        host.deploy("member");
+        self.client.deploy("member", &self.depot).expect(201);
         self.send("POST /v1/grains/member/a/rename", r#"["ann"]"#);
         self.send("POST /v1/grains/member/b/rename (taken)", r#"["ann"]"#);
         wait::until_equal("the index is complete", json!(true), || {

@@ -13,7 +13,7 @@ impl Observer {
         let host = Host::start_with(&["--archive", path, "--archive-interval", "200ms"]);
         self.client = host.owner();
         host.deploy("counter");
-        host.deploy("courier");
+        self.client.deploy("courier", &self.depot).expect(201);
         self.messages(&host);
         self.states(&host);
         self.send("GET /v1/modules/courier", "");
