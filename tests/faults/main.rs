@@ -14,7 +14,6 @@ mod fsync;
 mod histories;
 mod hostile_callers;
 mod hostile_guests;
-mod lost_roots;
 mod memory;
 mod newer_formats;
 mod undo;

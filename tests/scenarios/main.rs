@@ -1,5 +1,6 @@
 //! Scenarios: tests of the engine's rules that are written once, against a [`World`](world::World), and run both in virtual
-//! time (`local.rs`) and on real hosts (`hosts.rs`). Each other file has the scenarios of one feature.
+//! time (`local.rs`) and on real hosts (`hosts.rs`). Each other file has the scenarios of one feature, except
+//! `lost_roots.rs`, which is here because it needs both a real host and the engine's crates.
 //!
 //! **Not here:** what only a process can show, such as the details of HTTP, signals, disks and a cluster's failures.
 #![allow(
@@ -36,6 +37,7 @@ mod events;
 mod hosts;
 mod idempotency;
 mod local;
+mod lost_roots;
 mod messages;
 mod requests;
 mod retries;
