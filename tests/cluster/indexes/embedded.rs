@@ -1,4 +1,4 @@
-//! Rows on replicas: a quorum of which one replica is behind, no quorum at all, and a host that has been drained.
+//! Rows on replicas: a quorum of which one replica is behind, no quorum at all, commits that come late, and a drained host.
 
 use std::time::Duration;
 
@@ -7,6 +7,8 @@ use granary_tests::indexes::{Members, items, keys, texts};
 use granary_tests::query::ask;
 use granary_tests::{Cluster, Host, Request, cli, wait};
 use serde_json::json;
+
+use super::{noted, remove};
 
 #[test]
 fn a_replica_that_is_behind_is_not_believed_and_one_alone_is_incomplete() {
@@ -60,6 +62,86 @@ fn a_replica_that_is_behind_is_not_believed_and_one_alone_is_incomplete() {
     });
     let scan = Request::new("GET", "/v1/changes/member");
     members.send(&scan).problem(503, "incomplete");
+}
+
+/// Returns the key of a grain that is active on this host, with a score of 0.
+fn grain_on(cluster: &Cluster, at: usize) -> String {
+    let members = Members::deployed(&cluster.hosts, "member");
+    let is_there = |key: &String| {
+        members.call(key, "touch", json!([])).expect(200);
+        cluster.holder(&format!("member/{key}")) == at
+    };
+    let key = (0..1000).map(|number| format!("late-{number}")).find(is_there).unwrap();
+    // A host's first row waits for a read of the revision table. Without a quorum, it would never become a commit.
+    members.set(&key, None, "red", 0);
+    key
+}
+
+/// Strands the commit of a new grain, and returns its key.
+fn strand_a_commit(cluster: &Cluster, at: usize) -> String {
+    let key = grain_on(cluster, at);
+    // The next deploy would upgrade a grain that exists, and so end this activation.
+    Members::on(&cluster.hosts, "member").delete(&key);
+    strand_a_commit_of(cluster, at, &key);
+    key
+}
+
+/// Cuts a host off while it commits a grain's row, which only its own replica can get.
+fn strand_a_commit_of(cluster: &Cluster, at: usize, key: &str) {
+    cluster.network.as_ref().unwrap().isolate(at);
+    let set = Request::new("POST", format!("/v1/grains/member/{key}/set")).header("granary-timeout", "1s");
+    let reply = cluster.hosts[at].client().send(&set.body(noted().to_string()));
+    assert_eq!(reply.json()["committed"], "unknown", "{}", reply.text());
+}
+
+#[test]
+fn slow_a_commit_from_before_a_unique_index_does_not_take_effect_after_its_check() {
+    let mut cluster = Cluster::start_apart(4);
+    let (id, late) = (cluster.id(3), strand_a_commit(&cluster, 3));
+    let others = Members::on(&cluster.hosts[..3], "member");
+    remove(&cluster, &id);
+    others.deploy_second();
+    others.try_set("first", &noted()).expect(200);
+    others.until_complete();
+    cluster.hosts[..3].iter_mut().for_each(Host::kill);
+    for host in &mut cluster.hosts[..3] {
+        std::fs::remove_dir_all(host.data().join("rows")).unwrap();
+        host.start_again();
+    }
+
+    cluster.network.as_ref().unwrap().heal();
+    cluster.settle();
+    let members = Members::on(&cluster.hosts, "member");
+    members.call(&late, "touch", json!([])).expect(200);
+    assert!(members.state(&late)["profile"].is_null());
+    members.until_complete();
+    assert_eq!(members.keys("by_note", json!({"equals": ["same"]})), ["first"]);
+}
+
+#[test]
+fn slow_a_removed_host_stops_its_commit_only_if_something_was_deployed_meanwhile() {
+    for is_deployed in [false, true] {
+        let cluster = Cluster::start_apart(4);
+        let (id, late) = (cluster.id(3), grain_on(&cluster, 3));
+        strand_a_commit_of(&cluster, 3, &late);
+        remove(&cluster, &id);
+        // No replica has a fence, like one that has joined after a check.
+        if is_deployed {
+            cluster.hosts[0].deploy("counter");
+        }
+        cluster.network.as_ref().unwrap().heal();
+        // No call comes first: it would read the table itself, or activate the grain elsewhere and so end the commit.
+        let stopped = "stopped a commit whose row may be older";
+        if is_deployed {
+            cluster.hosts[3].has_logged(stopped);
+        }
+        cluster.settle();
+        let members = Members::on(&cluster.hosts[3..], "member");
+        members.call(&late, "touch", json!([])).expect(200);
+        assert!(!is_deployed || members.state(&late)["profile"]["score"] == 0);
+        members.set(&late, Some("ann"), "blue", 2);
+        assert_eq!(cluster.hosts[3].log().contains(stopped), is_deployed);
+    }
 }
 
 #[test]

@@ -20,6 +20,17 @@ fn nothing_personal_is_cached_or_stored() {
     SCENARIOS.iter().for_each(|scenario| scenario(&host));
 }
 
+#[test]
+fn the_requests_of_a_page_wait_for_the_rate_limit() {
+    let (host, _key) = rust_host(&["--app-rate", "10"]);
+    let clients = Vec::from_iter((0..40).map(|_| app(&host)));
+    std::thread::scope(|scope| {
+        for mut client in clients {
+            scope.spawn(move || assert_eq!(client.send(&Request::new("GET", "/anybody/a")).status, 200));
+        }
+    });
+}
+
 fn private_responses(host: &Host) {
     cli::granary(host, &["config", "set", "portal", "issues-user-tokens", "true"]).ok();
     let cookie = format!("granary-token={}; other={SECRET}", login(host, "ann"));

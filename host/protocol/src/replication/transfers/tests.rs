@@ -145,7 +145,7 @@ impl World {
 
 /// The whole transfer takes a hundred times the initial timeout.
 #[test]
-fn slow_peers_are_asked_for_each_state_once() {
+fn each_state_is_asked_of_a_slow_peer_once() {
     let mut world = World::new(12, 100, 20 * MILLI);
     world.assign(0..256, &[2, 3, 4]);
     world.run(30 * SECOND);
