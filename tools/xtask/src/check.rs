@@ -35,6 +35,8 @@ fn deny(workspace: &Workspace) -> Result<(), String> {
 
 fn lint_workspace(workspace: &Workspace) -> Result<(), String> {
     let mut clippy = workspace.cargo(&["clippy", "--locked", "--keep-going", "--workspace", "--all-targets"]);
+    // The tests' build has checked the code without this feature.
+    clippy.arg("--features=granary-sim/mutations");
     run_quietly("clippy", clippy.args(["--", "-D", "warnings"]))
 }
 

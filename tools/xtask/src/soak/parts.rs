@@ -123,10 +123,7 @@ fn upgrades(workspace: &Workspace) -> Result<Vec<Part>, String> {
         Part::new(&name, summary, tools::UPGRADE, move |session| {
             let binary = previous_release::build(session.workspace, &release)?;
             let variables = [survey::soak_size(), ("GRANARY_PREVIOUS_BIN", binary)];
-            session.xtask(
-                &variables,
-                "test --jobs 1 --test cluster compatibility::rolling_upgrade",
-            );
+            session.xtask(&variables, "test --jobs 1 --test cluster rolling_upgrade");
             Ok(())
         })
     };
@@ -226,8 +223,8 @@ fn searches(workspace: &Workspace, options: &Options) -> Result<Vec<Part>, Strin
 
 fn simulate(session: &mut Session<'_>, flags: &str, first: u64, batch: u64, time: Duration) -> Result<(), String> {
     // Built before the clock starts, or a slow build would leave no time for seeds.
-    let build = ["build", "--release", "--locked", "--package=granary-sim"];
-    run_quietly("simulator", &mut session.workspace.cargo(&build))?;
+    let mut build = session.workspace.cargo(&["build", "--locked", "--package=granary-sim"]);
+    run_quietly("simulator", build.args(test::WITH_MUTATIONS))?;
     let (began, mut next) = (Instant::now(), first);
     while began.elapsed() < time {
         session.xtask(&[], &format!("simulate{flags} --seed {next} --seeds {batch}"));

@@ -14,7 +14,7 @@ const SMOKE_PACKAGES: [&str; 8] = [
     "granary-storage",
 ];
 /// The integration test binaries with tests in the smoke tier, besides those of [`SMOKE_PACKAGES`].
-const SMOKE_BINARIES: [&str; 3] = ["--test=scenarios", "--test=end_to_end", "--test=cluster"];
+const SMOKE_BINARIES: [&str; 3] = ["scenarios", "end_to_end", "cluster"];
 
 /// The scenarios in virtual time, as a nextest filterset.
 pub(super) const VIRTUAL: &str = "(package(=granary-scenarios) & test(::local::))";
@@ -52,7 +52,9 @@ impl Tier {
 
     /// Its tests, as a nextest filterset.
     pub(super) fn filterset(self) -> String {
-        let mut smoke = format!("{NAMED_SMOKE} | {VIRTUAL}");
+        // The prefix counts only where the smoke tier builds it, or that test would be in no tier.
+        let binaries = SMOKE_BINARIES.map(|name| format!("binary(={name})")).join(" | ");
+        let mut smoke = format!("({NAMED_SMOKE} & ({binaries})) | {VIRTUAL}");
         for package in SMOKE_PACKAGES {
             let _ = write!(smoke, " | package(={package})");
         }
@@ -65,6 +67,9 @@ impl Tier {
 
     /// Whether the tier builds a test target, which is given as cargo's flag for it.
     pub(super) fn builds(self, package: &str, target: &str) -> bool {
-        self != Tier::Smoke || SMOKE_PACKAGES.contains(&package) || SMOKE_BINARIES.contains(&target)
+        let is_smoke_binary = target
+            .strip_prefix("--test=")
+            .is_some_and(|name| SMOKE_BINARIES.contains(&name));
+        self != Tier::Smoke || SMOKE_PACKAGES.contains(&package) || is_smoke_binary
     }
 }
