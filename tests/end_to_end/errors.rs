@@ -1,4 +1,4 @@
-//! Each way to fail on one host: its status, its code, whether it committed anything, and that the next call works.
+//! Failures that take a real guest or disk: their status, their code, whether they committed anything, and that the next call works.
 
 use granary_tests::{Client, Host, Request, built};
 use serde_json::json;

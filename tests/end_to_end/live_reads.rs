@@ -64,7 +64,7 @@ fn a_user_learns_no_more_from_a_live_read_than_from_a_call() {
 
 #[test]
 fn slow_a_typescript_page_follows_all_that_it_shows() {
-    if !typescript::has_tools("live_reads::a_typescript_page") {
+    if !typescript::has_tools("live_reads::slow_a_typescript_page") {
         return;
     }
     let directory = TempDir::new().unwrap();

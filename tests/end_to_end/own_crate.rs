@@ -184,7 +184,7 @@ fn deployed_template(template: &str, packages: &[&str]) -> Host {
     let words = ["shop", "--template", template, "--sdk", sdk.to_str().unwrap()];
     let shop = new(folder.path(), &words);
     if soak::is_on() {
-        // The templates' tests are the examples', which `cargo xtask test` runs. This compiles the SDK once more.
+        // The templates' tests are the examples', which CI runs. This compiles the SDK once more.
         let mut cargo = Command::new("cargo");
         cargo.args(["test", "--workspace"]).current_dir(&shop).envs(environment);
         run(&mut cargo).ok();

@@ -41,7 +41,7 @@ fn rust_host(flags: &[&str]) -> (Host, Key) {
 /// One test, because each build and each host that compiles the engine takes seconds.
 #[test]
 fn slow_typescript_does_the_same() {
-    if !has_tools("portal::typescript") {
+    if !has_tools("portal::slow_typescript") {
         return;
     }
     let ((mut host, _key), directory) = (start(&RATES), TempDir::new().unwrap());

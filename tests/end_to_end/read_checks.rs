@@ -40,7 +40,7 @@ export class Tally {
 
 #[test]
 fn slow_only_granary_dev_fails_a_read_that_changes_the_state() {
-    if !has_tools("read_checks::only_granary_dev") {
+    if !has_tools("read_checks::slow_only_granary_dev") {
         return;
     }
     let folder = TempDir::new().unwrap();

@@ -452,7 +452,7 @@ fn slow_a_backup_keeps_tasks_and_a_fork_or_an_import_does_not() {
 /// One test, because each build and each host that compiles the engine takes seconds.
 #[test]
 fn slow_typescript_tasks_do_the_same() {
-    if !has_tools("tasks::typescript") {
+    if !has_tools("tasks::slow_typescript") {
         return;
     }
     let (mut host, directory) = (Host::start(), TempDir::new().unwrap());

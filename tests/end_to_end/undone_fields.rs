@@ -140,7 +140,7 @@ fn deploy_script(host: &Host, project: &Path, script: &str) {
 /// One test, because each build and each host that compiles the engine takes seconds.
 #[test]
 fn slow_typescript_grains_are_rolled_back_and_export_only_what_imports() {
-    if !has_tools("undone_fields::typescript") {
+    if !has_tools("undone_fields::slow_typescript") {
         return;
     }
     let (host, directory) = (Host::start(), TempDir::new().unwrap());

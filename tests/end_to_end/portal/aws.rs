@@ -43,7 +43,7 @@ fn connect(host: &Host, bucket: &Bucket, key: &str) {
 
 #[test]
 fn slow_rust_signs_requests_to_s3() {
-    if !tool::is_there("portal::aws::rust_signs", "garage") {
+    if !tool::is_there("portal::aws::slow_rust_signs", "garage") {
         return;
     }
     let ((host, _key), bucket) = (rust_host(&[]), Bucket::garage());
@@ -67,7 +67,7 @@ fn slow_rust_signs_requests_to_s3() {
 
 #[test]
 fn slow_the_aws_sdk_signs_requests_to_s3() {
-    if !has_tools("portal::aws::the_aws_sdk") || !tool::is_there("portal::aws::the_aws_sdk", "garage") {
+    if !has_tools("portal::aws::slow_the_aws_sdk") || !tool::is_there("portal::aws::slow_the_aws_sdk", "garage") {
         return;
     }
     let ((host, _key), bucket, directory) = (start(&[]), Bucket::garage(), TempDir::new().unwrap());
