@@ -2,12 +2,15 @@
 
 use std::time::Instant;
 
+use crate::test::ANCHOR;
 use crate::work::{all, in_words, run_quietly};
 use crate::workspace::{GUEST_TARGET, Workspace};
 use crate::{guests, lint, plugin, quick};
 
 /// The packages whose documentation users read.
 const DOCUMENTED: [&str; 3] = ["granary-sdk", "granary-testkit", "granary-client"];
+/// Those that the tests enable, so that rustdoc reuses what clippy has checked.
+const SDK_FEATURES: [&str; 5] = ["chrono", "decimal", "http", "jiff", "uuid"];
 
 /// Runs the checks that take seconds and, if they pass, the others. Each stage reports all of its failures.
 pub(crate) fn run() -> Result<(), String> {
@@ -41,9 +44,10 @@ fn lint_workspace(workspace: &Workspace) -> Result<(), String> {
 }
 
 fn document(workspace: &Workspace) -> Result<(), String> {
-    let mut doc = workspace.cargo(&["doc", "--locked", "--keep-going", "--no-deps", "--lib"]);
+    let mut doc = workspace.cargo(&["doc", "--locked", "--keep-going", "--no-deps", "--lib", ANCHOR]);
     doc.args(DOCUMENTED.map(|package| format!("--package={package}")));
-    run_quietly("rustdoc", doc.arg("--all-features").env("RUSTDOCFLAGS", "-D warnings"))
+    doc.args(SDK_FEATURES.map(|feature| format!("--features=granary-sdk/{feature}")));
+    run_quietly("rustdoc", doc.env("RUSTDOCFLAGS", "-D warnings"))
 }
 
 /// For the SDK's code that exists only in WebAssembly.

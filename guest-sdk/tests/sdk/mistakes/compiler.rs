@@ -16,7 +16,9 @@ fn sdk() -> PathBuf {
         let hash = name
             .strip_prefix("libgranary_sdk-")
             .and_then(|it| it.strip_suffix(".rmeta"));
-        hash.is_some_and(|hash| {
+        // Clippy and rustdoc leave only metadata.
+        let is_built = path.with_extension("rlib").exists();
+        hash.filter(|_| is_built).is_some_and(|hash| {
             let sources = std::fs::read_to_string(path.with_file_name(format!("granary_sdk-{hash}.d"))).unwrap();
             sources.contains("src/handlers.rs") == cfg!(feature = "http")
         })
