@@ -87,7 +87,8 @@ fn deploy_released(host: &Host, fixtures: &[PathBuf], scratch: &Path) -> Result<
         remove_entries(scratch, |_| true)?;
     }
     // An archive has its modules in a format of its own.
-    for (index, module) in modules.into_iter().filter(|it| it.starts_with(b"\0asm")).enumerate() {
+    modules.retain(|module| module.starts_with(b"\0asm") && !is_application(module));
+    for (index, module) in modules.into_iter().enumerate() {
         let reply = http::request(host.address(), "PUT", &format!("/v1/modules/released-{index}"), module)?;
         if reply.status != 201 {
             // The tests of compatibility say which promise that breaks, and the others can still run.
@@ -95,6 +96,11 @@ fn deploy_released(host: &Host, fixtures: &[PathBuf], scratch: &Path) -> Result<
         }
     }
     Ok(())
+}
+
+/// Whether a module only holds an application's files. Its description is within its first bytes.
+fn is_application(module: &[u8]) -> bool {
+    String::from_utf8_lossy(&module[..module.len().min(1024)]).contains(r#"{"name":"app","#)
 }
 
 /// The recorded data directories of all releases.
