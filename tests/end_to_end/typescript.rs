@@ -47,6 +47,11 @@ fn the_sdk_passes_shard_5_of_its_tests() {
     check_sdk("5/5");
 }
 
+#[test]
+fn slow_the_sdk_passes_the_tests_of_its_diagnostics() {
+    check_sdk("slow");
+}
+
 fn check_sdk(part: &str) {
     if !has_tools("typescript::the_sdk_passes") {
         return;

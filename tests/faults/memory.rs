@@ -164,7 +164,7 @@ fn checksum(bytes: u64, value: u8) -> String {
 }
 
 #[test]
-fn thousands_of_small_grains_beyond_the_budget_keep_their_state() {
+fn slow_thousands_of_small_grains_beyond_the_budget_keep_their_state() {
     let budget = 128 * MIB;
     let host = Host::start_with(&["--memory-budget", "128MiB"]);
     host.deploy("probe");

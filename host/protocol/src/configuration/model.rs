@@ -351,7 +351,7 @@ fn competing_proposers_and_a_crash_leave_one_successor() {
 }
 
 #[test]
-fn two_decrees_with_other_voters_make_one_chain() {
+fn slow_two_decrees_with_other_voters_make_one_chain() {
     assert_eq!(violations(chain(Mutation::None, 2, 0, 2)), NONE);
 }
 

@@ -77,7 +77,7 @@ fn a_host_that_has_withdrawn_is_down_at_once() {
 }
 
 #[test]
-fn the_first_suspicion_of_a_dead_host_comes_within_one_period_and_a_half() {
+fn slow_the_first_suspicion_of_a_dead_host_comes_within_one_period_and_a_half() {
     let mut times = Vec::new();
     // The hosts' periods begin at moments that each seed draws once, so many seeds tell more than many victims.
     for seed in 0..20 {
@@ -441,7 +441,7 @@ fn deaths_by_starved_hosts(settings: &Settings) -> usize {
 }
 
 #[test]
-fn starved_hosts_cause_at_most_a_fiftieth_of_plain_swims_false_deaths() {
+fn slow_starved_hosts_cause_at_most_a_fiftieth_of_plain_swims_false_deaths() {
     let ours = deaths_by_starved_hosts(&Settings::default());
     let plain = deaths_by_starved_hosts(&plain_swim());
     assert!(plain >= 50, "plain SWIM is hurt by this: {plain}");
@@ -450,7 +450,7 @@ fn starved_hosts_cause_at_most_a_fiftieth_of_plain_swims_false_deaths() {
 }
 
 #[test]
-fn the_health_score_alone_spares_most_of_those_deaths() {
+fn slow_the_health_score_alone_spares_most_of_those_deaths() {
     let scored = deaths_by_starved_hosts(&Settings {
         score_most: 8,
         ..plain_swim()
