@@ -105,7 +105,7 @@ spec:
             matchLabels: {app: granary}
       containers:
         - name: granary
-          image: registry.example.com/granary:0.5.0
+          image: registry.example.com/granary:0.6.0
           env:
             - {name: GRANARY_SEED, value: granary-peers}
             # Keep this equal to `replicas`.
