@@ -143,3 +143,56 @@ fn random<const N: usize>(issuer: &dyn Issuer) -> [u8; N] {
     issuer.fill_random(&mut bytes);
     bytes
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Signs without a key, and lets every type issue tokens.
+    struct Trusting;
+
+    impl Issuer for Trusting {
+        fn fill_random(&self, bytes: &mut [u8]) {
+            bytes.fill(7);
+        }
+
+        fn latest_revocation_ms(&self, _: &str) -> Option<u64> {
+            None
+        }
+
+        fn sign(&self, text: &[u8]) -> Result<Vec<u8>, CallFailure> {
+            Ok(blake3::hash(text).as_bytes().to_vec())
+        }
+
+        fn has_signed(&self, text: &[u8], signature: &[u8]) -> bool {
+            blake3::hash(text).as_bytes() == signature
+        }
+    }
+
+    impl Permissions for Trusting {
+        fn value(&self, _: &GrainType, _: &str) -> Option<String> {
+            Some("true".to_owned())
+        }
+
+        fn advice(&self, _: &GrainType, _: &str) -> String {
+            String::new()
+        }
+    }
+
+    #[test]
+    fn a_token_is_refused_from_the_end_of_its_lifetime() {
+        let (now_ms, kind) = (1_000_000, GrainType::new("login").unwrap());
+        let grant = Grant {
+            subject: "ann".to_owned(),
+            claims: "{}".to_owned(),
+            lifetime_ms: 60_000,
+        };
+        let of_user = issue(&Trusting, &Trusting, &kind, grant, now_ms).unwrap();
+        let (of_visitor, _) = issue_to_visitor(&Trusting, None, now_ms).unwrap();
+        for (token, lifetime_ms) in [(of_user, 60_000), (of_visitor, LIFETIME_LIMIT_MS)] {
+            let error_at = |at_ms| verify(&Trusting, &Trusting, &token, at_ms).err();
+            assert_eq!(error_at(now_ms + lifetime_ms - 1), None);
+            assert_eq!(error_at(now_ms + lifetime_ms), Some("it has expired"));
+        }
+    }
+}

@@ -201,3 +201,17 @@ fn noise_in_the_sectors_being_written_loses_no_durable_record() {
     }
     assert!(!is_damaged(dir));
 }
+
+#[test]
+fn a_record_whose_sync_fails_is_not_reported_as_durable() {
+    // Linux accepts writes to this device, and refuses to sync it.
+    let file = File::options().write(true).open("/dev/null").unwrap();
+    let (orders, ordered) = mpsc::channel();
+    let record = vec![1, 2, 3];
+    assert!(orders.send(Order::Write { mark: 1, record }).is_ok());
+    drop(orders);
+    let durable = |marks: &[u64], _| panic!("{marks:?} are reported without a sync");
+    let dir = Path::new("unused");
+    let result = write(dir, (file, Layout::Aligned), &ordered, &Written::default(), &durable);
+    assert_eq!(result.unwrap_err().kind(), io::ErrorKind::InvalidInput);
+}
