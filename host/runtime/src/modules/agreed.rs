@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use granary_base::boxed;
 use granary_base::clock;
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_protocol::format_level::FormatLevel;
 use granary_storage::ModuleRecord;
@@ -16,7 +16,7 @@ use tokio::sync::MutexGuard;
 
 use super::switching::DEPLOY_TRIES;
 use super::table::{Consensus, EditTarget, Table, TypeEdit};
-use super::{Deployment, Modules, Shared};
+use super::{Modules, Shared};
 
 impl Modules {
     /// Keeps deploys from running while the returned guard is held.
@@ -66,33 +66,6 @@ impl Modules {
     /// This host's revisions, as a table.
     pub fn table(&self) -> Result<Table, CallFailure> {
         self.shared.stored_table()
-    }
-}
-
-/// Refuses a module that older members of the cluster could not link, or would not honour.
-pub(super) fn check_format_level(level: FormatLevel, module: &Deployment) -> Result<(), CallFailure> {
-    let (contract, description) = (&module.contract, &module.contract.description);
-    let has_internal = description.methods.iter().any(|method| !method.visibility.is_public());
-    if module.kind.app().is_some() {
-        level.require(FormatLevel::APPS, Code::BadModule, "an application")
-    } else if contract.has_atomic_methods() {
-        level.require(FormatLevel::TRANSACTIONS, Code::BadModule, "a module of edition 3")
-    } else if module.code().imports_typed() {
-        let what = "a TypeScript module built with this release, or one that imports its functions for tasks, rows, \
-                    sockets, webhooks, tokens, blobs or cryptography,";
-        level.require(FormatLevel::TYPED_IMPORTS, Code::BadModule, what)
-    } else if contract.undoes_failures() {
-        let what = format!("a module of edition {}", description.edition);
-        level.require(FormatLevel::EDITIONS, Code::BadModule, &what)
-    } else if contract.has_former_names() {
-        level.require(FormatLevel::EDITIONS, Code::BadModule, "a method with a former name")
-    } else if module.code().imports_effects() || has_internal || description.has_topics_or_users() {
-        let what = "a module that uses effects, configuration, unique IDs, topics, end users or internal methods";
-        level.require_effects(Code::BadModule, what)
-    } else if module.is_tombstone() {
-        level.require_effects(Code::EffectNotAllowed, "deleting a type")
-    } else {
-        Ok(())
     }
 }
 

@@ -153,7 +153,6 @@ impl Modules {
             tries.next().ok_or_else(changed_concurrently)?;
             let (bytes, candidate) = self.successor(kind, &upload, changed).await?;
             if let Some(by) = shared.agreement.get() {
-                super::agreed::check_format_level(by.format_level(), &candidate)?;
                 shared.meet(by, kind, Some((candidate.module, &bytes))).await?;
             }
             // Generations follow from the current revision, which another host may have replaced.

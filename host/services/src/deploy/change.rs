@@ -11,7 +11,6 @@ use granary_api::modules::{BreakingChange, DryRunReport};
 use granary_base::boxed;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, Revision};
-use granary_protocol::format_level::FormatLevel;
 use granary_runtime::modules::{DEPLOY_TRIES, Deployment, Switch, breaking_change, changed_concurrently};
 use granary_schema::compat::{self, Difference};
 use memchr::memmem;
@@ -168,9 +167,7 @@ impl DeployService {
                 .filter(|_| is_strict)
                 .find_map(|app| lacking(&app.name, &app.missing))
         };
-        let objection = options
-            .objection(&switches, &checks, self.host.format_level())
-            .or_else(lacks);
+        let objection = options.objection(&switches, &checks).or_else(lacks);
         let is_applied = objection.is_none() && !options.is_dry_run;
         let made = match is_applied {
             true => self.modules.apply(switches.clone()).await?,
@@ -373,10 +370,8 @@ impl ChangeOptions {
         self.timeout.unwrap_or(default)
     }
 
-    fn objection(&self, switches: &[Switch], checks: &[DryRunReport], level: FormatLevel) -> Option<CallFailure> {
-        // Older hosts cannot count, and must not stand in the way of a rollback.
-        let uncounted = || uncounted_objection(checks).filter(|_| level >= FormatLevel::EDITIONS);
-        let pending = || pending_objection(checks).or_else(uncounted);
+    fn objection(&self, switches: &[Switch], checks: &[DryRunReport]) -> Option<CallFailure> {
+        let pending = || pending_objection(checks).or_else(|| uncounted_objection(checks));
         interface_objection(switches, checks)
             .or_else(|| pending().filter(|_| !self.allows_breaking && !self.allows_dead_letters))
             .or_else(|| stuck_objection(checks).filter(|_| !self.allows_stuck))
