@@ -2,7 +2,7 @@
 //!
 //! Every request is one statement and one transaction, so a frozen host holds no locks. Nothing depends on the
 //! session, so PgBouncer works in transaction mode: statements are unnamed, and the frequent ones call functions,
-//! whose plans the server caches. The tables and the fence are in `schema/1.sql`.
+//! whose plans the server caches. The tables are in `schema/tables.sql`, and the fence is in `schema/functions.sql`.
 //!
 //! **Not here:** batching and retries (`granary_protocol::shared`, `granary_cluster`).
 

@@ -7,7 +7,10 @@ use crate::error::Error;
 
 /// Migration N brings the schema to version N + 1. Released ones never change. Hosts of the previous release keep
 /// running during an upgrade, so a migration must leave their statements working.
-const MIGRATIONS: [&str; 1] = [include_str!("schema/1.sql")];
+const MIGRATIONS: [&str; 1] = [concat!(
+    include_str!("schema/tables.sql"),
+    include_str!("schema/functions.sql")
+)];
 /// The tables for rows, which are created on first use, each with their names: those that 0.4.0 has, and those added since.
 const ROW_TABLES: (&str, &str) = (
     include_str!("schema/row_tables.sql"),
