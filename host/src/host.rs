@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 
 use granary_base::audit::{self, Audit};
 use granary_base::clock::Clock;
-use granary_base::outlet;
+use granary_base::process_log;
 use granary_base::spans::Spans;
 use granary_base::telemetry::Metrics;
 use granary_base::threads::Background;
@@ -440,7 +440,7 @@ async fn open_parts(
     metrics.watch(&STORAGE_FIGURES, move || watched.stats());
     let watched = storage.clone();
     metrics.watch(&DUE_FIGURES, move || watched.clone());
-    metrics.watch(&LOG_FIGURES, outlet::dropped);
+    metrics.watch(&LOG_FIGURES, process_log::dropped);
     let watched = modules.clone();
     metrics.watch(&UPGRADE_FIGURES, move || watched.failed_upgrades());
     let budget = open_budget(config, memory_bytes, &engine, &metrics)?;

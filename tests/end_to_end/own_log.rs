@@ -74,21 +74,20 @@ fn slow_a_log_that_nobody_reads_holds_up_nothing_and_says_later_what_is_missing(
     let dropped = host.metric(DROPPED).unwrap();
     let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
     let mut guests = 0;
-    let notice = loop {
+    let mut notice = None;
+    // Ends once every record is either read or counted. A record of the host's own may be among the dropped ones.
+    while notice.is_none() || guests + (dropped as usize) < written {
         let line = lines.next().unwrap();
-        if line.contains("records were dropped") {
-            break line;
-        }
         assert!(line.starts_with("20"), "a record's line begins with its time: {line}");
         guests += usize::from(line.contains("granary::guest"));
-    };
+        if line.contains("records were dropped") {
+            notice.get_or_insert(line);
+        }
+    }
+    let notice = notice.unwrap();
     let missing: usize = notice.split_whitespace().find_map(|word| word.parse().ok()).unwrap();
     assert!((1..=dropped as usize).contains(&missing), "{notice} of {dropped}");
-    // A record of the host's own may be among the missing ones.
-    assert!(
-        guests < written && guests + dropped as usize >= written,
-        "{guests} of {written}"
-    );
+    assert!(guests < written, "{guests} of {written}");
     write(&mut client, "b", "it works again");
     lines.find(|line| line.contains("it works again")).unwrap();
     assert!(host.stop().success());
@@ -190,11 +189,11 @@ fn log_with(filter: &'static str) -> String {
 }
 
 #[test]
-fn released_targets_are_filtered_and_printed() {
-    let log = log_with("off,granary_host::http=debug");
-    assert!(log.contains("DEBUG granary_host::http::exchange:"), "{log}");
+fn the_variable_filters_by_target() {
+    let log = log_with("off,granary_http=debug");
+    assert!(log.contains("DEBUG granary_http::exchange:"), "{log}");
     assert!(
-        !log.contains("granary_http") && !log.contains("granary::guest"),
+        !log.contains("granary_host") && !log.contains("granary::guest"),
         "{log}"
     );
 }

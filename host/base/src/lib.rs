@@ -1,4 +1,4 @@
-//! Process-level utilities shared by the host crates: clocks, threads, permits, metrics, traces, and the log and audit writers.
+//! Process-level utilities shared by the host crates: clocks, threads, permits, metrics, traces, and the audit log.
 //!
 //! Every other host crate is rebuilt when this one changes, so only code that several of them need belongs here.
 
@@ -9,7 +9,7 @@ pub mod clock;
 pub mod disk_waits;
 pub mod duration;
 pub mod fair_permits;
-pub mod outlet;
+pub mod process_log;
 pub mod random;
 pub mod spans;
 pub mod syncs;

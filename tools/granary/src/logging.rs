@@ -1,13 +1,13 @@
 //! The log of a command that serves: a record a line, by levels, to stderr.
 //!
-//! Lines go through an outlet of the host's, so that nobody who logs ever waits for the log's reader, or fails with it.
+//! Lines are written in the background, so that logging never waits for the log's reader, or fails with it.
 //! All output of this process on stdout and stderr goes that way while it serves, panics too.
 
 mod filter;
 mod form;
 mod record;
 mod short;
-mod target;
+mod writer;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fs::File;
@@ -16,41 +16,39 @@ use std::os::fd::AsFd;
 use std::panic::PanicHookInfo;
 use std::time::{Duration, SystemTime};
 
-use granary_host::outlet::{self, Outlet};
+use granary_host::process_log::{self, ProcessLog};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
-use self::filter::Filter;
 pub(crate) use self::form::Form;
 use self::record::{Record, Value};
-use crate::{Failure, progress};
+use self::writer::Writer;
+use crate::progress;
 
 const VARIABLE: &str = "GRANARY_LOG";
 /// The levels unless `GRANARY_LOG` says otherwise. The WASI library has a span at `info` for each call of a guest's.
 const DEFAULT: &str = "info,wasmtime_wasi=warn,wiggle=warn";
 /// How long a process that ends waits for its last lines: their reader may be gone or asleep.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The way to this process' log and stdout.
 #[derive(Debug)]
 pub(crate) struct Output {
-    log: Outlet,
-    out: Outlet,
+    log: Writer,
+    out: Writer,
 }
 
 /// Logs to stderr what `GRANARY_LOG` lets through: a level, or levels by modules.
-pub(crate) fn start(form: Form) -> Result<Output, Failure> {
+pub(crate) fn start(form: Form) -> Output {
     let chosen = std::env::var(VARIABLE).unwrap_or_default();
-    let (filter, warning) = Filter::new(&chosen, form.levels());
+    let (filter, warning) = filter::parse(&chosen, form.levels());
     let form = form.coloured(io::stderr().is_terminal());
-    let started = |error: io::Error| Failure::Refused(format!("cannot start the logging thread: {error}"));
-    let log =
-        Outlet::start("log", descriptor(&io::stderr()), move |dropped| missing(form, dropped)).map_err(started)?;
-    let words = |dropped| format!("{dropped} lines were dropped");
-    let out = Outlet::start("stdout", descriptor(&io::stdout()), words).map_err(started)?;
-    outlet::keep_log(log.clone());
+    let log = Writer::start("log", descriptor(&io::stderr()), move |dropped| missing(form, dropped));
+    let notice = |dropped| format!("{dropped} lines were dropped");
+    let out = Writer::start("stdout", descriptor(&io::stdout()), notice);
+    process_log::register(log.clone());
     let lines = Lines { form, log: log.clone() };
     let panics = Lines { form, log: log.clone() };
     std::panic::set_hook(Box::new(move |panic| panics.panic(panic)));
@@ -59,7 +57,7 @@ pub(crate) fn start(form: Form) -> Result<Output, Failure> {
         tracing::warn!("{warning}");
     }
     progress::leave_to_log();
-    Ok(Output { log, out })
+    Output { log, out }
 }
 
 impl Output {
@@ -70,8 +68,8 @@ impl Output {
 
     /// Gives the lines so far a while to be written.
     pub(crate) fn flush(&self) {
-        self.log.flush(PATIENCE);
-        self.out.flush(PATIENCE);
+        self.log.flush(FLUSH_TIMEOUT);
+        self.out.flush(FLUSH_TIMEOUT);
     }
 }
 
@@ -90,7 +88,7 @@ fn descriptor(of: &impl AsFd) -> Box<dyn Write + Send> {
     }
 }
 
-/// The line that stands where records are missing.
+/// The line that reports dropped records.
 fn missing(form: Form, dropped: u64) -> String {
     let mut record = Record::new(SystemTime::now(), Level::WARN, module_path!());
     record.message = format!("{dropped} records were dropped: the log was not writable or its reader was too slow");
@@ -101,14 +99,13 @@ fn missing(form: Form, dropped: u64) -> String {
 #[derive(Debug)]
 struct Lines {
     form: Form,
-    log: Outlet,
+    log: Writer,
 }
 
 impl<S: Subscriber> Layer<S> for Lines {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let about = event.metadata();
-        let target = target::stable(about.target());
-        let mut record = Record::new(SystemTime::now(), *about.level(), &target);
+        let mut record = Record::new(SystemTime::now(), *about.level(), about.target());
         event.record(&mut record);
         self.push(&record);
     }

@@ -33,7 +33,7 @@ pub(crate) struct Repair {
 
 impl Repair {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let output = logging::start(Form::PLAIN)?;
+        let output = logging::start(Form::PLAIN);
         let refused = |error: StorageError| Failure::Refused(error.to_string());
         check_formats(&self.data).map_err(refused)?;
         let repairing = Repairing::examine(&self.data).map_err(refused)?;

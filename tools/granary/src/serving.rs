@@ -76,7 +76,7 @@ fn start(
     when_ready: impl FnOnce(&str),
 ) -> Result<(), Failure> {
     prepare_address_space(&settings.config.wasm).map_err(|error| Failure::Refused(error.to_string()))?;
-    let output = logging::start(settings.log)?;
+    let output = logging::start(settings.log);
     for (variable, meant) in &settings.misspelled {
         tracing::warn!(variable, "ignoring an unknown variable; did you mean {meant}?");
     }
@@ -214,7 +214,7 @@ async fn start_unless_stopped(
 
 /// Gets ready what a host with these settings would need to take over from the one that asks, and tells it so.
 fn confirm(settings: &Settings) -> Result<(), Failure> {
-    let _output = logging::start(settings.log)?;
+    let _output = logging::start(settings.log);
     let inventory = restart::inventory().map_err(|error| Failure::Refused(error.to_string()))?;
     let prepared = runtime()?.block_on(prepare(&settings.config, inventory));
     prepared.map_err(|error| Failure::Refused(settings.sources.explain(&error.to_string())))?;

@@ -195,8 +195,8 @@ mod tests {
     #[test]
     fn a_record_for_people_reads_like_this() {
         assert_eq!(
-            Form::PLAIN.line(&with_fields("granary_host::http")).unwrap(),
-            r#"2026-03-01T12:00:00.000007Z  WARN granary_host::http: it failed count=18446744073709551616 path=/v1/grains key="a\n2026-03-01T12:00:00.000007Z ERROR granary_host: \"x\"" none="""#
+            Form::PLAIN.line(&with_fields("granary_http")).unwrap(),
+            r#"2026-03-01T12:00:00.000007Z  WARN granary_http: it failed count=18446744073709551616 path=/v1/grains key="a\n2026-03-01T12:00:00.000007Z ERROR granary_host: \"x\"" none="""#
         );
         let coloured = Form::PLAIN.coloured(true).line(&record("x")).unwrap();
         assert!(
@@ -207,10 +207,7 @@ mod tests {
 
     #[test]
     fn a_record_for_programs_reads_like_this() {
-        let line = Form::Json
-            .coloured(true)
-            .line(&with_fields("granary_host::http"))
-            .unwrap();
+        let line = Form::Json.coloured(true).line(&with_fields("granary_http")).unwrap();
         let read: Json = serde_json::from_str(&line).unwrap();
         assert_eq!(read["time"], "2026-03-01T12:00:00.000007Z");
         assert_eq!(

@@ -14,12 +14,12 @@ use super::record::{Record, Value};
 use crate::escape::{plain, quoted};
 
 /// The target of the host's record of each request.
-const OF_REQUESTS: &str = "granary_host::http::exchange";
+const OF_REQUESTS: &str = "granary_http::exchange";
 /// The target of its records of deliveries, of errors that undo calls or effects, and of calls on WebSockets.
 const OF_TURNS: &str = "granary::turn";
 
 /// Levels that show calls and guests' words, and of the host only what goes wrong.
-pub(super) const LEVELS: &str = "warn,granary::guest=trace,granary::turn=debug,granary_host::http::exchange=debug";
+pub(super) const LEVELS: &str = "warn,granary::guest=trace,granary::turn=debug,granary_http::exchange=debug";
 
 /// A record's line. `None` for requests that go to no grain: deploys and questions of the command line.
 pub(super) fn line(record: &Record<'_>) -> Option<String> {
@@ -124,13 +124,7 @@ mod tests {
             r#"12:00:00.007 counter/a warn: "too\nmuch""#
         );
         assert_eq!(
-            shown(
-                "granary_host::storage",
-                Level::ERROR,
-                "the disk is full",
-                &[("free", "0")]
-            )
-            .unwrap(),
+            shown("granary_storage", Level::ERROR, "the disk is full", &[("free", "0")]).unwrap(),
             "12:00:00.007 ERROR the disk is full free=0"
         );
     }
