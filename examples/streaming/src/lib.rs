@@ -1,10 +1,11 @@
 //! An assistant for each user. Its replies stream from an OpenAI-compatible endpoint to the browser.
 //!
-//! The grain names the API key but never sees it. If its host dies during a reply, the request is sent again.
+//! The grain names the API key but never sees it. If a host dies during a reply, the task fails and the user asks again.
 
-use granary_sdk::effects::{FetchResult, Request, RequestId};
+use granary_sdk::effects::Request;
 use granary_sdk::prelude::*;
 use granary_sdk::serde_json::{self, Value, json};
+use granary_sdk::tasks::{Task, WaitError};
 
 const KEPT_MESSAGES: usize = 100;
 const MAX_CHARACTERS: usize = 8000;
@@ -16,62 +17,36 @@ pub struct Message {
     content: String,
 }
 
-/// One server-sent event of the endpoint, as the host publishes it.
-#[derive(Serialize, Deserialize, JsonSchema)]
-pub struct Chunk {
-    request: RequestId,
-    attempt: String,
-    index: u32,
-    data: Option<String>,
-}
-
 /// One user's conversation. The key is the user's id.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Agent {
     messages: Vec<Message>,
-    /// The request whose reply is being written.
-    pending: Option<RequestId>,
-    /// Why the last question got no reply.
-    failure: Option<String>,
 }
 
-#[grain(edition = 3)]
-#[topic("reply", event = Chunk, users(key = "sub"))]
+#[grain]
+#[topic("reply", event = String, users(key = "sub"))]
 impl Agent {
-    /// Asks a question. The reply streams to the topic `reply`, and then joins the conversation.
+    /// Asks a question, and returns the reply. Its pieces go to the topic `reply` as they arrive. Questions are answered
+    /// one at a time, and one that gets no reply does not join the conversation.
+    #[task(group = "questions")]
     #[users(key = "sub")]
-    pub fn ask(&mut self, ctx: &Context, text: String) -> Result<(), String> {
-        if self.pending.is_some() {
-            return Err("wait for the current reply".into());
-        }
+    pub async fn ask(task: Task<Self>, text: String) -> Result<String, String> {
         if text.trim().is_empty() || text.chars().count() > MAX_CHARACTERS {
             return Err(format!("a question must have 1 to {MAX_CHARACTERS} characters"));
         }
-        let url = ctx.config("base-url").ok_or("base-url is not set")?;
-        let mut messages = self.messages[self.messages.len().saturating_sub(KEPT_MESSAGES)..].to_vec();
+        let mut messages = task.with(|agent| agent.messages.clone());
         messages.push(Message::new("user", text));
-        let request = Request::post(format!("{url}/chat/completions"))
-            .bearer_secret("api-key")
-            .json(&json!({ "model": ctx.config("model"), "messages": messages, "stream": true }))
-            .stream_to("reply");
-        self.pending = Some(ctx.fetch::<Self>(request).replied()?);
-        (self.messages, self.failure) = (messages, None);
-        Ok(())
-    }
-
-    #[callback]
-    pub fn replied(&mut self, result: FetchResult) {
-        self.pending = None;
-        match reply(result) {
-            Ok(content) => self.messages.push(Message::new("assistant", content)),
-            Err(failure) => self.failure = Some(failure),
-        }
+        let reply = complete(&task, &messages).await?;
+        messages.push(Message::new("assistant", reply.clone()));
+        messages.drain(..messages.len().saturating_sub(KEPT_MESSAGES));
+        task.with(|agent| agent.messages = messages);
+        Ok(reply)
     }
 
     #[read]
     #[users(key = "sub")]
-    pub fn conversation(&self) -> Agent {
-        self.clone()
+    pub fn conversation(&self) -> Vec<Message> {
+        self.messages.clone()
     }
 }
 
@@ -84,19 +59,28 @@ impl Message {
     }
 }
 
-/// Joins the deltas of a streamed completion.
-fn reply(result: FetchResult) -> Result<String, String> {
-    let response = result.map_err(|error| format!("the request to the model failed: {}", error.code))?;
+/// Publishes the deltas of a streamed completion, and joins them.
+async fn complete(task: &Task<Agent>, messages: &[Message]) -> Result<String, String> {
+    let url = task.config("base-url").ok_or("base-url is not set")?;
+    let request = Request::post(format!("{url}/chat/completions"))
+        .bearer_secret("api-key")
+        .json(&json!({ "model": task.config("model"), "messages": messages, "stream": true }));
+    // Only the code, because the message may name the endpoint.
+    let failed = |error: WaitError| format!("the request to the model failed: {}", error.code);
+    let mut response = task.fetch_stream(request).await.map_err(failed)?;
     if !response.is_success() {
         return Err(format!("the model responded with status {}", response.status));
     }
-    let mut content = String::new();
-    for data in response.text().lines().filter_map(|line| line.strip_prefix("data:")) {
-        if data.trim() == "[DONE]" {
-            return Ok(content);
+    let mut reply = String::new();
+    while let Some(event) = response.next_event().await.map_err(failed)? {
+        if event.data == "[DONE]" {
+            return Ok(reply);
         }
-        let event: Value = serde_json::from_str(data).unwrap_or_default();
-        content.push_str(event["choices"][0]["delta"]["content"].as_str().unwrap_or_default());
+        let chunk: Value = serde_json::from_str(&event.data).map_err(|_| "the model has sent invalid JSON")?;
+        if let Some(delta) = chunk["choices"][0]["delta"]["content"].as_str() {
+            task.publish_ephemeral("reply", delta)?;
+            reply.push_str(delta);
+        }
     }
     Err("the model's reply was cut off".into())
 }
@@ -110,38 +94,61 @@ mod tests {
     use super::*;
 
     const DELTA: &str = "data: {\"choices\": [{\"delta\": {\"content\": \"ha\"}}]}\n\n";
+    const DONE: &str = "data: [DONE]\n\n";
 
-    fn asked() -> Host {
+    fn host() -> Host {
         let host = Host::new().with::<Agent>();
         host.set_config::<Agent>("base-url", "https://model.example/v1");
-        host.grain::<Agent>("alice").ask("A joke?".into()).unwrap();
         host
     }
 
-    #[test]
-    fn the_deltas_become_one_reply() {
-        let host = asked();
-        assert!(host.grain::<Agent>("alice").ask("Well?".into()).is_err());
-        host.respond(|_| Ok(Response::new(200, format!("{DELTA}{DELTA}data: [DONE]\n\n"))));
-        let agent = host.grain::<Agent>("alice").conversation().unwrap();
-        let contents: Vec<&str> = agent.messages.iter().map(|message| &*message.content).collect();
-        assert_eq!((contents, agent.pending), (vec!["A joke?", "haha"], None));
+    fn question(host: &Host, text: &str) -> Call<String, String> {
+        host.prepare::<Agent>("alice").ask(text.into())
+    }
+
+    fn contents(host: &Host) -> Vec<String> {
+        let messages = host.grain::<Agent>("alice").conversation().unwrap();
+        messages.into_iter().map(|message| message.content).collect()
     }
 
     #[test]
-    fn a_failed_reply_is_reported_and_the_user_can_ask_again() {
+    fn deltas_are_published_as_they_arrive_and_become_one_reply() {
+        let host = host();
+        let asked = host.start(question(&host, "A joke?")).unwrap();
+        let body = host.respond_stream(Response::new(200, DELTA));
+        assert_eq!(host.take_events::<Agent, String>("alice", "reply"), ["ha"]);
+        body.write(format!("{DELTA}{DONE}"));
+        assert_eq!(asked.result(), Some(Ok("haha".into())));
+        assert_eq!(contents(&host), ["A joke?", "haha"]);
+    }
+
+    #[test]
+    fn a_second_question_waits_for_the_first_reply() {
+        let host = host();
+        for text in ["A joke?", "Another?"] {
+            host.start(question(&host, text)).unwrap();
+        }
+        for _ in 0..2 {
+            host.respond_stream(Response::new(200, format!("{DELTA}{DONE}")));
+        }
+        assert_eq!(contents(&host), ["A joke?", "ha", "Another?", "ha"]);
+    }
+
+    #[test]
+    fn a_failed_reply_is_reported_and_leaves_the_conversation_unchanged() {
         for (status, cause) in [(401, "status 401"), (200, "cut off")] {
-            let host = asked();
+            let host = host();
+            let asked = host.start(question(&host, "A joke?")).unwrap();
             host.respond(|_| Ok(Response::new(status, DELTA)));
-            let agent = host.grain::<Agent>("alice").conversation().unwrap();
-            assert!(agent.failure.unwrap().contains(cause));
-            assert_eq!(host.grain::<Agent>("alice").ask("Well?".into()), Ok(()));
+            let error = asked.result().unwrap().unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+            assert_eq!(contents(&host).len(), 0);
         }
     }
 
     #[test]
     fn a_conversation_is_private() {
-        let (host, bob) = (asked(), User::new("bob"));
+        let (host, bob) = (host(), User::new("bob"));
         assert!(!host.may_subscribe::<Agent>(&bob, "alice", "reply"));
         assert!(host.user(bob).grain::<Agent>("alice").conversation().is_err());
     }
