@@ -27,7 +27,7 @@ pub enum Verdict {
     Expired,
 }
 
-#[grain(name = "approval", workflow, delete_after = "30d", edition = 3)]
+#[grain(name = "approval", workflow, delete_after = "30d")]
 impl Expense {
     /// Submits the report, and returns the verdict once there is one.
     #[task]

@@ -26,7 +26,7 @@ pub enum BankError {
     Call(CallError),
 }
 
-#[grain(name = "bank", edition = 3)]
+#[grain(name = "bank")]
 impl Account {
     /// Deposits an amount and returns the new balance.
     pub fn deposit(&mut self, amount: u64) -> Result<u64, BankError> {

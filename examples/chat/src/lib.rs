@@ -58,7 +58,7 @@ pub struct Chat {
     online: BTreeSet<String>,
 }
 
-#[grain(edition = 3)]
+#[grain]
 #[topic("messages", event = Message, users(hook = may_enter))]
 impl Chat {
     /// Posts a message under the caller's name.

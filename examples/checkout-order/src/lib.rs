@@ -56,7 +56,7 @@ pub enum OrderError {
     Refused(CallError),
 }
 
-#[grain(name = "checkout-order", edition = 3, version = 2, migrate = Self::from_v1)]
+#[grain(name = "checkout-order", version = 2, migrate = Self::from_v1)]
 impl Order {
     /// Version 1 had no task, so its open orders have to finish on their own code.
     fn from_v1(order: Self) -> Result<Self, String> {

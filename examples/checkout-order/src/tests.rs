@@ -109,7 +109,7 @@ struct SlowStock {
     reserved: u32,
 }
 
-#[grain(name = "checkout-stock", edition = 3)]
+#[grain(name = "checkout-stock")]
 #[allow(unreachable_pub, reason = "a grain's methods are `pub`")]
 impl SlowStock {
     #[task]

@@ -10,7 +10,7 @@ pub struct Stock {
     price_cents: u32,
 }
 
-#[grain(name = "checkout-stock", edition = 3)]
+#[grain(name = "checkout-stock")]
 impl Stock {
     /// Adds items, sets the unit price, and returns how many are available.
     pub fn restock(&mut self, quantity: u32, price_cents: u32) -> u32 {

@@ -20,12 +20,7 @@ pub struct Presence {
     pub score: u64,
 }
 
-#[grain(
-    name = "presence-player",
-    durability = "relaxed",
-    placement = "prefer-local",
-    edition = 3
-)]
+#[grain(name = "presence-player", durability = "relaxed", placement = "prefer-local")]
 impl Player {
     /// Records a heartbeat from a session.
     pub fn seen(&mut self, session: String, score: u64) {

@@ -28,7 +28,7 @@ pub enum SessionError {
     Call(CallError),
 }
 
-#[grain(name = "presence-session", durability = "relaxed", edition = 3)]
+#[grain(name = "presence-session", durability = "relaxed")]
 impl Session {
     /// Records that a player is in the session with this score, and returns the number of players.
     // A transaction would wait for the disk, and the next heartbeat repairs whatever a crash leaves half done.

@@ -35,7 +35,7 @@ pub enum OrderError {
     Call(CallError),
 }
 
-#[grain(name = "shop-order", edition = 3)]
+#[grain(name = "shop-order")]
 impl Order {
     /// Reserves the pieces and returns the reservation's ID, or `null` if the product is sold out.
     pub fn place(&mut self, ctx: &Context, product: String, pieces: u32) -> Result<Option<String>, OrderError> {

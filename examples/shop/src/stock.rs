@@ -19,7 +19,7 @@ pub struct Stock {
     waiting: BTreeSet<String>,
 }
 
-#[grain(name = "shop-stock", edition = 3)]
+#[grain(name = "shop-stock")]
 impl Stock {
     /// Reserves pieces for an order. If there are too few, returns `false` and notifies the order of the next delivery.
     pub fn reserve(&mut self, order: String, reservation: String, pieces: u32) -> bool {
