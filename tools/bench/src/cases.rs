@@ -15,6 +15,7 @@ pub(crate) mod handlers;
 mod neighbours;
 mod overload;
 pub(crate) mod presence;
+mod queue;
 mod resident;
 mod scrub;
 mod site;
@@ -27,7 +28,6 @@ mod turn;
 mod typescript;
 mod undo;
 mod upgrade;
-mod workflows;
 
 use std::time::Duration;
 
@@ -90,7 +90,6 @@ pub(crate) type Case = (&'static str, fn(Effort) -> Outcome<Found>);
 pub(crate) const ALL: &[Case] = &[
     ("w1", throughput::committed),
     ("w1-cpu", call_cost::measure),
-    ("w1-cpu-atomic", call_cost::measure_atomic),
     ("volatile", throughput::volatile),
     ("w2", throughput::hot_key),
     ("w3", throughput::first_touch),
@@ -108,8 +107,7 @@ pub(crate) const ALL: &[Case] = &[
     ("schedules", effects::schedules),
     ("sleepers", tasks::sleepers),
     ("steps", tasks::steps),
-    ("workflow", workflows::editions),
-    ("queue", workflows::queue),
+    ("queue", queue::measure),
     ("neighbours", neighbours::measure),
     ("streams", streams::idle),
     ("room", streams::room),

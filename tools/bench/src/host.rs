@@ -85,12 +85,7 @@ impl Server {
 
     /// Deploys one of this repository's guests under its own name.
     pub(crate) fn deploy(&self, guest: &str) -> Outcome<()> {
-        self.deploy_as(guest, guest)
-    }
-
-    /// Deploys one of this repository's guests as the type `kind`.
-    pub(crate) fn deploy_as(&self, guest: &str, kind: &str) -> Outcome<()> {
-        self.request("PUT", &format!("/v1/modules/{kind}"), &module(guest)?)?;
+        self.request("PUT", &format!("/v1/modules/{guest}"), &module(guest)?)?;
         Ok(())
     }
 

@@ -23,7 +23,7 @@ const GUESTS: [&str; 9] = [
 ];
 
 /// The cases and peers that need the TypeScript guests.
-const WITH_TYPESCRIPT: [&str; 5] = ["typescript", "steps", "workflow", "workerd", "restate"];
+const WITH_TYPESCRIPT: [&str; 4] = ["typescript", "steps", "workerd", "restate"];
 
 /// Builds all, then runs the bench with `args`.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
@@ -47,7 +47,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
 pub(crate) fn build_all_guests(workspace: &Workspace, args: &[&str]) -> Result<PathBuf, String> {
     let modules = build_guests(workspace)?;
     if args.iter().any(|arg| arg.starts_with("indexes")) {
-        build_own_guests(workspace, &["atomic-ticket", "ticket", "ticket-plain"])?;
+        build_own_guests(workspace, &["ticket", "ticket-plain"])?;
     }
     if args.contains(&"density") {
         build_density_guests(workspace, &modules)?;
@@ -65,17 +65,7 @@ fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
     for guest in GUESTS {
         build_guest(workspace, guest, &workspace.root)?;
     }
-    build_own_guests(
-        workspace,
-        &[
-            "atomic-account",
-            "atomic-counter",
-            "job",
-            "lounge",
-            "probe-volatile",
-            "queue",
-        ],
-    )?;
+    build_own_guests(workspace, &["account", "job", "lounge", "probe-volatile", "queue"])?;
     Ok(target.join(GUEST_TARGET).join("release"))
 }
 
@@ -92,13 +82,10 @@ fn build_guest(workspace: &Workspace, guest: &str, directory: &Path) -> Result<(
     run_quietly(guest, &mut build)
 }
 
-/// Builds the TypeScript template, and the guests that `tools/bench/guests/script` adds to it, in `modules/script`. The
-/// workflow is also built in edition 2.
+/// Builds the TypeScript template, and the guests that `tools/bench/guests/script` adds to it, in `modules/script`.
 fn build_script_guests(workspace: &Workspace, modules: &Path) -> Result<(), String> {
     const STEPS: &str = r#"rm -rf script && "$0" new script --lang typescript && cd script &&
-        mv src/index.ts src/counter.ts && cp "$1"/* src && npm install --no-audit --no-fund &&
-        sed -i.new 's/^edition = 3/edition = 2/' grain.toml && "$0" build && cp .granary/modules/flow.wasm flow_2.wasm &&
-        mv grain.toml.new grain.toml && "$0" build"#;
+        mv src/index.ts src/counter.ts && cp "$1"/* src && npm install --no-audit --no-fund && "$0" build"#;
     let mut shell = Command::new("sh");
     shell.args(["-c", STEPS]).arg(workspace.shipped());
     shell.arg(workspace.root.join("tools/bench/guests/script"));

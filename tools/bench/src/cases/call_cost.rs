@@ -33,22 +33,6 @@ pub(crate) fn measure(effort: Effort) -> Outcome<Found> {
     })
 }
 
-/// A counter of edition 3 against the example's, which runs on the baseline if there is one and else on this binary.
-pub(crate) fn measure_atomic(effort: Effort) -> Outcome<Found> {
-    let (other, against) = match std::env::var_os(BASELINE_VARIABLE) {
-        Some(binary) => (Server::of_binary(binary.as_ref(), &[])?, "the baseline"),
-        None => (Server::bare(&[])?, "the example"),
-    };
-    other.deploy("counter")?;
-    let ours = Server::bare(&[])?;
-    ours.deploy_as("atomic-counter", "counter")?;
-    let case = format!("W1 CPU time in edition 3, against {against}");
-    Ok(Found {
-        rows: vec![compare(effort, case, &ours, &other)?],
-        notes: Vec::new(),
-    })
-}
-
 /// Runs W1 on two hosts in interleaved rounds. The row holds if a call costs the first at most 5 % more.
 pub(super) fn compare(effort: Effort, case: String, first: &Server, second: &Server) -> Outcome<Row> {
     let (call, time) = (Call::add("counter", "key-"), Duration::from_secs_f64(effort.seconds()));

@@ -150,8 +150,8 @@ impl Scene {
             timed(&format!("{a}/forward"), message, &format!("{b}/received"))?,
             timed(&format!("{c}/schedule"), schedule, &format!("{c}/received"))?,
             timed(
-                &format!("{fetcher}/fetch"),
-                json!([{"url": url}]),
+                &format!("{fetcher}/fetch_many"),
+                json!([{"url": url}, 1]),
                 &format!("{fetcher}/results"),
             )?,
         ])
@@ -199,8 +199,8 @@ fn dead_origins(scene: &Scene, period: usize) -> Outcome<()> {
 
 fn streams(scene: &Scene, period: usize) -> Outcome<()> {
     let url = format!("http://{}/", scene.streaming);
-    let args = json!([{"url": url, "stream_to": "chunks", "timeout_ms": 300_000}]);
-    let start = |key| scene.call(&format!("fetcher/{key}/fetch"), &args).map(drop);
+    let args = json!([{"url": url, "stream": true, "timeout_ms": 300_000}, 1]);
+    let start = |key| scene.call(&format!("fetcher/{key}/fetch_many"), &args).map(drop);
     (0..if period == 0 { 1000 } else { 0 }).try_for_each(start)?;
     match scene.server.metric("granary_outgoing_active")? {
         active if period > 4 && active < 1000.0 => Err(format!("only {active} responses are streaming").into()),

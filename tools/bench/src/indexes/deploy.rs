@@ -1,25 +1,24 @@
-//! A deploy that changes only a method, over many idle grains of edition 3 that have a row.
+//! A deploy that changes only a method, over many idle grains that have a row.
 
 use super::settle;
-use super::tickets::Tickets;
+use super::tickets::{Tickets, WITH_ROW};
 use crate::Outcome;
 use crate::cases::Effort;
 use crate::host::{binary, command_seconds, module};
 use crate::table::{Row, thousands};
 
-const GUEST: &str = "atomic-ticket";
 const BAR_SECONDS: f64 = 60.0;
 /// The default of `--sample`.
 const SAMPLE: f64 = 20.0;
 
 pub(super) fn measure(effort: Effort) -> Outcome<[Row; 2]> {
     let grains = effort.grains(1_000_000)?;
-    let mut tickets = Tickets::start(&binary()?, GUEST, 1)?;
+    let mut tickets = Tickets::start(&binary()?, WITH_ROW, 1)?;
     tickets.grow_to(grains)?;
     settle(effort);
     let (host, directory) = (&tickets.hosts[0], tempfile::tempdir()?);
-    let file = directory.path().join(format!("{GUEST}.wasm"));
-    std::fs::write(&file, with_new_method(module(GUEST)?)?)?;
+    let file = directory.path().join(format!("{WITH_ROW}.wasm"));
+    std::fs::write(&file, with_new_method(module(WITH_ROW)?)?)?;
 
     let touched = || {
         Outcome::Ok([
@@ -29,13 +28,17 @@ pub(super) fn measure(effort: Effort) -> Outcome<[Row; 2]> {
     };
     let (before, url) = (touched()?, format!("http://{}", host.address()));
     let seconds = command_seconds(&["deploy", &file.to_string_lossy(), "--host", &url])?
-        + command_seconds(&["indexes", GUEST, "--wait", "--host", &url])?;
+        + command_seconds(&["indexes", WITH_ROW, "--wait", "--host", &url])?;
     // A pass in the background would show by now.
     settle(effort);
     let after = touched()?;
     let (loads, upgrades) = (after[0] - before[0], after[1] - before[1]);
 
-    let greeting = host.request("GET", &format!("/v1/grains/{GUEST}/key-{}/greeting", grains / 2), &[])?;
+    let greeting = host.request(
+        "GET",
+        &format!("/v1/grains/{WITH_ROW}/key-{}/greeting", grains / 2),
+        &[],
+    )?;
     if !greeting.contains("new method") {
         return Err(format!("an idle grain still runs the old method: {greeting}").into());
     }

@@ -39,14 +39,7 @@ impl Tickets {
         } else {
             cluster_of(count, start)?
         };
-        // A new cluster raises its format level a moment after its last host has joined, and rows need that level.
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while let Err(error) = hosts[0].deploy(guest) {
-            if count == 1 || Instant::now() > deadline {
-                return Err(error);
-            }
-            std::thread::sleep(Duration::from_millis(500));
-        }
+        hosts[0].deploy(guest)?;
         let grains = 0;
         Ok(Tickets { hosts, guest, grains })
     }

@@ -1,4 +1,4 @@
-//! The routes of the guest `atomic-account` on a PostgreSQL table, with one statement per request.
+//! The routes of the guest `account` on a PostgreSQL table, with one statement per request.
 
 use std::sync::Arc;
 

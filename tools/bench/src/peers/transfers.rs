@@ -45,7 +45,7 @@ pub(super) fn compare(effort: Effort, setup: Setup) -> Outcome<Report> {
         Setup::ThreeHosts => ("Granary, three hosts", cluster_of(3, |_, flags| Server::bare(flags))?),
         Setup::Postgres => ("Granary on PostgreSQL", vec![Server::bare(&["--storage", &url])?]),
     };
-    hosts[0].deploy_as("atomic-account", "account")?;
+    hosts[0].deploy("account")?;
     let mut ours = System::granary(name, &hosts, "account");
     ours.pids.extend((setup == Setup::Postgres).then(|| server.pid()));
     let front = Server::own(&["postgres-accounts", &url])?;

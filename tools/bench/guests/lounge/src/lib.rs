@@ -17,7 +17,7 @@ pub struct Lounge {
     messages: VecDeque<String>,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Lounge {
     /// Adds the numbers of a JSON array, and responds with the sum so far.
     #[http]

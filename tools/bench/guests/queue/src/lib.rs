@@ -10,7 +10,7 @@ use granary_sdk::tasks::Task;
 #[derive(Default, Serialize, Deserialize)]
 pub struct Queue;
 
-#[grain(edition = 3)]
+#[grain]
 impl Queue {
     /// Adds jobs.
     pub fn fill(&mut self, ctx: &Context, count: u32) -> Result<(), EffectError> {

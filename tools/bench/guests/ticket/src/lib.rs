@@ -1,5 +1,5 @@
 //! The type `ticket`, whose row has 200 bytes of JSON and two indexes. With the feature `plain`, this is
-//! `ticket-plain`, whose `row` is an ordinary read. That one is of edition 1, so that earlier releases can run it.
+//! `ticket-plain`, whose `row` is an ordinary read.
 
 use granary_sdk::prelude::*;
 
@@ -18,7 +18,7 @@ pub struct Ticket {
 }
 
 #[cfg(not(feature = "plain"))]
-#[grain(name = "ticket", edition = 2)]
+#[grain(name = "ticket")]
 impl Ticket {
     /// The whole ticket.
     #[row(index(by_owner(owner)), index(by_rank(rank)))]
@@ -42,6 +42,12 @@ impl Ticket {
         self.rank += LOWEST_RANK;
     }
 
+    /// The benchmark of deploys edits this text in the module. It is long, so that the compiler keeps it in one piece.
+    #[read]
+    pub fn greeting(&self) -> String {
+        "Thank you for your message. This ticket is being served by the old method.".to_owned()
+    }
+
     /// The rank.
     #[read]
     pub fn rank(&self) -> u64 {
@@ -49,7 +55,6 @@ impl Ticket {
     }
 }
 
-// A block of its own, because `#[grain]` refuses a `#[row]` in edition 1 even under a `#[cfg]` that removes it.
 #[cfg(feature = "plain")]
 #[grain(name = "ticket-plain")]
 impl Ticket {

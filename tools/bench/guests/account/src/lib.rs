@@ -1,4 +1,4 @@
-//! An account of edition 3 without a row, for the benchmark of transfers.
+//! An account without a row, for the benchmark of transfers.
 
 use granary_sdk::prelude::*;
 
@@ -9,7 +9,7 @@ pub struct Account {
     transfers: u64,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Account {
     /// Adds to the balance.
     pub fn deposit(&mut self, cents: u64) {
