@@ -6,7 +6,7 @@ use granary_tests::cli::granary;
 use granary_tests::fetcher::{fetch, results, until_done};
 use granary_tests::secrets::{self, Key, SECRET};
 use granary_tests::web_server::{ENDLESS, Received, WebServer};
-use granary_tests::{Cluster, Host, wait};
+use granary_tests::{Cluster, Host, tasks, wait};
 use serde_json::{Value, json};
 
 fn respond(request: &Received, _: usize) -> (u16, Vec<u8>) {
@@ -58,20 +58,20 @@ fn slow_a_migration_neither_repeats_nor_loses_a_request() {
     );
     until_done(&cluster.hosts);
     assert_eq!(["/again", "/once"].map(|path| server.received(path).len()), [1, 1]);
-    a_stream_ends_when_its_grain_cancels_it_on_another_host(&cluster, &server);
+    a_stream_ends_when_its_task_is_cancelled_on_another_host(&cluster, &server);
 }
 
-fn a_stream_ends_when_its_grain_cancels_it_on_another_host(cluster: &Cluster, server: &WebServer) {
-    let request = json!({"url": server.url("/endless"), "timeout_ms": 300_000, "stream_to": "chunks"});
-    let id = fetch(&cluster.hosts[0], "a", request);
+fn a_stream_ends_when_its_task_is_cancelled_on_another_host(cluster: &Cluster, server: &WebServer) {
+    let request = json!({"url": server.url("/endless"), "timeout_ms": 300_000, "stream": true});
+    let task = fetch(&cluster.hosts[0], "a", request);
     server.keys("/endless", 1);
     let is_idle = |host: &Host| host.metric("granary_outgoing_active") == Some(0.0);
     let holder = cluster.holder("fetcher/a");
     if !is_idle(&cluster.hosts[holder]) {
         cluster.migrate(0, "fetcher/a", (holder + 1) % 3);
     }
-    let cancelled = cluster.hosts[0].client().call("fetcher/a/cancel", &format!("[{id}]"));
-    assert_eq!(cancelled.value(), true);
+    tasks::control(&cluster.hosts[0], &task, "cancel").expect(200);
+    assert_eq!(results(&cluster.hosts[0], "a", 3)[2]["code"], "cancelled");
     server.until_closed(1);
     until_done(&cluster.hosts);
 }

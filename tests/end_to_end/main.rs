@@ -13,6 +13,7 @@ mod bench;
 mod blob_commands;
 mod browser;
 mod builds;
+mod callbacks;
 mod changed_scripts;
 mod changes;
 mod command_line;

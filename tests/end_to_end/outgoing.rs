@@ -5,7 +5,7 @@ use granary_tests::collector::Collector;
 use granary_tests::fetcher::{fetch, results, until_done};
 use granary_tests::secrets::{self, Key, SECRET};
 use granary_tests::web_server::{ENDLESS, Received, WebServer};
-use granary_tests::{Host, Request, wait};
+use granary_tests::{Host, Request, tasks, wait};
 use serde_json::{Value, json};
 
 const BODY_LIMIT: usize = 4 << 20;
@@ -16,6 +16,7 @@ fn respond(request: &Received, earlier: usize) -> (u16, Vec<u8>) {
         "/flaky" if earlier < 2 => (503, Vec::new()),
         "/down" => (503, Vec::new()),
         "/endless" => (ENDLESS, b"word ".into()),
+        "/large" => (200, vec![b'x'; BODY_LIMIT + 1]),
         "/rotated" if request.headers["authorization"] == SECRET => (503, Vec::new()),
         _ => (201, b"ok".into()),
     }
@@ -58,22 +59,24 @@ fn a_secret_reaches_its_server_and_nothing_else() {
     let (mut host, server) = start(&[&key.flags()[..], &["--otlp", collector.url()]].concat());
     secrets::set(&host, "fetcher", "token", server.origin()).ok();
     assert_eq!(call(&host, "a/config", json!(["token"])), Value::Null);
-    let request = json!({"url": server.url("/echo"), "secret_headers": [["authorization", "Bearer ", "token"]]});
+    let secret = json!([["authorization", "Bearer ", "token"]]);
+    let request = json!({"url": server.url("/echo"), "secret_headers": secret, "retry_for_ms": 0});
     let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
     let traced = Request::new("POST", "/v1/grains/fetcher/a/fetch")
         .header("traceparent", &format!("00-{trace}-00f067aa0ba902b7-01"))
         .body(json!([request]).to_string());
-    host.client().send(&traced).expect(200);
     assert_eq!(
-        results(&host, "a", 1)[0]["body"],
+        host.client().send(&traced).value()["body"],
         format!("Bearer {}", "*".repeat(SECRET.len()))
     );
     let headers = &server.received("/echo")[0].headers;
     assert_eq!(headers["authorization"], format!("Bearer {SECRET}"));
     assert!(headers["traceparent"].starts_with(&format!("00-{trace}-")));
-    let spans =
-        "POST /v1/grains/{type}/{key}/{method} 200\n  fetcher.fetch\n    turn\n      GET 200\n      fetcher.fetched\n";
-    wait::until_equal("all spans have arrived", spans.to_owned(), || collector.tree(trace));
+    // The task's later steps follow.
+    let spans = "POST /v1/grains/{type}/{key}/{method} 200\n  fetcher.fetch\n    turn\n      GET 200\n";
+    wait::until_equal("the request's span has arrived", spans.to_owned(), || {
+        collector.tree(trace).chars().take(spans.len()).collect()
+    });
 
     // The request is still pending when the host comes back without its key.
     server.hold(true);
@@ -92,46 +95,37 @@ fn a_secret_reaches_its_server_and_nothing_else() {
 }
 
 #[test]
-fn a_request_that_is_refused_or_not_committed_never_leaves() {
+fn a_request_that_is_refused_never_leaves() {
     let (host, server) = start(&[]);
     let (forbidden, url) = (WebServer::start(respond), server.url("/never"));
-    for (method, request, code) in [
-        ("fetch", json!({"url": forbidden.url("/never")}), "origin_not_allowed"),
+    // Without `retry_for_ms`, the first two would wait for an operator.
+    for (request, code) in [
         (
-            "fetch",
-            json!({"url": url, "secret_headers": [["a", "", "none"]]}),
+            json!({"url": forbidden.url("/never"), "retry_for_ms": 0}),
+            "origin_not_allowed",
+        ),
+        (
+            json!({"url": url, "secret_headers": [["a", "", "none"]], "retry_for_ms": 0}),
             "unknown_secret",
         ),
-        ("fetch", json!({"url": url, "headers": [["host", "a"]]}), "bad_request"),
+        (json!({"url": url, "headers": [["host", "a"]]}), "bad_request"),
         (
-            "fetch",
+            json!({"url": url, "at_most_once": true, "retry_for_ms": 1000}),
+            "bad_request",
+        ),
+        (
             json!({"url": url, "body": "x", "repeat_body": BODY_LIMIT + 1}),
             "too_large",
         ),
-        ("fetch_in_read", json!({ "url": url }), "effect_not_allowed"),
     ] {
-        let reply = host
-            .client()
-            .call(&format!("fetcher/a/{method}"), &json!([request]).to_string());
-        assert_eq!(reply.json()["error"]["code"], code, "{}", reply.text());
-        if method == "fetch" {
-            let passed_on = host
-                .client()
-                .call("fetcher/a/fetch_or_fail", &json!([request]).to_string());
-            assert_eq!(passed_on.json()["code"], code, "{}", passed_on.text());
-        }
+        let outcome = call(&host, "a/fetch", json!([request]));
+        assert_eq!(outcome["code"], code, "{outcome}");
     }
-    let request = json!([{ "url": url }]);
-    host.client()
-        .call("fetcher/a/fetch_then_trap", &request.to_string())
-        .problem(500, "trap");
-    assert_eq!(call(&host, "a/fetch_then_cancel", request), true);
-    host.client()
-        .call("fetcher/a/fetched", "[1, null]")
-        .problem(403, "internal_method");
 
-    fetch(&host, "a", json!({"url": server.url("/last")}));
-    assert_eq!(results(&host, "a", 1)[0]["status"], 201);
+    assert_eq!(
+        call(&host, "a/fetch", json!([{"url": server.url("/last")}]))["status"],
+        201
+    );
     until_done([&host]);
     assert_eq!(server.received("/never").len() + forbidden.received("/never").len(), 0);
 }
@@ -161,7 +155,7 @@ fn smoke_retries_keep_their_key_and_each_request_has_its_own() {
     assert_eq!(results(&host, "a", 1)[0]["status"], 201);
     let mut keys = server.keys("/flaky", 3);
     assert_eq!(keys, [keys[0].as_str(); 3]);
-    // A grain that is created again counts its requests from the start.
+    // A grain that is created again counts its tasks and waits from the start.
     host.client()
         .send(&Request::new("DELETE", "/v1/grains/fetcher/a"))
         .expect(204);
@@ -188,12 +182,13 @@ fn smoke_retries_keep_their_key_and_each_request_has_its_own() {
 #[test]
 fn cancellation_and_deletion_close_the_connection_of_a_response_in_progress() {
     let (host, server) = start(&[]);
-    for (round, stream_to) in [None, Some("chunks")].into_iter().enumerate() {
-        let request = json!({"url": server.url("/endless"), "timeout_ms": 300_000, "stream_to": stream_to});
-        let [id, _] = ["cancelled", "deleted"].map(|key| fetch(&host, key, request.clone()));
+    for (round, stream) in [false, true].into_iter().enumerate() {
+        let request = json!({"url": server.url("/endless"), "timeout_ms": 300_000, "stream": stream});
+        let [task, _] = ["cancelled", "deleted"].map(|key| fetch(&host, key, request.clone()));
         server.keys("/endless", 2 * round + 2);
-        assert_eq!(call(&host, "cancelled/cancel", json!([id])), true);
+        tasks::control(&host, &task, "cancel").expect(200);
         server.until_closed(2 * round + 1);
+        assert_eq!(results(&host, "cancelled", round + 1)[round]["code"], "cancelled");
         host.client()
             .send(&Request::new("DELETE", "/v1/grains/fetcher/deleted"))
             .expect(204);
@@ -201,7 +196,19 @@ fn cancellation_and_deletion_close_the_connection_of_a_response_in_progress() {
     }
     until_done([&host]);
     assert_eq!(host.metric("granary_outgoing_active"), Some(0.0));
-    results(&host, "cancelled", 0);
+    only_a_stream_may_exceed_the_limit_of_a_body(&host, &server);
+}
+
+fn only_a_stream_may_exceed_the_limit_of_a_body(host: &Host, server: &WebServer) {
+    let large = |stream| {
+        call(
+            host,
+            "a/fetch",
+            json!([{"url": server.url("/large"), "stream": stream}]),
+        )
+    };
+    assert_eq!(large(false)["code"], "response_too_large");
+    assert_eq!(large(true)["body_bytes"], BODY_LIMIT + 1);
 }
 
 #[test]
@@ -210,7 +217,8 @@ fn a_retry_carries_the_current_secret_and_needs_the_origin_still_allowed() {
     let (host, server) = start(&key.flags());
     secrets::set(&host, "fetcher", "token", server.origin()).ok();
     let secret = json!([["authorization", "", "token"]]);
-    let request = |path| json!({"url": server.url(path), "timeout_ms": 300_000, "secret_headers": secret});
+    let request =
+        |path| json!({"url": server.url(path), "timeout_ms": 300_000, "secret_headers": secret, "retry_for_ms": 0});
     fetch(&host, "a", request("/rotated"));
     server.keys("/rotated", 1);
     secrets::set_to(&host, "fetcher", "token", server.origin(), "its successor").ok();
@@ -219,6 +227,12 @@ fn a_retry_carries_the_current_secret_and_needs_the_origin_still_allowed() {
     server.keys("/down", 1);
     granary(&host, &["origin", "rm", "fetcher", server.origin()]).ok();
     assert_eq!(results(&host, "a", 2)[1]["code"], "origin_not_allowed");
+
+    // Without `retry_for_ms`, a request waits for its origin.
+    fetch(&host, "a", json!({"url": server.url("/later")}));
+    assert_eq!(server.received("/later").len(), 0);
+    server.allow(&host, "fetcher");
+    assert_eq!(results(&host, "a", 3)[2]["status"], 201);
 }
 
 #[test]
@@ -248,20 +262,6 @@ fn after_a_crash_or_restart_a_request_is_repeated_unless_it_is_at_most_once() {
         assert_eq!(results(&host, &once, 1)[0]["code"], "unknown");
         assert_eq!(server.received(&format!("/{once}")).len(), 1);
     }
-}
-
-#[test]
-fn slow_a_dry_run_counts_the_callbacks_that_a_module_lacks() {
-    let (host, server) = start(&[]);
-    server.hold(true);
-    fetch(&host, "a", json!({"url": server.url("/slow"), "timeout_ms": 300_000}));
-    let dry_run = Request::new("POST", "/v1/modules/fetcher/dry-run?allow_breaking=true");
-    let report = host
-        .client()
-        .send(&dry_run.body(granary_tests::built::module_bytes("counter")))
-        .value();
-    let pending = json!([{ "method": "fetched", "messages": 0, "schedules": 0, "callbacks": 1, "example": "a" }]);
-    assert_eq!(report["pending"], pending);
 }
 
 #[test]

@@ -12,11 +12,11 @@ use granary_tests::{Cluster, Host, built, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::own_crate::new_script_of_edition_2;
+use crate::own_crate::new_script;
 use crate::tasks::drop_report;
 use crate::typescript::{has_tools, link_packages};
 
-/// Larger than a response that a callback may get.
+/// Larger than a response that is not streamed may be.
 const LARGE: usize = 5 << 20;
 const FOLLOW: &str = "for await (const chunk of response.body) note(chunk.length)";
 
@@ -116,14 +116,15 @@ fn slow_a_task_reads_responses_in_parts() {
         return;
     }
     let (key, directory, server) = (Key::of("a"), TempDir::new().unwrap(), WebServer::start(respond));
-    let project = new_script_of_edition_2(directory.path(), "scripted");
+    let project = new_script(directory.path(), "scripted");
     link_packages(&project, "project", &["package.json"]);
     let script = built::repository().join("guest-sdk/typescript/test/guests/scripted.ts");
     fs::copy(script, project.join("src/index.ts")).unwrap();
     let cluster = Cluster::start_with(3, &key.flags());
     let host = &cluster.hosts[0];
     granary_in(&project, host, &["deploy"], &[]).ok();
-    let refused = host.client().call("scripted/a/run", &fetching(&server, "/", ""));
+    let impatient = json!([format!("await fetch('{}', {{ retryFor: 0 }})", server.url("/"))]);
+    let refused = host.client().call("scripted/a/run", &impatient.to_string());
     refused.problem(409, "origin_not_allowed");
     drop_report(host, "scripted/a", "origin_not_allowed");
     server.allow(host, "scripted");

@@ -57,7 +57,7 @@ fn each_feature_works_on_postgres() {
     hosts::run_on_postgres(&[
         ("messages", messages::delay_decides_order),
         ("schedules", schedules::standing_order_survives_a_crash),
-        ("requests", requests::callback_keeps_its_response),
+        ("requests", requests::trap_repeats_no_request),
         ("events", events::only_commits_publish),
         ("tasks", tasks::cycle_is_broken_after_a_crash),
         ("workflows", workflows::rollback_repairs_a_callee),

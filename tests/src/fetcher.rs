@@ -2,16 +2,15 @@
 
 use serde_json::{Value, json};
 
-use crate::{Host, wait};
+use crate::{Host, tasks, wait};
 
-/// Has the grain `key` make a request, and returns its id.
-pub fn fetch(host: &Host, key: &str, request: Value) -> u64 {
-    let body = json!({ "request": request }).to_string();
-    let id = host.client().call(&format!("fetcher/{key}/fetch"), &body).value();
-    id.as_u64().unwrap()
+/// Starts a task of the grain `key` that makes a request, and returns the task's path below `/v1/tasks`.
+#[track_caller]
+pub fn fetch(host: &Host, key: &str, request: Value) -> String {
+    tasks::start(host, &format!("fetcher/{key}/fetch"), &json!([request]).to_string())
 }
 
-/// Waits until the grain `key` has recorded `count` callbacks, and returns them. Fails if it has more.
+/// Waits until the grain `key` has recorded `count` outcomes, and returns them. Fails if it has more.
 pub fn results(host: &Host, key: &str, count: usize) -> Vec<Value> {
     let results = wait::until(&format!("fetcher/{key} has {count} results"), || {
         let reply = host.client().fetch(&format!("/v1/grains/fetcher/{key}/results"));

@@ -1,16 +1,16 @@
-//! Uses every function of the `http` and `config` interfaces, for the host's tests. Does not import `effects`.
+//! Makes HTTP requests in tasks and reads its configuration, for the host's tests.
 
 use std::time::Duration;
 
-use granary_sdk::effects::{EffectError, FetchResult, Request, RequestId};
+use granary_sdk::effects::{EffectError, Request};
 use granary_sdk::prelude::*;
-use granary_sdk::serde_json::Value;
+use granary_sdk::tasks::{Task, WaitError};
 
 /// Makes requests and records their results.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Fetcher {
     results: Vec<Outcome>,
-    /// Whether the callback traps.
+    /// Whether the step that gets a result traps.
     broken: bool,
 }
 
@@ -34,96 +34,52 @@ pub struct Plan {
     timeout_ms: Option<u64>,
     #[serde(default)]
     at_most_once: bool,
-    stream_to: Option<String>,
+    /// Only for a response that is not streamed.
+    retry_for_ms: Option<u64>,
+    /// Whether the response is read in chunks, which are only counted.
+    #[serde(default)]
+    stream: bool,
 }
 
-/// What a callback received.
+/// How a request has ended.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Outcome {
-    /// The value given to `fetch`.
-    tag: Value,
     status: Option<u16>,
-    headers: Vec<(String, String)>,
-    /// The first 4 KiB of the body, as text.
+    /// The first 4 KiB of a body that is not streamed, as text.
     body: String,
     body_bytes: usize,
-    /// The error's code and message, if there was no response.
+    /// The error's code and message, if there was no complete response.
     code: Option<String>,
     message: Option<String>,
 }
 
-/// A refused request as the guest saw it. Callers get it as a `guest_error`.
-#[derive(Debug, Serialize, Deserialize, JsonSchema, GrainError)]
-pub struct Refused {
-    code: String,
-    message: String,
-}
-
-impl From<EffectError> for Refused {
-    fn from(EffectError { code, message }: EffectError) -> Self {
-        Self { code, message }
-    }
-}
-
 #[grain]
-#[topic("chunks")]
 impl Fetcher {
-    /// Makes a request, whose outcome is recorded with `tag`, and returns its id.
-    pub fn fetch(&mut self, ctx: &Context, request: Plan, tag: Option<Value>) -> Result<RequestId, Refused> {
-        Ok(ctx.fetch::<Self>(request.build()).fetched(tag.unwrap_or_default())?)
-    }
-
-    /// Makes a request, and passes a refusal on to the caller.
-    pub fn fetch_or_fail(&mut self, ctx: &Context, request: Plan) -> Result<RequestId, EffectError> {
-        ctx.fetch::<Self>(request.build()).fetched(Value::Null)
-    }
-
-    /// Makes the request `count` times, tagged from 0.
-    pub fn fetch_many(&mut self, ctx: &Context, request: Plan, count: u32) -> Result<Vec<RequestId>, Refused> {
-        let fetch = |index: u32| self.fetch(ctx, request.clone(), Some(index.into()));
-        (0..count).map(fetch).collect()
-    }
-
-    /// Makes a request and traps.
-    pub fn fetch_then_trap(&mut self, ctx: &Context, request: Plan) -> Result<(), Refused> {
-        self.fetch(ctx, request, None)?;
-        panic!("asked to trap");
-    }
-
-    /// Makes a request and cancels it in the same turn. Returns whether it was pending.
-    pub fn fetch_then_cancel(&mut self, ctx: &Context, request: Plan) -> Result<bool, Refused> {
-        let id = self.fetch(ctx, request, None)?;
-        self.cancel(ctx, id)
-    }
-
-    /// Cancels a request and returns whether it was pending.
-    pub fn cancel(&mut self, ctx: &Context, id: RequestId) -> Result<bool, Refused> {
-        Ok(ctx.cancel_fetch(id)?)
-    }
-
-    /// Records a result, or traps while the grain is broken.
-    #[callback]
-    pub fn fetched(&mut self, tag: Value, result: FetchResult) {
-        assert!(!self.broken, "asked to trap");
-        self.results.push(match result {
-            Ok(response) => Outcome {
-                tag,
-                status: Some(response.status),
-                body: String::from_utf8_lossy(&response.body[..response.body.len().min(4096)]).into_owned(),
-                body_bytes: response.body.len(),
-                headers: response.headers,
-                ..Outcome::default()
-            },
-            Err(error) => Outcome {
-                tag,
-                code: Some(error.code),
-                message: Some(error.message),
-                ..Outcome::default()
-            },
+    /// Makes a request, and records and returns its outcome. Traps then if the grain is broken.
+    #[task]
+    pub async fn fetch(task: Task<Self>, request: Plan) -> Outcome {
+        let outcome = match request.stream {
+            true => read_chunks(&task, request).await,
+            false => read_whole(&task, request).await,
+        };
+        let outcome = outcome.unwrap_or_else(|error| Outcome {
+            code: Some(error.code),
+            message: Some(error.message),
+            ..Outcome::default()
         });
+        task.with(|fetcher| {
+            assert!(!fetcher.broken, "asked to trap");
+            fetcher.results.push(outcome.clone());
+        });
+        outcome
     }
 
-    /// Sets whether the callback traps.
+    /// Starts `fetch` `count` times.
+    pub fn fetch_many(&mut self, ctx: &Context, request: Plan, count: u32) -> Result<(), EffectError> {
+        (0..count).try_for_each(|_| ctx.send::<Self>(ctx.key()).fetch(request.clone()))
+    }
+
+    /// Sets whether the step that gets a result traps.
     pub fn set_broken(&mut self, broken: bool) {
         self.broken = broken;
     }
@@ -139,12 +95,6 @@ impl Fetcher {
     pub fn config(&self, ctx: &Context, name: String) -> Option<String> {
         ctx.config(&name)
     }
-
-    /// Tries a request in a read.
-    #[read]
-    pub fn fetch_in_read(&self, ctx: &Context, request: Plan) -> Result<RequestId, Refused> {
-        Ok(ctx.fetch::<Self>(request.build()).fetched(Value::Null)?)
-    }
 }
 
 impl Plan {
@@ -159,7 +109,6 @@ impl Plan {
         if let Some(ms) = self.timeout_ms {
             request = request.timeout(Duration::from_millis(ms));
         }
-        request.stream_to = self.stream_to;
         if self.at_most_once {
             request = request.at_most_once();
         }
@@ -168,3 +117,28 @@ impl Plan {
 }
 
 granary_sdk::export!(Fetcher);
+
+async fn read_whole(task: &Task<Fetcher>, plan: Plan) -> Result<Outcome, WaitError> {
+    let response = match plan.retry_for_ms {
+        Some(ms) => task.fetch(plan.build()).retry_for(Duration::from_millis(ms)).await?,
+        None => task.fetch(plan.build()).await?,
+    };
+    Ok(Outcome {
+        status: Some(response.status),
+        body: String::from_utf8_lossy(&response.body[..response.body.len().min(4096)]).into_owned(),
+        body_bytes: response.body.len(),
+        ..Outcome::default()
+    })
+}
+
+async fn read_chunks(task: &Task<Fetcher>, plan: Plan) -> Result<Outcome, WaitError> {
+    let (mut response, mut body_bytes) = (task.fetch_stream(plan.build()).await?, 0);
+    while let Some(chunk) = response.next_chunk().await? {
+        body_bytes += chunk.len();
+    }
+    Ok(Outcome {
+        status: Some(response.status),
+        body_bytes,
+        ..Outcome::default()
+    })
+}
