@@ -1,4 +1,4 @@
-//! Deliveries that end with an error: their retries, their dead letters, and the calls that they must not repeat.
+//! Non-atomic deliveries that end with an error: their retries, their dead letters, and the calls that they must not repeat.
 
 use granary_core::system::Resolution;
 use serde_json::{Value, json};
@@ -12,8 +12,6 @@ scenarios! {
         handled_failures_commit,
         refund_stops_a_repeat,
         caller_learns_of_a_rollback,
-        edition_1_commits_failures,
-        retry_keeps_its_edition,
     ],
     virtual_only: [
         compensation_is_final,
@@ -21,12 +19,11 @@ scenarios! {
         fallback_is_kept,
         retry_follows_another_activation,
         nested_refund_compensates,
-        edition_1_repeats_no_activate,
     ],
 }
 
 /// Sets how a `payer`'s `charge` ends: `works`, `traps` or `declines`.
-pub(crate) fn set_mode(world: &dyn World, key: &str, mode: &str) {
+fn set_mode(world: &dyn World, key: &str, mode: &str) {
     world.call(&format!("payer/{key}/set_mode"), json!([mode]));
 }
 
@@ -102,15 +99,15 @@ fn other_arguments_need_force(world: &mut dyn World) {
 fn handled_failures_commit(world: &mut dyn World) {
     with_bank_that(world, "declines");
     world.send("payer/a/try_to_pay", json!([]));
-    world.send("payer/bank/charge", json!(["x"]));
+    world.send("payer/own/give_up", json!([]));
     world.send("payer/b/tick_too_fast", json!([]));
     world.until_read("payer/a/journal", json!(["paid: false"]));
-    world.until_drained("payer/bank");
+    world.until_read("payer/own/journal", json!(["begun"]));
     assert!(world.until_dead("payer/b").detail.contains("interval"));
     assert_eq!(journal(world, "b"), json!([]));
     if let Some(hosts) = world.hosts() {
         assert_eq!(hosts.metric("granary_delivery_errors_total"), 1.0);
-        assert!(hosts.cli(&["logs", "payer/bank"]).ok().contains("declined"));
+        assert!(hosts.cli(&["logs", "payer/own"]).ok().contains("gave up"));
         assert_eq!(hosts.metric("granary_dead_letters_total"), 1.0);
     }
 
@@ -128,12 +125,10 @@ fn caller_learns_of_a_rollback(world: &mut dyn World) {
     for callee in ["new", "relay"] {
         world.call("payer/b/watch", json!([callee]));
     }
-    // The test host keeps the shorter message that it had in earlier releases.
-    let activation = match world.hosts() {
-        Some(_) => "No: `activate` failed: declined",
-        None => "No: declined",
-    };
-    assert_eq!(journal(world, "b"), json!([activation, "Yes: no"]));
+    assert_eq!(
+        journal(world, "b"),
+        json!(["No: `activate` failed: declined", "Yes: no"])
+    );
     assert_eq!(journal(world, "relay"), json!(["relayed"]));
 }
 
@@ -206,54 +201,4 @@ fn refund_stops_a_repeat(world: &mut dyn World) {
     assert_eq!(world.until_dead("payer/order").code, "partly_applied");
     assert_eq!(journal(world, "card"), json!(["paid", "refunded"]));
     assert_eq!(journal(world, "bank"), json!([]));
-}
-
-fn edition_1_commits_failures(world: &mut dyn World) {
-    world.deploy("courier");
-    world.call("courier/b/set_broken", json!([true]));
-    world.send("courier/a/call_then_record", json!(["b", 1]));
-    world.until_drained("courier/a");
-    assert!(world.effects("courier/a").dead_letters.is_empty());
-    if let Some(hosts) = world.hosts() {
-        assert_eq!(hosts.metric("granary_delivery_errors_total"), 1.0);
-        assert!(hosts.cli(&["logs", "courier/a"]).ok().contains("not retried"));
-    }
-}
-
-fn edition_1_repeats_no_activate(world: &mut dyn World) {
-    with_bank_that(world, "traps");
-    world.send("payer/member/relay", json!([]));
-    world.until_dead("payer/member");
-    set_mode(world, "bank", "works");
-    world.deploy("payer-1");
-    world.retry_all("payer");
-    // A read of `member` before the retry would run `activate` itself.
-    world.until_read("payer/bank/journal", json!(["paid"]));
-    world.until_read("payer/member/journal", json!(["relayed"]));
-    assert_eq!(journal(world, "card"), json!(["paid"]));
-}
-
-/// A delivery that has begun in edition 2 is still undone and retried after a rollback to edition 1.
-fn retry_keeps_its_edition(world: &mut dyn World) {
-    let check_listed = |world: &dyn World, edition| {
-        if let Some(hosts) = world.hosts() {
-            assert!(hosts.cli(&["ls"]).ok().contains(edition));
-        }
-    };
-    with_bank_that(world, "traps");
-    check_listed(world, "edition 2");
-    world.send("payer/order/relay", json!([]));
-    world.until_dead("payer/order");
-    world.deploy("payer-1");
-    check_listed(world, "edition 1");
-    world.retry_all("payer");
-    world.until("the retry has failed", || {
-        (world.effects("payer/order").failed_attempts > 0).then_some(())
-    });
-    assert_eq!(journal(world, "order"), json!([]));
-    set_mode(world, "bank", "works");
-    world.until_read("payer/order/journal", json!(["relayed"]));
-    for key in ["fee", "bank"] {
-        assert_eq!(journal(world, key), json!(["paid"]), "{key}");
-    }
 }

@@ -1,8 +1,8 @@
-//! A type of edition 2 whose deliveries call other grains, for the host's tests of retries.
+//! Non-atomic methods that call other grains, for the host's tests of retries.
 
 use std::time::Duration;
 
-use granary_sdk::effects::{EffectError, FetchResult, Request};
+use granary_sdk::effects::EffectError;
 use granary_sdk::prelude::*;
 
 /// Keeps a journal of what has taken effect.
@@ -36,7 +36,7 @@ impl From<CallError<String>> for PayError {
 }
 
 // Replies expire before the retries end, so only the record can prevent a second charge.
-#[grain(edition = 2, retry_for = "2s", idempotency_window = "1s")]
+#[grain(retry_for = "2s", idempotency_window = "1s")]
 impl Payer {
     /// A grain whose key starts with `new` sends a message, and then needs `bank`. With `member`, it charges `card` as
     /// `pay` does.
@@ -54,6 +54,7 @@ impl Payer {
     }
 
     /// Charges `card`, and then through `relay` charges `fee` and `bank`. A `timed` payment names the time.
+    #[non_atomic]
     pub fn pay(&mut self, ctx: &Context, timed: bool) -> Result<(), PayError> {
         self.journal.push("begun".into());
         let what = if timed {
@@ -68,6 +69,7 @@ impl Payer {
     }
 
     /// The second half of `pay`.
+    #[non_atomic]
     pub fn relay(&mut self, ctx: &Context) -> Result<(), String> {
         self.journal.push("relayed".into());
         for key in ["fee", "bank"] {
@@ -77,12 +79,14 @@ impl Payer {
     }
 
     /// Charges `bank`, and notes whether that has worked.
+    #[non_atomic]
     pub fn try_to_pay(&mut self, ctx: &Context) {
         let is_paid = ctx.grain::<Self>("bank").charge("paid".into()).is_ok();
         self.journal.push(format!("paid: {is_paid}"));
     }
 
     /// Runs `relay` of another grain, and notes its error and whether it has committed.
+    #[non_atomic]
     pub fn watch(&mut self, ctx: &Context, key: String) {
         if let Err(error) = ctx.call_raw(Self::NAME, &key, "relay", b"[]") {
             self.journal.push(format!("{:?}: {error}", error.committed()));
@@ -100,6 +104,7 @@ impl Payer {
     }
 
     /// Charges `bank` or else `card`, and then `fee`.
+    #[non_atomic]
     pub fn pay_somehow(&mut self, ctx: &Context) -> Result<(), PayError> {
         let charge = |key| ctx.grain::<Self>(key).charge("paid".into());
         charge("bank").or_else(|_| charge("card"))?;
@@ -107,6 +112,7 @@ impl Payer {
     }
 
     /// Charges `card` and then `bank`. If that fails, it refunds `card` and passes the failure on.
+    #[non_atomic]
     pub fn pay_or_refund(&mut self, ctx: &Context) -> Result<(), CallError<String>> {
         let charge = |key, what: &str| ctx.grain::<Self>(key).charge(what.into());
         charge("card", "paid")?;
@@ -114,6 +120,7 @@ impl Payer {
     }
 
     /// Runs `relay`. If that fails, it refunds `fee` and passes the failure on.
+    #[non_atomic]
     pub fn relay_or_refund(&mut self, ctx: &Context) -> Result<(), PayError> {
         let refund = || ctx.grain::<Self>("fee").charge("refunded".into());
         Ok(ctx
@@ -122,17 +129,11 @@ impl Payer {
             .or_else(|error| refund().and(Err(error)))?)
     }
 
-    /// Sends a request at most once.
-    pub fn pay_online(&mut self, ctx: &Context, url: String) -> Result<(), EffectError> {
-        ctx.fetch::<Self>(Request::post(url).at_most_once()).paid_online()?;
-        Ok(())
-    }
-
-    /// Charges `bank` with the response's status.
-    #[callback]
-    pub fn paid_online(&mut self, ctx: &Context, result: FetchResult) -> Result<(), PayError> {
-        let what = result.map_or_else(|error| error.code, |response| response.status.to_string());
-        Ok(ctx.grain::<Self>("bank").charge(what)?)
+    /// Fails with an error of its own, after a change.
+    #[non_atomic]
+    pub fn give_up(&mut self) -> Result<(), String> {
+        self.journal.push("begun".into());
+        Err("gave up".into())
     }
 
     /// Schedules `pay`.
@@ -141,6 +142,7 @@ impl Payer {
     }
 
     /// Asks for an interval that the host refuses.
+    #[non_atomic]
     pub fn tick_too_fast(&mut self, ctx: &Context) -> Result<(), String> {
         self.journal.push("begun".into());
         Ok(ctx

@@ -1,7 +1,6 @@
 //! Small types that use no effects, so that their modules import nothing but calls and the log.
 
 pub mod outlet;
-pub mod payer_1;
 pub mod probe_stateless;
 pub mod probe_volatile;
 pub mod rows;
@@ -11,7 +10,6 @@ pub mod trader_1;
 
 granary_sdk::export!(
     outlet::Outlet,
-    payer_1::Payer,
     probe_stateless::ProbeStateless,
     probe_volatile::ProbeVolatile,
     rows::Rows,
