@@ -4,14 +4,13 @@ use std::fs;
 
 use granary_tests::bucket::{Bucket, READER, WRITER};
 use granary_tests::cli::{granary, granary_in};
-use granary_tests::portal::read;
-use granary_tests::{Host, tool, wait};
+use granary_tests::{Host, tool};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::privacy::set_secret;
 use super::{rust_host, start};
-use crate::own_crate::new_script_of_edition_2;
+use crate::own_crate::new_script;
 use crate::typescript::{has_tools, link_packages};
 
 const AWS_SDK: &str = "3.1200.0";
@@ -49,12 +48,8 @@ fn slow_rust_signs_requests_to_s3() {
     let ((host, _key), bucket) = (rust_host(&[]), Bucket::garage());
     let s3 = |key: &str, method: &str, path: &str, body: &str| {
         let args = json!([WRITER.0, method, format!("{}/granary{path}", bucket.endpoint()), body]);
-        host.client()
-            .call(&format!("portal/{key}/s3"), &args.to_string())
-            .value();
-        wait::until("the response has come", || {
-            read(&host, key, "log")[0].as_str().map(str::to_owned)
-        })
+        let reply = host.client().call(&format!("portal/{key}/s3"), &args.to_string());
+        reply.value().as_str().unwrap().to_owned()
     };
     connect(&host, &bucket, WRITER.1);
     assert_eq!(s3("put", "PUT", "/a/%C3%A4%20b+c.txt", "hello"), "200 ");
@@ -71,7 +66,7 @@ fn slow_the_aws_sdk_signs_requests_to_s3() {
         return;
     }
     let ((host, _key), bucket, directory) = (start(&[]), Bucket::garage(), TempDir::new().unwrap());
-    let project = new_script_of_edition_2(directory.path(), "invoices");
+    let project = new_script(directory.path(), "invoices");
     let mut manifest: Value = serde_json::from_slice(&fs::read(project.join("package.json")).unwrap()).unwrap();
     manifest["dependencies"]["@aws-sdk/client-s3"] = AWS_SDK.into();
     fs::write(project.join("package.json"), manifest.to_string()).unwrap();

@@ -101,7 +101,7 @@ fn closing(host: &Host) {
     assert_eq!(asked.closed(), (4000, "bye".into()));
     let mut refused = join("refused");
     refused.send(&["error"]);
-    assert_eq!(refused.closed(), (1008, "no thanks".into()));
+    assert_eq!(refused.closed(), (1011, "no thanks".into()));
     join("stubborn").close(1000, "");
     assert_eq!(
         Peer::try_open(host, "/socket/closing?name=unwanted&refuse", &[]).unwrap_err(),
@@ -120,7 +120,7 @@ fn closing(host: &Host) {
         "polite 4001 done",
         "rude 1006 ",
         "asked 4000 bye",
-        "refused 1008 no thanks",
+        "refused 1011 no thanks",
         "unwanted 1006 ",
     ];
     until_logged(host, "closing", &log);
@@ -156,7 +156,7 @@ fn calls_near_a_trap(host: &Host) {
     assert_eq!([peer.text(), peer.text(), peer.text()], ["ann 1", "ann 2", "ann 3"]);
     assert_eq!(peer.closed().0, 1011);
     let sum = host.served("counter/books/get", "[]").value();
-    assert_eq!(sum.as_u64().unwrap() / 1_000_000_000, 3);
+    assert_eq!(sum.as_u64().unwrap() / 1_000_000_000, 2, "the trap undoes its own call");
 }
 
 fn bad_input(host: &Host) {

@@ -8,7 +8,7 @@ use granary_sdk::access::{Token, User};
 use granary_sdk::handlers::{Request, Response};
 use granary_sdk::prelude::*;
 use granary_sdk::sockets::Message;
-use granary_sdk::testing::{ConnectError, DeliveryOutcome, Host, SocketClient, Waiting, take_logs};
+use granary_sdk::testing::{ConnectError, DeliveryOutcome, Fail, Host, SocketClient, Waiting, take_logs};
 use portal::Portal;
 
 const KEY: &str = "whsec_c2VjcmV0";
@@ -93,12 +93,12 @@ fn a_socket_has_its_own_state_and_reaches_the_others() {
 fn a_message_that_fails_closes_only_its_socket() {
     let host = host();
     let bystander = join(&host, "bystander");
-    host.fail_next::<Counter>("p", "overloaded");
+    host.fail_next::<Counter>("p", Fail::Trap);
     for (text, code, reason, messages) in [
         ("trap", 1011, "trap", 0),
-        ("error", 1008, "no thanks", 1),
-        ("close", 4000, "bye", 2),
-        ("add", 1011, "overloaded", 3),
+        ("error", 1011, "no thanks", 0),
+        ("close", 4000, "bye", 1),
+        ("add", 1011, "trap", 1),
     ] {
         let client = join(&host, text);
         client.send(text);

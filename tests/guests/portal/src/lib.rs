@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use granary_sdk::access::{Revocation, Token, sign_in_cookie, sign_out_cookie};
-use granary_sdk::effects::{self, EffectError, FetchResult};
+use granary_sdk::effects::{self, EffectError};
 use granary_sdk::handlers::{self, BadBody, Request, Response};
 use granary_sdk::http::StatusCode;
 use granary_sdk::prelude::*;
@@ -44,7 +44,7 @@ struct Client {
     count: u64,
 }
 
-#[grain(edition = 2, socket_state = Client)]
+#[grain(socket_state = Client)]
 impl Portal {
     /// Accepts a WebSocket and greets it. With `refuse`, it then answers 403, and with `forget` 200.
     #[http]
@@ -256,20 +256,27 @@ impl Portal {
     }
 
     /// Sends a secret in a query, and logs the response.
-    pub fn look_up(&mut self, ctx: &Context, url: String) -> Result<(), EffectError> {
+    #[task]
+    pub async fn look_up(task: Task<Self>, url: String) -> Result<(), WaitError> {
         let request = effects::Request::get(url).secret_query("api/key", "key");
-        ctx.fetch::<Self>(request.bearer_secret("key")).responded().map(drop)
+        // Without `retry_for`, a secret that may not go there would make the task wait.
+        let response = task
+            .fetch(request.bearer_secret("key"))
+            .retry_for(Duration::ZERO)
+            .await?;
+        task.with(|portal| portal.log.push(format!("{} {}", response.status, response.text())));
+        Ok(())
     }
 
-    /// Makes a signed request to S3, and logs the response. The TypeScript twin leaves that to the AWS SDK.
-    pub fn s3(
-        &mut self,
-        ctx: &Context,
+    /// Makes a signed request to S3, and returns the status and the body. The TypeScript twin leaves that to the AWS SDK.
+    #[task]
+    pub async fn s3(
+        task: Task<Self>,
         key_id: String,
         method: String,
         url: String,
         body: String,
-    ) -> Result<(), EffectError> {
+    ) -> Result<String, WaitError> {
         let s3 = Aws {
             access_key_id: &key_id,
             secret_name: "aws",
@@ -277,20 +284,8 @@ impl Portal {
             service: "s3",
         };
         let request = effects::Request::new(method, url).header("X-Amz-Meta-Note", " two words ");
-        ctx.fetch::<Self>(s3.sign(ctx, request.body(body))?)
-            .responded()
-            .map(drop)
-    }
-
-    /// Logs a status and a body.
-    #[callback]
-    pub fn responded(&mut self, result: FetchResult) {
-        let response = result.expect("the test's server responds");
-        self.log.push(format!(
-            "{} {}",
-            response.status,
-            String::from_utf8_lossy(&response.body)
-        ));
+        let response = task.fetch(s3.sign(&task, request.body(body))?).await?;
+        Ok(format!("{} {}", response.status, response.text()))
     }
 
     /// Names the user or visitor.
