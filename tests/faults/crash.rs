@@ -158,8 +158,10 @@ fn storm(mut client: Client, is_over: &AtomicBool) {
             }
             STORMS.fetch_add(1, Ordering::SeqCst);
         }
-        let back = client.try_send(&Request::new("POST", "/v1/modules/shape/rollback"));
-        if back.and_then(|_| upgrade_all(&mut client)).is_err() {
+        if roll_back_shape(&mut client)
+            .and_then(|()| upgrade_all(&mut client))
+            .is_err()
+        {
             return;
         }
         // Parked grains never fill the budget by themselves. They are evicted while this one waits for memory.
@@ -180,6 +182,13 @@ fn deploy_shape(client: &mut Client, module: &str) -> std::io::Result<()> {
     let deploy = Request::new("PUT", "/v1/modules/shape?allow_breaking=true").body(built::module_bytes(module));
     let reply = client.try_send(&deploy)?;
     assert!([200, 201].contains(&reply.status), "{}", reply.text());
+    Ok(())
+}
+
+fn roll_back_shape(client: &mut Client) -> std::io::Result<()> {
+    let reply = client.try_send(&Request::rollback("shape", "&allow_breaking=true"))?;
+    // Its trial of some grains needs memory, which the storm makes scarce.
+    assert!([200, 503].contains(&reply.status), "{}", reply.text());
     Ok(())
 }
 

@@ -280,9 +280,8 @@ hostile_turns! {
              unreachable",
             413, "too_large"
         );
-        // The caller passes the failure on as its own, and its earlier addition stands.
+        // The caller passes the failure on as its own, which undoes its earlier addition.
         a_chain_without_end_that_is_passed_on: Turn {
-            value: 8,
             args: r#"{"n": 5, "grain_type": "probe", "key": "deep", "method": "chain", "args": [40]}"#,
             ..Turn::of_probe("pass_on", "", 508, "chain_too_deep")
         };
@@ -346,7 +345,7 @@ hostile_uploads! {
         a_describe_that_recurses: Raw { describe: "(call $deep)", more: "(func $deep (result i32) (i32.add (call $deep) (i32.const 1)))".into(), ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
         a_describe_of_100_mib: Raw { describe: "(call $list (i32.const 1024) (i32.const 104857600))", ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
         a_describe_that_is_no_utf8: Raw { description: vec![0xff, 0xfe], ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
-        a_describe_with_a_misspelt_field: Raw { description: br#"{"name":"raw","durability":"committed","durabilty":"relaxed","methods":[]}"#.to_vec(), ..Raw::default() }.wasm(), BAD_MODULE, &["describe", "durabilty"];
+        a_describe_with_a_misspelt_field: Raw { description: br#"{"name":"raw","edition":3,"durability":"committed","durabilty":"relaxed","methods":[]}"#.to_vec(), ..Raw::default() }.wasm(), BAD_MODULE, &["describe", "durabilty"];
         a_describe_with_two_parameters_of_one_name: Raw { description: two_parameters(), ..Raw::default() }.wasm(), BAD_MODULE, &["`add`, parameter `n` is defined twice"];
         a_describe_of_deep_json: Raw { description: deep_description(), ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
     }
@@ -363,12 +362,13 @@ hostile_uploads! {
 }
 
 fn two_parameters() -> Vec<u8> {
-    br#"{"name":"raw","durability":"committed","methods":[{"name":"add","kind":"write","params":[{"name":"n"},{"name":"n"}]}]}"#.to_vec()
+    br#"{"name":"raw","edition":3,"durability":"committed","methods":[{"name":"add","kind":"write","params":[{"name":"n"},{"name":"n"}]}]}"#.to_vec()
 }
 
 /// A schema that is deeper than any honest one.
 fn deep_description() -> Vec<u8> {
     let (open, close) = (r#"{"items":"#.repeat(5_000), "}".repeat(5_000));
-    let start = r#"{"name":"raw","durability":"committed","methods":[{"name":"add","kind":"write","result":"#;
+    let start =
+        r#"{"name":"raw","edition":3,"durability":"committed","methods":[{"name":"add","kind":"write","result":"#;
     format!("{start}{open}{{}}{close}}}]}}").into_bytes()
 }

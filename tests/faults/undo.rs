@@ -84,7 +84,7 @@ fn both_kinds_of_undo_return_to_the_last_good_turn_whatever_the_durability() {
 }
 
 #[test]
-fn slow_an_error_of_edition_3_is_undone_in_place_in_both_grains() {
+fn slow_an_error_is_undone_in_place_in_both_grains() {
     let host = Host::start();
     host.deploy("teller");
     let mut client = host.client();

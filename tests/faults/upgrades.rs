@@ -79,8 +79,9 @@ fn come_back(host: &Host, ledger: &mut Ledger, before: &[(String, Value)]) {
             "{key} has another module's memory now"
         );
     }
-    let current = client.send(&Request::new("POST", "/v1/modules/shape/rollback")).value();
-    assert_eq!(number(&current, "revision"), 1, "{current}");
+    let rollback = Request::rollback("shape", "&allow_breaking=true");
+    let report = client.send(&rollback).value();
+    assert_eq!(number(&report["types"][0]["module"], "revision"), 1, "{report}");
     let end = finish_upgrade(host);
     assert_eq!((number(&end, "failed"), number(&end, "moved")), (0, grains()), "{end}");
     for (key, first) in before {

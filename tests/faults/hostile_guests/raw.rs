@@ -18,7 +18,7 @@ pub(crate) struct Raw {
     pub(crate) more: String,
 }
 
-const DESCRIPTION: &str = r#"{"name":"raw","durability":"committed","methods":[
+const DESCRIPTION: &str = r#"{"name":"raw","edition":3,"durability":"committed","methods":[
     {"name":"add","kind":"write"},{"name":"get","kind":"read"},{"name":"attack","kind":"write"}]}"#;
 
 /// The value is at 66,000; results and lists are described at 65,536; the attack's texts begin at 66,100.

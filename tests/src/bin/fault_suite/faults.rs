@@ -286,8 +286,7 @@ fn deploy(testbed: &mut Testbed<'_>) -> Reach {
     // Lets the clients upgrade their grains.
     std::thread::sleep(Duration::from_secs(3));
     for guest in guests {
-        let rollback = Request::new("POST", format!("/v1/modules/{guest}/rollback"));
-        client(1).send(&rollback).expect(200);
+        client(1).roll_back(guest).expect(200);
     }
     everyone(testbed)
 }
