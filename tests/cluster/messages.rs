@@ -14,7 +14,9 @@ fn start() -> Cluster {
 fn start_burst(cluster: &Cluster) {
     let host = &cluster.hosts[2];
     let before = read(host, "r", "count");
-    read(host, "s", "sent");
+    for key in ["s", "r"] {
+        call(host, key, "set_broken", json!([false])).expect(200);
+    }
     cluster.migrate(2, "courier/s", 0);
     cluster.migrate(2, "courier/r", 1);
     call(host, "s", "send_numbered", json!(["r", 600])).expect(200);
@@ -117,38 +119,6 @@ fn slow_the_record_of_a_failed_turn_crosses_hosts_and_survives_a_fail_over() {
 }
 
 #[test]
-fn slow_a_cluster_with_an_older_host_refuses_effects() {
-    let cluster = Cluster::start_sabotaged(2, "older-wire");
-    cluster.deploy("counter");
-    let mut client = cluster.hosts[0].client();
-    let refused = client
-        .deploy("courier", &built::module_bytes("courier"))
-        .problem(422, "bad_module");
-    assert!(
-        refused["detail"].as_str().unwrap().contains("format level 2"),
-        "{refused}"
-    );
-    let refused = client.deploy("payer", &built::module_bytes("payer"));
-    let detail = refused.problem(422, "bad_module")["detail"].to_string();
-    assert!(detail.contains("edition 2 needs format level 3"), "{detail}");
-    let refused = client.deploy("job", &built::module_bytes("job"));
-    let detail = refused.problem(422, "bad_module")["detail"].to_string();
-    assert!(
-        detail.contains("tasks") && detail.contains("needs format level 4"),
-        "{detail}"
-    );
-    client
-        .send(&send("counter/a/add", json!([1])))
-        .problem(409, "effect_not_allowed");
-    let delete_type = Request::new("DELETE", "/v1/modules/counter?confirm=counter");
-    cluster.hosts[0]
-        .owner()
-        .send(&delete_type)
-        .problem(409, "effect_not_allowed");
-    assert_eq!(client.fetch("/v1/dead-letters").value()["dead_letters"], json!([]));
-}
-
-#[test]
 fn slow_a_delivery_does_not_wait_for_a_callee_without_a_quorum() {
     let mut cluster = Cluster::start(5);
     cluster.deploy("payer");
@@ -166,7 +136,7 @@ fn slow_a_delivery_does_not_wait_for_a_callee_without_a_quorum() {
     dead.iter().for_each(|at| cluster.hosts[*at].kill());
 
     let host = &cluster.hosts[alive];
-    let message = send(&format!("payer/{key}/charge"), json!(["x"])).header("idempotency-key", "1");
+    let message = send(&format!("payer/{key}/try_to_pay"), json!([])).header("idempotency-key", "1");
     wait::until("the message is accepted", || {
         (host.client().send(&message).status == 202).then_some(())
     });

@@ -199,19 +199,3 @@ fn slow_a_type_chooses_its_idempotency_window() {
         });
     }
 }
-
-/// Requests between these hosts use the messages of 8bdc53f, which have neither aliases nor conditions.
-#[test]
-fn slow_with_the_older_wire_version_retries_match_and_no_deletion_loses_its_condition() {
-    let cluster = Cluster::start_sabotaged(3, "older-wire");
-    cluster.deploy("signatures");
-    let clients = cluster.running().map(Host::client).collect();
-    let callers = &mut Callers { clients };
-    only_sets_are_unordered(callers);
-    for _ in 0..3 {
-        assert_eq!(callers.book("keys", "\"k\"", TRIP).value(), "1 Rome>Oslo");
-    }
-    let mut statuses = [(); 3].map(|()| callers.send("DELETE", "keys", &[("if-match", "\"9\"")], "").status);
-    statuses.sort_unstable();
-    assert_eq!(statuses, [412, 501, 501]);
-}

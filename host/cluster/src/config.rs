@@ -52,7 +52,7 @@ pub struct ClusterConfig {
     pub drains_on_stop: bool,
     /// Threads for replication and the network. The default is one for every two cores, up to eight.
     pub threads: usize,
-    /// The newest form of messages that this host speaks. Only a test has a reason for an older one.
+    /// The newest version of the peer protocol that this host speaks. Only a test has a reason to change it.
     pub wire: WireVersion,
 }
 
@@ -76,7 +76,7 @@ impl ClusterConfig {
             drains_on_stop: false,
             threads: std::thread::available_parallelism()
                 .map_or(1, |cores| (cores.get() / 2).clamp(1, DEFAULT_THREADS_LIMIT)),
-            wire: WireVersion::default(),
+            wire: WireVersion::NEWEST,
         }
     }
 

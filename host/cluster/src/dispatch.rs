@@ -18,7 +18,7 @@ use super::transport::RpcHandler;
 use super::transport::quic::{
     Admitting, Consenting, Events, HandlerFuture, Held, JoinFuture, Quic, RpcOutcome, Telling,
 };
-use super::wire::{Topic, WireVersion};
+use super::wire::Topic;
 
 /// Bytes of a call that the network's thread decodes itself. A longer one would hold up frames and probes.
 const SHORT_CALL: usize = 16 << 10;
@@ -67,13 +67,13 @@ impl Events for Dispatch {
         })
     }
 
-    fn ask(&self, from: HostId, version: WireVersion, question: Bytes) -> HandlerFuture {
+    fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture {
         if self.handle.is_withdrawn() {
             return Box::pin(std::future::ready(RpcOutcome::NotTaken));
         }
         let is_call =
             matches!(&question[..], [topic, call @ ..] if *topic == Topic::Grains as u8 && call.len() <= SHORT_CALL);
-        let (mut answer, runtime) = (self.answerer.answer(from, version, question), self.runtime.clone());
+        let (mut answer, runtime) = (self.answerer.answer(from, question), self.runtime.clone());
         if is_call {
             // A call's way to its mailbox and its reply's way back are short, and cheaper than waking a worker twice. The
             // turn is a task of its own, and so starts on a worker.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use granary_base::clock::wall_millis;
 use granary_core::id::HostId;
 use granary_protocol::configuration::config::ClusterId;
+use granary_protocol::format_level::FormatLevel;
 use granary_storage::{RESTORED, Storage, StorageError, type_config};
 
 use super::config::ClusterConfig;
@@ -196,7 +197,7 @@ pub fn was_cluster_member(data: &Path) -> bool {
 
 /// Fails if a newer release wrote the cluster journal or the format level of a data directory. Writes nothing.
 pub fn check_journal_format(data: &Path) -> Result<(), StorageError> {
-    format::read(&data.join(FOLDER))?;
+    format::read(&data.join(FOLDER), FormatLevel::NEWEST)?;
     journal::check_format(&data.join(FOLDER))
 }
 

@@ -1,8 +1,7 @@
 //! Raises the cluster's format level, and tells other hosts of it. The rule is in `granary_protocol`.
 //!
-//! The level is a table of its own, because older hosts cannot decode a revision table with more fields. Each host also
-//! writes it to a file before using it, so that it never falls across a restart. A host at the highest level that it
-//! supports sends nothing.
+//! The level is an agreed table. Each host also writes it to a file before using it, so that it never falls across a
+//! restart. A host at the highest level that it supports sends nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -10,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::backoff::Backoff;
 use granary_core::id::HostId;
 use granary_protocol::configuration::config::ClusterId;
 use granary_protocol::format_level::{self, FormatLevel};
@@ -22,7 +20,7 @@ use super::error::MemberError;
 use super::handle::{FOLDER, Handle};
 use super::transport::quic::{Quic, keep_bytes};
 use super::wire::{decode, encode};
-use crate::{Handler, Router, Rpc, RpcResult, rpc};
+use crate::{Handler, Router, RpcResult, rpc};
 
 /// The file in the cluster's directory: the cluster's id and its level, on one line.
 const FILE: &str = "format-level";
@@ -32,8 +30,6 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between rounds while the level is below what this host supports.
 const POLL: Duration = Duration::from_millis(500);
-/// The pauses of a new member that has yet to hear the level.
-const LEARNING: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
 
 /// Both the request and the response.
 #[derive(Serialize, Deserialize)]
@@ -42,7 +38,7 @@ struct FormatStatus {
     level: FormatLevel,
     supported: FormatLevel,
 }
-rpc!(FormatStatus => FormatStatus, Format, since V6);
+rpc!(FormatStatus => FormatStatus, Format);
 
 /// This host's view of the format level.
 pub(super) struct Format {
@@ -64,13 +60,7 @@ impl Format {
         least: FormatLevel,
     ) -> Result<Arc<Format>, MemberError> {
         let (folder, cluster) = (data.join(FOLDER), quic.cluster());
-        // A standalone host may have joined another cluster since it wrote the file.
-        let stored = read(&folder)?.filter(|(id, _)| *id == cluster.to_string());
-        let mut level = stored.map_or(FormatLevel::FIRST, |(_, level)| level);
-        if level < least {
-            level = least;
-            write(&folder, cluster, level).map_err(|error| MemberError::File(folder.join(FILE), error))?;
-        }
+        let level = raise_stored(&folder, cluster, supported, least)?;
         let format = Format {
             table: AgreedTable::new(handle.clone(), quic.me(), TABLE),
             quic,
@@ -80,9 +70,6 @@ impl Format {
             writing: tokio::sync::Mutex::default(),
         };
         format.publish(level);
-        if format.is_unknown() {
-            format.handle.set_format_level_known(false);
-        }
         Ok(Arc::new(format))
     }
 
@@ -92,7 +79,6 @@ impl Format {
 
     /// Runs until the level is the highest that this host supports.
     pub(super) async fn run(self: Arc<Self>) {
-        self.learn().await;
         while !self.is_settled() {
             let members = self.handle.members();
             if format_level::coordinator(&members) == Some(self.quic.me()) {
@@ -114,41 +100,6 @@ impl Format {
         if !self.is_settled() && self.handle.link().is_some() {
             self.raise().await;
         }
-    }
-
-    /// Asks the live hosts until the level is known. Handovers wait for that, because the level decides what they write.
-    async fn learn(&self) {
-        let (mut heard, mut backoff) = (BTreeMap::new(), LEARNING);
-        while self.is_unknown() {
-            let live = self.handle.others();
-            if is_first_level(self.quic.me(), &self.handle.members(), &live, &heard) {
-                let _no_raise_meanwhile = self.writing.lock().await;
-                return self.handle.set_format_level_known(true);
-            }
-            let (before, unheard) = (heard.len(), live.iter().filter(|host| !heard.contains_key(*host)));
-            let mut requests = self.handle.request_all(unheard.copied(), self.status(), RPC_TIMEOUT);
-            while let Some(Ok((host, response))) = requests.join_next().await {
-                let predates_levels = self
-                    .handle
-                    .wire_version(host)
-                    .is_some_and(|it| it < FormatStatus::SINCE);
-                match response {
-                    // If it cannot be stored, the host is asked again.
-                    Ok(status) if status.level > FormatLevel::FIRST => self.adopt(status.level).await,
-                    Ok(status) => heard.extend([(host, status.supported)]),
-                    Err(_) if predates_levels => heard.extend([(host, FormatLevel::FIRST)]),
-                    Err(error) => tracing::debug!(%host, %error, "cannot ask a host for the format level"),
-                }
-            }
-            if heard.len() == before {
-                tokio::time::sleep(backoff.advance()).await;
-            }
-        }
-    }
-
-    /// The first level is also that of a host which has stored none.
-    fn is_unknown(&self) -> bool {
-        self.handle.format_level() == FormatLevel::FIRST && !self.is_settled()
     }
 
     async fn raise(&self) {
@@ -222,21 +173,25 @@ impl Handler<FormatStatus> for Format {
     }
 }
 
-/// Whether a host without a stored level may conclude that the cluster is at the first. `heard` has the hosts that know no
-/// higher level either, with the level that each supports. One such host proves little, because it may be new as well.
-fn is_first_level(
-    me: HostId,
-    members: &BTreeSet<HostId>,
-    live: &BTreeSet<HostId>,
-    heard: &BTreeMap<HostId, FormatLevel>,
-) -> bool {
-    let has_old_release = heard.values().any(|supported| *supported == FormatLevel::FIRST);
-    let has_heard_member = members.iter().eq([&me]) || members.iter().any(|host| heard.contains_key(host));
-    has_old_release || has_heard_member && live.iter().all(|host| heard.contains_key(host))
+/// Returns the stored level, after raising it to `least`.
+fn raise_stored(
+    folder: &Path,
+    cluster: ClusterId,
+    supported: FormatLevel,
+    least: FormatLevel,
+) -> Result<FormatLevel, MemberError> {
+    match read(folder, supported)? {
+        // A standalone host may have joined another cluster since it wrote the file.
+        Some((id, level)) if id == cluster.to_string() && level >= least => Ok(level),
+        _ => {
+            write(folder, cluster, least).map_err(|error| MemberError::File(folder.join(FILE), error))?;
+            Ok(least)
+        }
+    }
 }
 
-/// Returns the stored cluster id and level. Fails if this release does not support the level.
-pub(super) fn read(folder: &Path) -> Result<Option<(String, FormatLevel)>, StorageError> {
+/// Returns the stored cluster id and level. Fails if the level is above `supported`.
+pub(super) fn read(folder: &Path, supported: FormatLevel) -> Result<Option<(String, FormatLevel)>, StorageError> {
     let path = folder.join(FILE);
     let bytes = match std::fs::read(&path) {
         Ok(bytes) => bytes,
@@ -250,11 +205,10 @@ pub(super) fn read(folder: &Path) -> Result<Option<(String, FormatLevel)>, Stora
         tracing::warn!(file = %path.display(), "ignoring a damaged file; the format level will be learned again");
         return Ok(None);
     };
-    if !level.admits(FormatLevel::NEWEST) {
+    if !level.admits(supported) {
         return Err(StorageError::NewerRelease(format!(
-            "{} records cluster format level {level}, but this release only supports up to level {}",
-            path.display(),
-            FormatLevel::NEWEST
+            "{} records cluster format level {level}, but this release only supports up to level {supported}",
+            path.display()
         )));
     }
     Ok(Some((cluster.to_owned(), level)))
@@ -273,33 +227,36 @@ mod tests {
     #[test]
     fn the_level_is_read_back_and_a_newer_one_is_refused() {
         let (folder, cluster) = (tempfile::tempdir().unwrap(), ClusterId([7; 16]));
-        assert_eq!(read(folder.path()).unwrap(), None);
+        assert_eq!(read(folder.path(), FormatLevel::NEWEST).unwrap(), None);
         write(folder.path(), cluster, FormatLevel::NEWEST).unwrap();
         let stored = Some((cluster.to_string(), FormatLevel::NEWEST));
-        assert_eq!(read(folder.path()).unwrap(), stored);
+        assert_eq!(read(folder.path(), FormatLevel::NEWEST).unwrap(), stored);
         write(folder.path(), cluster, FormatLevel(FormatLevel::NEWEST.0 + 1)).unwrap();
-        assert!(matches!(read(folder.path()), Err(StorageError::NewerRelease(_))));
+        assert!(matches!(
+            read(folder.path(), FormatLevel::NEWEST),
+            Err(StorageError::NewerRelease(_))
+        ));
         std::fs::write(folder.path().join(FILE), b"\xff").unwrap();
-        assert_eq!(read(folder.path()).unwrap(), None);
+        assert_eq!(read(folder.path(), FormatLevel::NEWEST).unwrap(), None);
     }
 
     #[test]
-    fn silence_is_not_taken_for_the_first_level() {
-        let concludes = |members: &[u8], live: &[u8], heard: &[(u8, FormatLevel)]| {
-            let id = |number: &u8| HostId([*number; 16]);
-            let hosts = |numbers: &[u8]| numbers.iter().map(id).collect();
-            let heard = heard.iter().map(|(host, level)| (id(host), *level)).collect();
-            is_first_level(id(&1), &hosts(members), &hosts(live), &heard)
-        };
-        let (old, new) = (FormatLevel::FIRST, FormatLevel::NEWEST);
-        assert!(!concludes(&[], &[], &[]), "before it has met anyone");
-        assert!(!concludes(&[1, 2, 3], &[2, 3], &[]), "all requests have timed out");
-        assert!(!concludes(&[1, 2, 3], &[], &[]), "it is cut off");
-        assert!(!concludes(&[1, 2, 3], &[2, 3], &[(3, new)]), "3 may have joined too");
-        assert!(!concludes(&[2], &[3], &[(3, new)]), "3 is no member");
-        assert!(concludes(&[1, 2, 3], &[2, 3], &[(3, old)]));
-        assert!(concludes(&[1, 2, 3], &[2], &[(2, new)]), "3 is down");
-        assert!(concludes(&[1], &[], &[]), "it is the only member");
+    fn the_level_of_an_earlier_release_is_raised_at_the_start_and_a_later_one_is_kept() {
+        let (folder, cluster) = (tempfile::tempdir().unwrap(), ClusterId([7; 16]));
+        let (baseline, supported) = (FormatLevel::BASELINE, FormatLevel(6));
+        for (stored, raised) in [(None, 5), (Some(1), 5), (Some(4), 5), (Some(6), 6)] {
+            if let Some(level) = stored {
+                write(folder.path(), cluster, FormatLevel(level)).unwrap();
+            }
+            let level = raise_stored(folder.path(), cluster, supported, baseline).unwrap();
+            assert_eq!(level, FormatLevel(raised));
+            assert_eq!(
+                read(folder.path(), supported).unwrap(),
+                Some((cluster.to_string(), level))
+            );
+        }
+        let other = raise_stored(folder.path(), ClusterId([8; 16]), supported, baseline);
+        assert_eq!(other.unwrap(), baseline, "the file is of another cluster");
     }
 
     #[test]

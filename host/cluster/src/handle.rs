@@ -116,7 +116,7 @@ pub fn channel_to_task() -> (Handle, Inbox) {
         others: Arc::default(),
         health: Arc::default(),
         stalls: Arc::default(),
-        format_level: Arc::new(AtomicU8::new(FormatLevel::FIRST.0)),
+        format_level: Arc::new(AtomicU8::new(FormatLevel::BASELINE.0)),
         fences: Arc::default(),
         transport: Arc::default(),
         net: Arc::default(),
@@ -442,18 +442,7 @@ impl Handle {
     }
 
     pub(crate) fn set_format_level(&self, level: FormatLevel) {
-        if self.format_level.swap(level.0, Ordering::AcqRel) != level.0 {
-            self.tell(Input::FormatLevel(level));
-        }
-    }
-
-    /// Holds handovers back while this host has yet to learn the format level.
-    pub(crate) fn set_format_level_known(&self, is_known: bool) {
-        self.tell(Input::FormatLevel(if is_known {
-            self.format_level()
-        } else {
-            FormatLevel::UNKNOWN
-        }));
+        self.format_level.store(level.0, Ordering::Release);
     }
 
     /// Returns whether the cluster task takes a command within `timeout`, and the network runs a task.

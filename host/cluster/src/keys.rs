@@ -39,21 +39,21 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Asks for the authority, with its key.
 #[derive(Serialize, Deserialize)]
 struct GetAuthority;
-rpc!(GetAuthority => Authority, Keys(0, 0), since V4);
+rpc!(GetAuthority => Authority, Keys(0, 0));
 
 /// Asks for a join token.
 #[derive(Serialize, Deserialize)]
 struct IssueToken {
     valid_ms: u64,
 }
-rpc!(IssueToken => String, Keys(1, 1), since V4);
+rpc!(IssueToken => String, Keys(1, 1));
 
 /// Step 1: trust this authority too. The response is the host's public key.
 #[derive(Serialize, Deserialize)]
 struct Trust {
     root: Vec<u8>,
 }
-rpc!(Trust => Vec<u8>, Keys(2, 2), since V4);
+rpc!(Trust => Vec<u8>, Keys(2, 2));
 
 /// Step 2: present this certificate from now on.
 #[derive(Serialize, Deserialize)]
@@ -61,12 +61,12 @@ struct Adopt {
     root: Vec<u8>,
     certificate: Vec<u8>,
 }
-rpc!(Adopt => (), Keys(3, 3), since V4);
+rpc!(Adopt => (), Keys(3, 3));
 
 /// Step 3: trust only the authority of the presented certificate.
 #[derive(Serialize, Deserialize)]
 struct TrustOne;
-rpc!(TrustOne => (), Keys(4, 3), since V4);
+rpc!(TrustOne => (), Keys(4, 3));
 
 /// The process `life` of `host` lacks commits that `host` has acknowledged, which were durable up to `durable`.
 #[derive(Serialize, Deserialize)]
@@ -75,7 +75,7 @@ struct Rewound {
     life: Life,
     durable: Lsn,
 }
-rpc!(Rewound => (), Keys(5, 3), since V4);
+rpc!(Rewound => (), Keys(5, 3));
 
 const NO_AUTHORITY: &str = "the host does not hold the certificate authority";
 
@@ -352,24 +352,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn golden_the_key_rpcs_have_their_released_formats() {
-        let schema = || {
-            let schema = rpcs!(
-                WireSchema::default(),
-                GetAuthority,
-                IssueToken,
-                Trust,
-                Adopt,
-                TrustOne,
-                Rewound
-            );
-            // The refusal.
-            schema.response::<String>(4)
-        };
-        for version in crate::WireVersion::ALL {
-            version
-                .scope(schema)
-                .check_rpcs("keys", version as u8, ["KeyRequest", "KeyResponse"]);
-        }
+    fn golden_the_key_rpcs_have_their_recorded_formats() {
+        let schema = rpcs!(
+            WireSchema::default(),
+            GetAuthority,
+            IssueToken,
+            Trust,
+            Adopt,
+            TrustOne,
+            Rewound
+        );
+        // The refusal.
+        schema.response::<String>(4).check_rpcs("keys");
     }
 }

@@ -51,4 +51,4 @@ pub use shared::link::Link;
 pub use startup::Startup;
 pub use transport::quic::{AuthorityError, BindError, HandlerFuture, JoinError, JoinFuture, RpcOutcome};
 pub use transport::{CallError, RpcHandler};
-pub use wire::{Since, Topic, WireVersion, decode, encode, encode_request};
+pub use wire::{Topic, WireVersion, decode, encode, encode_request};

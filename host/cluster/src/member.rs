@@ -101,7 +101,7 @@ struct Rest {
 async fn least_level(handle: &Handle, supported: FormatLevel, founds: bool) -> Result<FormatLevel, MemberError> {
     match handle.link() {
         Some(link) => shared::entry::format_level(&**link.store(), supported).await,
-        None => Ok(if founds { supported } else { FormatLevel::FIRST }),
+        None => Ok(if founds { supported } else { FormatLevel::BASELINE }),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Typed RPCs between hosts.
 //!
-//! A request type names its response, its tags and its first wire version with [`rpc!`](crate::rpc!). A service
+//! A request type names its response and its tags with [`rpc!`](crate::rpc!). A service
 //! implements [`Handler`] for it and adds it to the [`Router`]. Callers use [`Handle::request`].
 //!
 //! ```text
@@ -8,8 +8,7 @@
 //! response:         [response tag]  postcard(response)
 //! ```
 //!
-//! Released tags and fields never change. A request with new fields is a new RPC, and a response's new field is a
-//! [`Since`](crate::Since).
+//! A change to a released tag or field needs a new [`WireVersion`](crate::WireVersion).
 //!
 //! **Not here:** calls to grains and stream sessions, which have their own encodings.
 
@@ -29,7 +28,7 @@ use tokio::task::JoinSet;
 pub use self::router::Router;
 use super::handle::Handle;
 use super::transport::CallError;
-use super::wire::{Topic, WireVersion, decode, encode, encode_request};
+use super::wire::{Topic, decode, encode, encode_request};
 
 /// The tag of a response in [`Topic::Services`] that names another host to ask.
 const REDIRECT: u8 = 3;
@@ -40,19 +39,16 @@ pub trait Rpc: Serialize + DeserializeOwned + Send + Sync + 'static {
     const TOPIC: Topic;
     /// The tags of the request and of the response, unless the topic has no other RPC.
     const TAGS: Option<(u8, u8)>;
-    /// The first wire version that has this RPC. It is not sent to a peer that is known to speak an older one.
-    const SINCE: WireVersion;
 }
 
-/// Implements [`Rpc`]: `rpc!(Request => Response, Topic(request tag, response tag), since Version)`.
+/// Implements [`Rpc`]: `rpc!(Request => Response, Topic(request tag, response tag))`.
 #[macro_export]
 macro_rules! rpc {
-    ($request:ty => $response:ty, $topic:ident $(($tag:literal, $response_tag:literal))?, since $version:ident) => {
+    ($request:ty => $response:ty, $topic:ident $(($tag:literal, $response_tag:literal))?) => {
         impl $crate::Rpc for $request {
             type Response = $response;
             const TOPIC: $crate::Topic = $crate::Topic::$topic;
             const TAGS: Option<(u8, u8)> = [$(Some(($tag, $response_tag)),)? None][0];
-            const SINCE: $crate::WireVersion = $crate::WireVersion::$version;
         }
     };
 }
@@ -71,7 +67,7 @@ pub enum RpcError {
     /// The peer was not reached or did not take the request, or its response was lost.
     #[error(transparent)]
     Transport(#[from] CallError),
-    /// The request was not handled, because the peer is too old or not ready for it.
+    /// The request was not handled, because the peer is not ready for it.
     #[error("the host cannot handle this request")]
     Unsupported,
     /// The request was handled, but its response cannot be decoded.
@@ -96,8 +92,8 @@ impl Handle {
     /// Sends an idempotent request. It is sent again after an early failure, and follows redirects.
     pub async fn request<R: Rpc>(&self, mut to: HostId, request: &R, timeout: Duration) -> RpcResult<R> {
         for _ in 0..HOPS_MOST {
-            let response = self.request_bytes(to, self.encode_for(to, request)?, timeout).await?;
-            match self.decode_from::<R>(to, &response) {
+            let response = self.request_bytes(to, encode_rpc(request), timeout).await?;
+            match decode_response::<R>(&response) {
                 Err(RpcError::Redirect(next)) => to = next,
                 result => return result,
             }
@@ -107,8 +103,8 @@ impl Handle {
 
     /// Sends a request that must not run twice.
     pub async fn request_once<R: Rpc>(&self, to: HostId, request: &R, timeout: Duration) -> RpcResult<R> {
-        let response = self.call(to, self.encode_for(to, request)?, timeout).await?;
-        self.decode_from::<R>(to, &response)
+        let response = self.call(to, encode_rpc(request), timeout).await?;
+        decode_response::<R>(&response)
     }
 
     /// Sends an idempotent request to each host concurrently. Dropping the set cancels those that remain.
@@ -125,26 +121,12 @@ impl Handle {
         };
         hosts.into_iter().map(send).collect()
     }
+}
 
-    fn decode_from<R: Rpc>(&self, from: HostId, bytes: &[u8]) -> RpcResult<R> {
-        // The connection of a peer that is restarting may have closed since. Then the bytes must tell its version.
-        let open = self.wire_version(from);
-        let versions = WireVersion::ALL.into_iter();
-        let versions = versions.filter(|version| open.is_none_or(|open| open == *version));
-        let mut results = versions.map(|version| decode_response::<R>(version, bytes));
-        let decoded = results.find(|result| !matches!(result, Err(RpcError::Malformed)));
-        decoded.unwrap_or(Err(RpcError::Malformed))
-    }
-
-    fn encode_for<R: Rpc>(&self, to: HostId, request: &R) -> Result<Bytes, RpcError> {
-        // Without a connection the version is unknown. An older peer then rejects the tag.
-        if self.wire_version(to).is_some_and(|version| version < R::SINCE) {
-            return Err(RpcError::Unsupported);
-        }
-        Ok(match R::TAGS {
-            Some((tag, _)) => encode_request(R::TOPIC, &(tag, request)),
-            None => encode_request(R::TOPIC, request),
-        })
+fn encode_rpc<R: Rpc>(request: &R) -> Bytes {
+    match R::TAGS {
+        Some((tag, _)) => encode_request(R::TOPIC, &(tag, request)),
+        None => encode_request(R::TOPIC, request),
     }
 }
 
@@ -159,12 +141,12 @@ fn refusal_tag(topic: Topic) -> Option<u8> {
 }
 
 /// Returns `None` for an error that the topic cannot carry.
-fn encode_response<R: Rpc>(version: WireVersion, result: RpcResult<R>) -> Option<Bytes> {
-    version.scope(|| match (result, R::TAGS) {
+fn encode_response<R: Rpc>(result: RpcResult<R>) -> Option<Bytes> {
+    match (result, R::TAGS) {
         (Ok(response), Some((_, tag))) => Some(encode(&(tag, response))),
         (Ok(response), None) => Some(encode(&response)),
         (Err(error), _) => encode_error(R::TOPIC, error),
-    })
+    }
 }
 
 /// Not generic, so that it is compiled once and not for each RPC.
@@ -189,13 +171,13 @@ fn decode_error(topic: Topic, tag: u8, body: &[u8]) -> Option<RpcError> {
     }
 }
 
-fn decode_response<R: Rpc>(version: WireVersion, bytes: &[u8]) -> RpcResult<R> {
-    let result = version.scope(|| match (R::TAGS, bytes.split_first()) {
+fn decode_response<R: Rpc>(bytes: &[u8]) -> RpcResult<R> {
+    let result = match (R::TAGS, bytes.split_first()) {
         (None, _) => decode(bytes).map(Ok),
         (Some((_, expected)), Some((tag, body))) if *tag == expected => decode(body).map(Ok),
         (_, Some((tag, body))) => decode_error(R::TOPIC, *tag, body).map(Err),
         (_, None) => None,
-    });
+    };
     result.unwrap_or(Err(RpcError::Malformed))
 }
 

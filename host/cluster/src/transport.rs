@@ -108,7 +108,7 @@ impl CallError {
 /// Answers the questions of peers.
 pub trait RpcHandler: Send + Sync {
     /// Answers a question of another host.
-    fn answer(&self, from: HostId, version: crate::WireVersion, question: Bytes) -> HandlerFuture;
+    fn answer(&self, from: HostId, question: Bytes) -> HandlerFuture;
     /// Prepares for a host that is about to join. Ends when this host takes part in the cluster, or can't.
     fn joins(&self, host: HostId, from: SocketAddr) -> JoinFuture;
 }

@@ -4,8 +4,6 @@
 //! What changes from release to release has a [`WireVersion`]. A frame that can't be read all the same is logged and
 //! dropped.
 
-mod older;
-mod since;
 mod version;
 
 use bytes::Bytes;
@@ -13,8 +11,6 @@ use granary_protocol::cluster::PeerMessage;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::older::{from_peer, to_peer};
-pub use self::since::Since;
 pub use self::version::WireVersion;
 
 /// Bytes that hold most messages: room for them is made at once, not by doubling from eight.
@@ -54,11 +50,11 @@ pub enum Topic {
     TypeConfig = 6,
     /// The outgoing HTTP requests that a host is sending, and its leases on presence.
     Claims = 7,
-    /// The sessions of hosts that follow grains. Sent only at format level 2.
+    /// The sessions of hosts that follow grains.
     Streams = 8,
     /// The tapes from which backups and the archive are made.
     Tapes = 16,
-    /// Several calls to grains, which the transport unpacks. Since wire version 7.
+    /// Several calls to grains, which the transport unpacks.
     Batch = 17,
 }
 
@@ -92,7 +88,7 @@ mod tests {
     use super::*;
     use granary_wire_schema::WireSchema;
 
-    pub(super) fn one_of_each_kind() -> Vec<PeerMessage> {
+    fn one_of_each_kind() -> Vec<PeerMessage> {
         let grain = GrainId([4; 16]);
         let release = replication::ReplicaRequest::Release {
             grain,

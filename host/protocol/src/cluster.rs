@@ -113,7 +113,6 @@ impl Cluster {
             Input::Evict { host, is_lost } => self.inputs.push_back(protocols::Input::Evict { host, is_lost }),
             Input::Seen(change) => self.inputs.push_back(protocols::Input::Seen(change)),
             Input::Load(load_report) => self.inputs.push_back(protocols::Input::Load(load_report)),
-            Input::FormatLevel(level) => self.inputs.push_back(protocols::Input::FormatLevel(level)),
             Input::RowFences(by_type) => {
                 self.fences.by_type.clone_from(&by_type);
                 self.inputs.push_back(protocols::Input::RowFences(by_type));

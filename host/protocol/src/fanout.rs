@@ -2,12 +2,8 @@
 //!
 //! News goes to all members, several times in case it is lost. A message that only repeats itself goes to the host's two
 //! neighbours in the ring of members, and to one other member in turn. With up to four hosts, that is all of them.
-//!
-//! Earlier releases take a pause in these messages for a failure, so this waits for a format level.
 
 use granary_core::id::HostId;
-
-use crate::format_level::FormatLevel;
 
 /// The time between two rounds.
 pub const ROUND_NANOS: u64 = 500_000_000;
@@ -18,7 +14,6 @@ const NEIGHBOURS: usize = 2;
 /// The state of one kind of periodic message.
 #[derive(Clone, Debug, Default)]
 pub struct Fanout {
-    may_skip: bool,
     turn: usize,
     repeats: u8,
 }
@@ -32,16 +27,6 @@ pub struct Ring {
 }
 
 impl Fanout {
-    /// Takes the cluster's format level.
-    pub fn set_format_level(&mut self, level: FormatLevel) {
-        self.may_skip = level >= FormatLevel::EDITIONS;
-    }
-
-    /// Whether hosts skip messages at the cluster's format level.
-    pub fn may_skip(&self) -> bool {
-        self.may_skip
-    }
-
     /// Has the next rounds go to all peers.
     pub fn announce(&mut self) {
         self.repeats = REPEATS;
@@ -49,7 +34,7 @@ impl Fanout {
 
     /// Begins a round. The result tells by a peer's position whether it gets the message.
     pub fn round(&mut self, ring: Ring) -> impl Fn(usize) -> bool + use<> {
-        let is_for_all = !self.may_skip || self.repeats > 0;
+        let is_for_all = self.repeats > 0;
         self.repeats = self.repeats.saturating_sub(1);
         self.turn = (self.turn + 1) % ring.others().max(1);
         let turn = self.turn;
@@ -100,16 +85,10 @@ mod tests {
         (0..ring.peers).filter(|position| is_due(*position)).collect()
     }
 
-    fn newest() -> Fanout {
-        let mut fanout = Fanout::default();
-        fanout.set_format_level(FormatLevel::NEWEST);
-        fanout
-    }
-
     #[test]
     fn a_round_has_three_recipients_and_every_peer_gets_its_turn_in_time() {
         for (me, hosts) in (1..40).flat_map(|hosts| (0..hosts).map(move |me| (me, hosts))) {
-            let (ring, mut fanout) = (ring(me, hosts), newest());
+            let (ring, mut fanout) = (ring(me, hosts), Fanout::default());
             let mut last = vec![0; ring.peers];
             for round in 1..100 {
                 let recipients = recipients(&mut fanout, ring);
@@ -133,12 +112,10 @@ mod tests {
     }
 
     #[test]
-    fn all_get_news_and_all_get_everything_beside_an_earlier_release() {
-        let mut fanout = newest();
+    fn all_get_news() {
+        let mut fanout = Fanout::default();
         fanout.announce();
         let counts = [(); 5].map(|()| recipients(&mut fanout, ring(4, 9)).len());
         assert_eq!(counts, [8, 8, 8, 8, 3]);
-        fanout.set_format_level(FormatLevel::EFFECTS);
-        assert_eq!(recipients(&mut fanout, ring(4, 9)).len(), 8);
     }
 }

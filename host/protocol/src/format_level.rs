@@ -12,67 +12,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
+
+/// What an operator has to do about hosts below [`FormatLevel::BASELINE`].
+pub const FULL_STOP_UPGRADE: &str = "stop all hosts, replace the binary on each, then start them";
 
 /// A set of formats. Each level includes the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FormatLevel(pub u8);
 
 impl FormatLevel {
-    /// What the protocols of a new member assume until it has asked the others. Never stored or sent.
-    pub const UNKNOWN: FormatLevel = FormatLevel(0);
-    /// Only what release 8bdc53f reads.
-    pub const FIRST: FormatLevel = FormatLevel(1);
-    /// Commit format 2, the imports for effects, and configuration per type.
-    pub const EFFECTS: FormatLevel = FormatLevel(2);
-    /// Modules of edition 2, the records of retried turns, the controls of a grain's deliveries, pauses in periodic
-    /// messages, and the provisional commits of handovers.
-    pub const EDITIONS: FormatLevel = FormatLevel(3);
-    /// Revocations, nonces in messages and cursors, joined keys of mounts, and secrets in several places.
-    pub const SESSIONS: FormatLevel = FormatLevel(4);
-    /// Logs and journals whose groups start in sectors of their own.
-    pub const ALIGNED: FormatLevel = FormatLevel(4);
-    /// The imports for tasks, rows, sockets, webhooks, tokens and cryptography.
-    pub const TYPED_IMPORTS: FormatLevel = FormatLevel(4);
-    /// Modules of edition 3, and the requests, intents and decisions of their transactions.
-    pub const TRANSACTIONS: FormatLevel = FormatLevel(4);
-    /// What tasks store for their repeats, groups, keys and reruns, and the requests about those.
-    pub const WORKFLOWS: FormatLevel = FormatLevel(4);
-    /// Generations of a row's properties, and rows that another revision than the grain's has computed.
-    pub const GENERATIONS: FormatLevel = FormatLevel(4);
-    /// The lists of blobs, the requests about them, and images that carry one.
-    pub const BLOBS: FormatLevel = FormatLevel(4);
-    /// The modules of applications, and their grants.
-    pub const APPS: FormatLevel = FormatLevel(4);
-    /// Grains check the order of pipelined calls.
-    pub const PIPELINING: FormatLevel = FormatLevel(4);
-    /// Replicas refuse a first commit that would pre-empt a holder.
-    pub const SPECULATION: FormatLevel = FormatLevel(4);
+    /// The level of release 0.6.0, and the lowest at which a host runs. Earlier releases share no protocol with it, so a
+    /// host that finds a lower level stored raises it without asking its peers.
+    pub const BASELINE: FormatLevel = FormatLevel(5);
     /// The highest level that this release supports. Standalone hosts and new clusters are at this level.
-    pub const NEWEST: FormatLevel = FormatLevel::SESSIONS;
+    pub const NEWEST: FormatLevel = FormatLevel::BASELINE;
 
     /// Whether a host that supports up to `supported` may run in a cluster at this level.
     pub fn admits(self, supported: FormatLevel) -> bool {
         supported >= self
-    }
-
-    /// Refuses `what` with `code` below [`FormatLevel::EFFECTS`].
-    pub fn require_effects(self, code: Code, what: &str) -> Result<(), CallFailure> {
-        self.require(FormatLevel::EFFECTS, code, what)
-    }
-
-    /// Refuses `what` with `code` below the level `needed`.
-    pub fn require(self, needed: FormatLevel, code: Code, what: &str) -> Result<(), CallFailure> {
-        if self >= needed {
-            return Ok(());
-        }
-        let detail = format!(
-            "{what} needs format level {needed}, but the cluster is at level {self}: upgrade every host, then check \
-             `granary status`"
-        );
-        Err(CallFailure::before(code, detail))
     }
 }
 
@@ -138,8 +97,8 @@ mod tests {
 
     #[test]
     fn a_level_admits_only_hosts_that_support_it() {
-        assert!(FormatLevel::FIRST.admits(FormatLevel::FIRST));
-        assert!(FormatLevel::FIRST.admits(FormatLevel::NEWEST));
-        assert!(!FormatLevel::EFFECTS.admits(FormatLevel::FIRST));
+        assert!(FormatLevel(5).admits(FormatLevel(5)));
+        assert!(FormatLevel(5).admits(FormatLevel(6)));
+        assert!(!FormatLevel(6).admits(FormatLevel(5)));
     }
 }

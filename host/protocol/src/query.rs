@@ -120,8 +120,8 @@ pub enum Input {
         grains: Vec<Listed>,
         /// Whether the host has more.
         more: bool,
-        /// `None` for a host of an earlier release, which lists only keys and whether they are in memory.
-        lister: Option<Lister>,
+        /// What the host reports about itself.
+        lister: Lister,
     },
     /// A host has failed to list its next grains.
     Unlisted(HostId),
@@ -307,11 +307,7 @@ impl Query {
         self.began.plus_nanos(self.part(per_cent))
     }
 
-    fn note(&mut self, lister: Option<Lister>) {
-        let Some(lister) = lister else {
-            self.has_blind_spot = true;
-            return;
-        };
+    fn note(&mut self, lister: Lister) {
         self.replies_early |= lister.replies_early;
         self.is_volatile |= lister.is_volatile;
         self.has_blind_spot |= !lister.knows_departures;

@@ -100,7 +100,6 @@ impl SharedCluster {
                 self.reporter.announce();
                 self.see(now, change, out);
             }
-            Input::FormatLevel(level) => self.reporter.set_format_level(level),
             Input::Checked { from, message } => {
                 if let Some(message) = message.into_message() {
                     self.handle(now, Input::Received { from, message }, out);

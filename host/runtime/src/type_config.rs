@@ -126,9 +126,6 @@ impl TypeConfigs {
 
     /// Applies a change durably. The type need not be deployed yet.
     pub async fn change(self: &Arc<Self>, kind: GrainType, change: Change) -> Result<(), CallFailure> {
-        if matches!(&change, Change::SetSecret { usage: Usage::Sent(_, places), .. } if places.len() > 1) {
-            self.require_sessions_level("a secret with several places")?;
-        }
         let edit = self.edit_of(&kind, change)?;
         self.apply(kind, edit).await
     }
@@ -140,9 +137,6 @@ impl TypeConfigs {
 
     /// Adds a mount durably, in place of any that matches the same requests. `None` removes that one.
     pub async fn set_mount(self: &Arc<Self>, pattern: &Pattern, mount: Option<&Mount>) -> Result<(), CallFailure> {
-        if mount.is_some_and(Mount::joins) {
-            self.require_sessions_level("a key that joins placeholders")?;
-        }
         let edit = Edit::Mount(pattern.shape(), mount.map(Mount::encode));
         self.apply_to_all(edit).await
     }
@@ -159,7 +153,6 @@ impl TypeConfigs {
         granted: Vec<Public>,
         revoked: Vec<Public>,
     ) -> Result<(), CallFailure> {
-        self.require_sessions_level("an application")?;
         self.apply(app, Edit::Grant(granted, revoked)).await
     }
 

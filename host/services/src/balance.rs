@@ -61,7 +61,7 @@ pub(crate) struct ReserveRoom {
     resource: Resource,
     amount: Amount,
 }
-rpc!(ReserveRoom => Amount, Services(6, 8), since V4);
+rpc!(ReserveRoom => Amount, Services(6, 8));
 
 /// Offers a host grains that exchange calls with its own. The response lists those that may come.
 #[derive(Serialize, Deserialize)]
@@ -69,7 +69,7 @@ pub(crate) struct OfferGrains {
     by: HostId,
     offer: Offer,
 }
-rpc!(OfferGrains => Vec<GrainId>, Services(12, 13), since V4);
+rpc!(OfferGrains => Vec<GrainId>, Services(12, 13));
 
 impl BalanceService {
     pub(crate) fn new(host: &Arc<LocalHost>, modules: &Modules, draining: &Arc<AtomicBool>) -> Arc<BalanceService> {

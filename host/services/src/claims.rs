@@ -36,7 +36,7 @@ struct Response {
 /// Asks for the nonces of the claims that a host holds.
 #[derive(Serialize, Deserialize)]
 struct ListClaims;
-rpc!(ListClaims => BTreeSet<u64>, Claims, since V6);
+rpc!(ListClaims => BTreeSet<u64>, Claims);
 
 /// A claim that this host reports as held until it is dropped.
 #[derive(Debug)]

@@ -36,7 +36,7 @@ const NOISE_MS: u64 = 10;
 /// The response is the system's wall clock in Unix milliseconds, without any correction.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetClock;
-rpc!(GetClock => i64, Services(29, 30), since V7);
+rpc!(GetClock => i64, Services(29, 30));
 
 /// What a host knows about its wall clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -16,7 +16,6 @@ use granary_base::boxed;
 pub use granary_cluster::{ClusterView, HostView};
 use granary_cluster::{Handle, Router};
 use granary_core::api::{CallFailure, Code};
-use granary_protocol::format_level::FormatLevel;
 use granary_runtime::activation::{Budget, GrainStore};
 use granary_runtime::modules::Modules;
 use granary_runtime::type_config::TypeConfigs;
@@ -73,11 +72,6 @@ impl ClusterService {
     /// The cluster, once this host is in one.
     pub fn joined(&self) -> Option<&Handle> {
         self.host.cluster()
-    }
-
-    /// The format level that new commits may use.
-    pub fn format_level(&self) -> FormatLevel {
-        self.host.format_level()
     }
 
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {

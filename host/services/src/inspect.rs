@@ -17,14 +17,13 @@ use granary_core::api::{CallFailure, Code};
 use granary_runtime::activation::{Budget, Copies, GrainStore, Records};
 use granary_runtime::modules::Modules;
 
-pub(crate) use self::activity::ListHeld;
 pub use self::activity::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
 pub use self::list::KeyPage;
 pub(crate) use self::list::ListKeys;
-pub(crate) use self::logs::{GetLogs, GetUnfilteredLogs};
+pub(crate) use self::logs::GetLogs;
 pub use self::logs::{LogCursor, LogPage};
 pub(crate) use self::state::{GetDigest, GetLastTurns, GetState};
-pub(crate) use self::status::{GetParkedBytes, GetStatus};
+pub(crate) use self::status::GetStatus;
 pub use self::transactions::address;
 use crate::local_host::LocalHost;
 
@@ -62,11 +61,8 @@ impl InspectService {
         router.add::<GetDigest>(self);
         router.add::<GetLastTurns>(self);
         router.add::<GetLogs>(self);
-        router.add::<GetParkedBytes>(self);
         router.add::<GetState>(self);
         router.add::<GetStatus>(self);
-        router.add::<GetUnfilteredLogs>(self);
-        router.add::<ListHeld>(self);
         router.add::<ListKeys>(self);
     }
 }

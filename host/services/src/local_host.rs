@@ -14,7 +14,6 @@ use granary_cluster::{ClusterMember, Handle, Handler, Route, Rpc, RpcError, RpcR
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId};
 use granary_core::time::Time;
-use granary_protocol::format_level::FormatLevel;
 use granary_protocol::routing::{ForwardState, HOPS_MOST};
 use granary_runtime::activation::{Catalog, unavailable};
 use granary_runtime::calls::Calls;
@@ -48,11 +47,6 @@ impl LocalHost {
     /// The cluster, once this host is in one.
     pub(crate) fn cluster(&self) -> Option<&Handle> {
         self.cluster.get()
-    }
-
-    /// The format level that new commits may use.
-    pub(crate) fn format_level(&self) -> FormatLevel {
-        self.cluster().map_or(FormatLevel::NEWEST, Handle::format_level)
     }
 
     /// Fails while no grain can be served here; see [`Handle::check_available`].

@@ -22,7 +22,7 @@ mod rows;
 mod shape;
 mod text;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -39,14 +39,15 @@ use granary_runtime::activation::{Copies, GrainStore};
 use granary_runtime::modules::{Deployment, Modules};
 use tokio::task::JoinSet;
 
-pub(crate) use self::batch::{Batch, ReadPlanned};
+use self::batch::Batch;
+pub(crate) use self::batch::ReadPlanned;
 use self::batch::{PlannedResult, result_schema};
 use self::combine::Combiner;
 pub use self::condition::{Condition, fuzz_condition};
 use self::findings::Findings;
 use self::folder::Folder;
 use self::page::KeyRange;
-pub(crate) use self::page::{ListHeads, ListUnplanned};
+pub(crate) use self::page::ListHeads;
 pub use self::path::Path;
 use self::reduction::Partial;
 #[cfg(test)]
@@ -113,8 +114,6 @@ pub struct Query {
     arrived: Option<PlannedResult>,
     partial: Partial,
     findings: Findings,
-    /// Hosts that have responded as those of earlier releases do.
-    older: BTreeSet<HostId>,
     /// How many more lines the result may have.
     left: usize,
     /// Whether lines beyond the limit were left out.
@@ -168,9 +167,7 @@ impl QueryService {
     }
 
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
-        router.add::<Batch>(self);
         router.add::<ListHeads>(self);
-        router.add::<ListUnplanned>(self);
         router.add::<ReadPlanned>(self);
     }
 
@@ -212,7 +209,6 @@ impl QueryService {
             arrived: None,
             partial: Partial::new(&order.reduction.fold),
             findings: Findings::new(&order.reduction),
-            older: BTreeSet::new(),
             left: order.limit.unwrap_or(usize::MAX),
             is_truncated: false,
             failures: Vec::new(),
@@ -258,9 +254,6 @@ impl Query {
                 }
                 Response::Called(key, outcome) => Input::Called(self.take_call(&key, outcome)?),
             };
-            if let Input::Listed { host, lister: None, .. } = &input {
-                self.older.insert(*host);
-            }
             self.step(input)?;
             self.arrived = None;
             if self.partial.list_bytes() >= COMBINED_BYTES {
@@ -392,9 +385,9 @@ impl Query {
             prefix: self.order.prefix.clone(),
             after,
         };
-        let (service, timeout, is_older) = (self.service.clone(), self.order.timeout, self.older.contains(&host));
+        let (service, timeout) = (self.service.clone(), self.order.timeout);
         self.requests.spawn(async move {
-            let listed = service.list_at(host, range, is_older, timeout).await;
+            let listed = service.list_at(host, range, timeout).await;
             Response::Input(listed.unwrap_or(Input::Unlisted(host)))
         });
     }

@@ -55,11 +55,11 @@ pub struct BinaryStatus {
 /// and whether it keeps the grains' memories, or why none does.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Restart(Option<String>);
-rpc!(Restart => Result<(String, bool), String>, Services(10, 11), since V4);
+rpc!(Restart => Result<(String, bool), String>, Services(10, 11));
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetBinaryStatus;
-rpc!(GetBinaryStatus => BinaryStatus, Services(11, 12), since V4);
+rpc!(GetBinaryStatus => BinaryStatus, Services(11, 12));
 
 impl RestartService {
     pub(crate) fn new(

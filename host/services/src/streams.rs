@@ -86,8 +86,6 @@ struct State {
     links: HashMap<HostId, Link>,
     /// The leases of other hosts that this one is watching.
     leases: BTreeSet<(GrainId, Claim)>,
-    /// The methods of earlier editions whose live reads were reported to go stale.
-    warned: BTreeSet<(GrainType, Revision, String)>,
     last_id: u64,
 }
 
@@ -207,8 +205,6 @@ impl Streams {
         bytes: u64,
         join: impl FnOnce(&mut Feed, u64) -> Source,
     ) -> Result<Stream, CallFailure> {
-        let level = self.host.format_level();
-        level.require_effects(Code::EffectNotAllowed, "a live read or subscription")?;
         if self.budget.take(bytes).is_none() {
             let detail = "the host's memory budget has no room for another stream: retry later, or on another host";
             return Err(CallFailure::before(Code::Overloaded, detail));

@@ -20,7 +20,6 @@ use granary_core::system::{
     Control, Encoding, Resume, SystemWork, TaskFilter, TaskId, TaskRequest, TaskRerun, TaskState, TaskView,
 };
 use granary_grain::tasks::guest::drop_killed;
-use granary_protocol::format_level::FormatLevel;
 use granary_runtime::activation::Driver;
 use granary_runtime::modules::Modules;
 
@@ -81,24 +80,10 @@ impl TaskService {
 
     /// Lists or changes tasks of one grain.
     #[boxed]
-    pub async fn request(&self, grain: &GrainName, mut request: TaskRequest) -> Result<Vec<TaskView>, CallFailure> {
+    pub async fn request(&self, grain: &GrainName, request: TaskRequest) -> Result<Vec<TaskView>, CallFailure> {
         let current = self.modules.revisions(&grain.kind)?.current();
-        if current.contract.description.stateless || self.host.format_level() < FormatLevel::EDITIONS {
+        if current.contract.description.stateless {
             return Ok(Vec::new());
-        }
-        if self.host.format_level() < FormatLevel::WORKFLOWS {
-            if matches!(
-                request.control,
-                Some(Control::Discard | Control::Drain | Control::Undrain)
-            ) {
-                self.require_workflows("this control of a task")?;
-            }
-            // No other task can be stalled yet.
-            let state = request.filter.state.as_mut();
-            state
-                .filter(|state| **state == TaskState::Stalled)
-                .into_iter()
-                .for_each(|state| *state = TaskState::Paused);
         }
         let kills = request.control == Some(Control::Kill);
         let views: Vec<TaskView> = self.host.calls.peek(grain, SystemWork::Tasks(request)).await?;
@@ -112,7 +97,6 @@ impl TaskService {
     /// Starts a task again.
     #[boxed]
     pub async fn rerun(&self, grain: &GrainName, rerun: TaskRerun) -> Result<TaskView, CallFailure> {
-        self.require_workflows("running a task again")?;
         let (id, current) = (rerun.id, self.modules.revisions(&grain.kind)?.current());
         let mut views: Vec<TaskView> = self.host.calls.system(grain, SystemWork::Rerun(rerun)).await?;
         // A paused function is still in the memory.
@@ -120,12 +104,6 @@ impl TaskService {
             self.drop_killed(grain, current.revision, &views).await;
         }
         views.pop().ok_or_else(|| unknown_task(grain, id))
-    }
-
-    fn require_workflows(&self, what: &str) -> Result<(), CallFailure> {
-        self.host
-            .format_level()
-            .require(FormatLevel::WORKFLOWS, Code::EffectNotAllowed, what)
     }
 
     async fn drop_killed(&self, grain: &GrainName, revision: Revision, killed: &[TaskView]) {
@@ -149,7 +127,7 @@ impl TaskService {
     #[boxed]
     pub async fn resume(&self, grain: &GrainName, resume: Resume) -> Result<bool, CallFailure> {
         let current = self.modules.find(&grain.kind).await?.current();
-        if current.contract.description.stateless || self.host.format_level() < FormatLevel::EDITIONS {
+        if current.contract.description.stateless {
             return Ok(false);
         }
         self.host.calls.peek(grain, SystemWork::Resume(resume)).await

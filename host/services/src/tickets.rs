@@ -42,7 +42,7 @@ pub struct Tickets {
 /// Uses up a ticket that the receiver has issued. The response is its token, if it was valid.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RedeemTicket(Number);
-rpc!(RedeemTicket => Option<String>, Services(24, 25), since V6);
+rpc!(RedeemTicket => Option<String>, Services(24, 25));
 
 /// Two generations: the older is dropped as a whole when the newer is full or old enough.
 #[derive(Default)]

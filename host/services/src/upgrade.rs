@@ -49,7 +49,7 @@ pub(crate) struct GetUpgrades {
     division: Division,
     wish: Wish,
 }
-rpc!(GetUpgrades => Option<Vec<UpgradeProgress>>, Services(5, 6), since V4);
+rpc!(GetUpgrades => Option<Vec<UpgradeProgress>>, Services(5, 6));
 
 /// What a request does besides returning the progress.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

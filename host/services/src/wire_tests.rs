@@ -1,10 +1,10 @@
-//! The services' RPCs against the formats that released hosts know.
+//! The services' RPCs against their golden files.
 
 use granary_api::modules::{PendingWork, UpgradeFailure};
 use granary_api::queries::QueryFailure;
 use granary_base::clock::Clock;
 use granary_base::threads::Background;
-use granary_cluster::{Router, Rpc, Topic, WireVersion, decode, encode};
+use granary_cluster::{Router, Rpc, Topic, decode, encode};
 use granary_core::api::Code;
 use granary_core::id::HostId;
 use granary_protocol::balance::Resource;
@@ -16,11 +16,8 @@ use granary_wire_schema::{WireSchema, rpcs};
 use crate::backup::tapes;
 use crate::{Services, balance, clocks, cluster, deploy, inspect, query, restart, rows, scheduler, tickets, upgrade};
 
-/// The response of `MigrateGrain`.
-type Migrated = Result<u64, (Code, String)>;
-
 /// Checks a topic's RPCs against their golden file, and that none that the services serve is left out.
-async fn check(topic: Topic, (golden, enums): (&str, [&str; 2]), schema: fn() -> WireSchema) {
+async fn check(topic: Topic, golden: &str, schema: fn() -> WireSchema) {
     let (calls, _) = granary_runtime::testing::in_memory(Clock::start()).await;
     let services = Services::new(
         calls,
@@ -36,13 +33,11 @@ async fn check(topic: Topic, (golden, enums): (&str, [&str; 2]), schema: fn() ->
         router.tags(topic),
         "list every RPC of {topic:?}"
     );
-    for version in WireVersion::ALL {
-        version.scope(schema).check_rpcs(golden, version as u8, enums);
-    }
+    schema().check_rpcs(golden);
 }
 
 #[tokio::test]
-async fn golden_the_service_rpcs_have_their_released_formats() {
+async fn golden_the_service_rpcs_have_their_recorded_formats() {
     let schema = || {
         let enums = query::with_enums(WireSchema::default())
             .with::<Way>()
@@ -76,17 +71,13 @@ async fn golden_the_service_rpcs_have_their_released_formats() {
             inspect::GetDigest,
             inspect::GetLastTurns,
             inspect::GetLogs,
-            inspect::GetParkedBytes,
             inspect::GetState,
             inspect::GetStatus,
-            inspect::GetUnfilteredLogs,
-            inspect::ListHeld,
             inspect::ListKeys,
-            query::Batch,
             query::ListHeads,
-            query::ListUnplanned,
             query::ReadPlanned,
             restart::GetBinaryStatus,
+            restart::Restart,
             rows::AwaitChange,
             rows::CountRows,
             rows::ListChanges,
@@ -101,13 +92,10 @@ async fn golden_the_service_rpcs_have_their_released_formats() {
             upgrade::TryRollback,
             upgrade::TryShare,
         );
-        // The golden file has only one type called `Result`, that of `MigrateGrain`. The next test covers this response.
-        let schema =
-            schema.rpc::<restart::Restart, Migrated>(restart::Restart::TAGS.unwrap(), restart::Restart::SINCE as u8);
         // The redirect and the refusal.
         schema.response::<HostId>(3).response::<(Code, String)>(18)
     };
-    check(Topic::Services, ("views", ["ViewRequest", "ViewResponse"]), schema).await;
+    check(Topic::Services, "views", schema).await;
 }
 
 #[test]
@@ -121,15 +109,8 @@ fn the_api_structs_in_responses_leave_out_no_field() {
     assert!(decode::<(QueryFailure, UpgradeFailure, PendingWork)>(&bytes).is_some());
 }
 
-#[test]
-fn golden_the_response_to_a_restart_has_its_released_format() {
-    let encoded = |response: <restart::Restart as Rpc>::Response| encode(&response);
-    assert_eq!(encoded(Ok(("/g".to_owned(), true))), b"\x00\x02/g\x01"[..]);
-    assert_eq!(encoded(Err("no".to_owned())), b"\x01\x02no"[..]);
-}
-
 #[tokio::test]
-async fn golden_the_tape_rpcs_have_their_released_formats() {
+async fn golden_the_tape_rpcs_have_their_recorded_formats() {
     let schema = || {
         let schema = rpcs!(
             WireSchema::default(),
@@ -145,5 +126,5 @@ async fn golden_the_tape_rpcs_have_their_released_formats() {
         // The refusal.
         schema.response::<String>(8)
     };
-    check(Topic::Tapes, ("tapes", ["TapeRequest", "TapeResponse"]), schema).await;
+    check(Topic::Tapes, "tapes", schema).await;
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use granary_base::audit::{Audit, Entry};
 use granary_cluster::{
     ClusterConfig, ClusterMember, Handle, HandlerFuture, Inbox, JoinFuture, MemberError, MemberSettings, Router,
-    RpcHandler, RpcOutcome, Topic, WireVersion,
+    RpcHandler, RpcOutcome, Topic,
 };
 use granary_core::id::{HostId, Lsn};
 use granary_http::{OwnerSocket, WaitingServer};
@@ -172,9 +172,9 @@ impl Membership {
 }
 
 impl RpcHandler for Membership {
-    fn answer(&self, from: HostId, version: WireVersion, question: Bytes) -> HandlerFuture {
+    fn answer(&self, from: HostId, question: Bytes) -> HandlerFuture {
         match self.router.get() {
-            Some(router) => router.handle(from, version, question),
+            Some(router) => router.handle(from, question),
             None => Box::pin(std::future::ready(RpcOutcome::NotTaken)),
         }
     }

@@ -34,26 +34,26 @@ const KEPT: usize = 64;
 /// Asks for the table and its version, if that is above this one.
 #[derive(Serialize, Deserialize)]
 struct PollTable(u64);
-rpc!(PollTable => Option<(u64, Vec<u8>)>, Revisions(0, 0), since V4);
+rpc!(PollTable => Option<(u64, Vec<u8>)>, Revisions(0, 0));
 
 /// Delivers a version of the table. The response says whether its modules are ready.
 #[derive(Serialize, Deserialize)]
 struct PushTable(u64, Vec<u8>);
-rpc!(PushTable => bool, Revisions(1, 1), since V4);
+rpc!(PushTable => bool, Revisions(1, 1));
 
 #[derive(Serialize, Deserialize)]
 struct GetModule(ModuleHash);
-rpc!(GetModule => Option<Vec<u8>>, Revisions(2, 2), since V4);
+rpc!(GetModule => Option<Vec<u8>>, Revisions(2, 2));
 
 /// Asks which revisions of a type the host keeps.
 #[derive(Serialize, Deserialize)]
 struct ListKept(GrainType);
-rpc!(ListKept => Option<BTreeSet<Revision>>, Revisions(3, 3), since V4);
+rpc!(ListKept => Option<BTreeSet<Revision>>, Revisions(3, 3));
 
 /// Asks for a revision's description, if it is the current one.
 #[derive(Serialize, Deserialize)]
 struct Describe(GrainType, Revision);
-rpc!(Describe => Option<Vec<u8>>, Revisions(4, 4), since V6);
+rpc!(Describe => Option<Vec<u8>>, Revisions(4, 4));
 
 /// The agreed table, as far as this host has heard.
 pub(super) struct Revisions {
@@ -435,7 +435,7 @@ fn table(bytes: &[u8]) -> Option<Table> {
 
 #[cfg(test)]
 mod tests {
-    use granary_cluster::{Rpc, WireVersion};
+    use granary_cluster::Rpc;
     use granary_runtime::modules::{EditTarget, TypeEdit};
     use granary_wire_schema::{WireSchema, rpcs};
 
@@ -462,20 +462,15 @@ mod tests {
     }
 
     #[test]
-    fn golden_the_revision_rpcs_have_their_released_formats() {
-        let schema = || {
-            rpcs!(
-                WireSchema::default(),
-                PollTable,
-                PushTable,
-                GetModule,
-                ListKept,
-                Describe
-            )
-        };
-        for version in WireVersion::ALL {
-            let enums = ["RevisionRequest", "RevisionResponse"];
-            version.scope(schema).check_rpcs("revisions", version as u8, enums);
-        }
+    fn golden_the_revision_rpcs_have_their_recorded_formats() {
+        rpcs!(
+            WireSchema::default(),
+            PollTable,
+            PushTable,
+            GetModule,
+            ListKept,
+            Describe
+        )
+        .check_rpcs("revisions");
     }
 }

@@ -67,7 +67,6 @@ pub(super) struct Facts {
     /// Whether the module can save a state exactly, and so load one that was.
     pub(super) saves_exactly: bool,
     imports_effects: bool,
-    imports_typed: bool,
     imports_tasks: bool,
     imports_blobs: bool,
     imports_caller: bool,
@@ -105,7 +104,6 @@ impl CheckedModule {
                 constructs: !findings.constructors.is_empty(),
                 saves_exactly: findings.handler.exact.is_some(),
                 imports_effects: census.imports.iter().any(|import| check::is_for_effects(import.module)),
-                imports_typed: census.imports.iter().any(|import| check::is_typed(import.module)),
                 imports_tasks: census.imports.iter().any(|import| import.module == check::TASKS),
                 imports_blobs: census.imports.iter().any(|import| import.module == check::BLOBS),
                 imports_caller: census.imports.iter().any(|import| import.module == CALLER),
@@ -169,14 +167,9 @@ impl Module {
         self.facts.saves_exactly
     }
 
-    /// Whether the module imports an interface that needs format level 2.
+    /// Whether the module imports an interface other than WASI, the log and calls.
     pub fn imports_effects(&self) -> bool {
         self.facts.imports_effects
-    }
-
-    /// Whether the module imports an interface that needs format level 4.
-    pub fn imports_typed(&self) -> bool {
-        self.facts.imports_typed
     }
 
     /// Whether the module gets its tasks' steps through imports. One of release 0.4.0 takes them as JSON.

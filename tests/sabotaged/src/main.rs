@@ -97,14 +97,10 @@ fn settings() -> Result<HostConfig, String> {
         "no-sync" => config.storage.sabotage.no_sync = true,
         // No fault, but less free space than has to stay free: a test can't use up a disk that it shares.
         "disk-full" => config.storage.reserve_bytes = u64::MAX / 2,
-        // No fault either: a host of the release before, as far as the others can tell.
-        fault @ ("older-wire" | "wire-of-0.4.0") => {
+        // No fault either: a host of the next release, as far as the others can tell.
+        "next-release" => {
             let cluster = config.cluster.as_mut().ok_or("--cluster-listen is missing")?;
-            cluster.wire = if fault == "older-wire" {
-                WireVersion::V4
-            } else {
-                WireVersion::V7
-            };
+            cluster.wire = WireVersion::NEWEST.next();
         }
         other if other.starts_with(DEAD) => threads::doom(&other[DEAD.len()..], Doom::Death),
         other if other.starts_with(CLOCK) => clock::bend(other[CLOCK.len()..].into()),

@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use granary_core::id::{GrainId, HostId, Seq};
 use granary_core::time::Time;
-use granary_protocol::format_level::FormatLevel;
 use granary_protocol::replication::body::Body;
 use granary_protocol::replication::messages::{Accepted, GrainState, Message, Payload};
 use granary_protocol::replication::mutation::{Mutation, Rules};
@@ -272,7 +271,6 @@ impl Subject for Replicated {
             writing: VecDeque::new(),
             tickets: 0,
         };
-        host.replicas.set_format_level(FormatLevel::NEWEST);
         for (slot, record) in start.records {
             host.keep(record);
             host.replicas.replay(start.now, *slot, record);

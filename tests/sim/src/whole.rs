@@ -34,7 +34,6 @@ use granary_core::id::{GrainName, HostId, Seq};
 use granary_core::time::Time;
 use granary_protocol::cluster::{Input, Output, PeerMessage};
 use granary_protocol::configuration::config::Member;
-use granary_protocol::format_level::FormatLevel;
 use granary_protocol::membership::{MemberChange, MemberStatus, Seen};
 use granary_protocol::placement::LoadReport;
 use granary_protocol::replication::messages::{GrainState, Message, ReplicaRequest};
@@ -322,7 +321,6 @@ impl Whole {
             zone: String::new(),
         });
         self.step(at, Input::Start { founds });
-        self.step(at, Input::FormatLevel(FormatLevel::NEWEST));
         let (life, pause) = (self.hosts[at].incarnation, self.dice.between(0, SECOND));
         self.push(pause, Event::Checkpoint { at, life });
         self.deliver_queued(at);

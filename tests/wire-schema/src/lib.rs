@@ -1,8 +1,8 @@
 //! Compares the schemas of peer messages with golden files. An accidental change would split a cluster during a
 //! rolling upgrade.
 //!
-//! `GRANARY_WRITE_GOLDEN=1 cargo xtask test golden_` updates the files; review the diff. A new RPC only adds lines.
-//! Any other change needs a new `WireVersion`, and a translation for hosts of the previous version.
+//! `GRANARY_WRITE_GOLDEN=1 cargo xtask test golden_` updates the files; review the diff. Once a `WireVersion` is
+//! released, any change but a new RPC needs another one.
 
 mod rpcs;
 
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_reflection::{ContainerFormat, Format, Registry, Samples, Tracer, TracerConfig};
+use serde_reflection::{ContainerFormat, Registry, Samples, Tracer, TracerConfig};
 
 /// The schema of some types in serde's model, which is postcard's.
 pub struct WireSchema {
@@ -18,10 +18,12 @@ pub struct WireSchema {
     samples: Samples,
     /// How to trace the types that were added.
     types: Vec<fn(WireSchema) -> WireSchema>,
-    /// Requests and responses, each with its tag and the types in it.
-    messages: [Vec<(u8, Format, Registry)>; 2],
-    /// A line for each RPC: its name, its tags and its first version.
-    rpcs: BTreeSet<String>,
+    /// A line for each RPC, with its request's tag.
+    rpcs: Vec<(u8, String)>,
+    /// A line for each response that any RPC may have.
+    responses: Vec<String>,
+    /// The lines for the types in those.
+    message_types: BTreeSet<String>,
 }
 
 impl Default for WireSchema {
@@ -37,8 +39,9 @@ impl Default for WireSchema {
             tracer: Tracer::new(config),
             samples: Samples::new(),
             types: Vec::new(),
-            rpcs: BTreeSet::new(),
-            messages: Default::default(),
+            rpcs: Vec::new(),
+            responses: Vec::new(),
+            message_types: BTreeSet::new(),
         }
     }
 }

@@ -8,9 +8,9 @@ use granary_core::id::HostId;
 
 use super::{Handler, REDIRECT, Rpc, encode_response, refusal_tag};
 use crate::transport::quic::{HandlerFuture, RpcOutcome};
-use crate::wire::{Topic, WireVersion, decode};
+use crate::wire::{Topic, decode};
 
-type Route = Box<dyn Fn(HostId, WireVersion, Bytes) -> HandlerFuture + Send + Sync>;
+type Route = Box<dyn Fn(HostId, Bytes) -> HandlerFuture + Send + Sync>;
 
 /// The handlers of all RPCs that this host serves, by topic and tag.
 #[derive(Default)]
@@ -23,14 +23,9 @@ impl Router {
         let is_free = R::TAGS.is_none_or(|(_, tag)| !reserved.contains(&Some(tag)));
         assert!(is_free, "{} has a reserved response tag", std::any::type_name::<R>());
         let tag = R::TAGS.map(|(tag, _)| tag);
-        self.insert(
-            R::TOPIC,
-            tag,
-            service.clone(),
-            |service, from, version, bytes| async move {
-                encode_response::<R>(version, service.handle(from, decode(&bytes)?).await)
-            },
-        );
+        self.insert(R::TOPIC, tag, service.clone(), |service, from, bytes| async move {
+            encode_response::<R>(service.handle(from, decode(&bytes)?).await)
+        });
     }
 
     /// Serves a topic that has its own encoding. `handle` returns `None` if it cannot decode a request.
@@ -39,9 +34,7 @@ impl Router {
         S: Clone + Send + Sync + 'static,
         F: Future<Output = Option<Bytes>> + Send + 'static,
     {
-        self.insert(topic, None, service, move |service, from, _, bytes| {
-            handle(service, from, bytes)
-        });
+        self.insert(topic, None, service, handle);
     }
 
     /// The request tags that are served in a topic.
@@ -50,14 +43,14 @@ impl Router {
         keys.filter_map(|key| key.1).collect()
     }
 
-    /// Handles a request that came on a connection of this version. An unknown one is not taken.
-    pub fn handle(&self, from: HostId, version: WireVersion, request: Bytes) -> HandlerFuture {
+    /// Handles a request. An unknown one is not taken.
+    pub fn handle(&self, from: HostId, request: Bytes) -> HandlerFuture {
         let route = request.first().and_then(|topic| {
             let whole = self.0.get(&(*topic, None)).map(|route| (route, 1));
             whole.or_else(|| Some((self.0.get(&(*topic, Some(*request.get(1)?)))?, 2)))
         });
         match route {
-            Some((route, header)) => route(from, version, request.slice(header..)),
+            Some((route, header)) => route(from, request.slice(header..)),
             None => Box::pin(std::future::ready(RpcOutcome::NotTaken)),
         }
     }
@@ -67,12 +60,12 @@ impl Router {
         topic: Topic,
         tag: Option<u8>,
         service: S,
-        handle: impl Fn(S, HostId, WireVersion, Bytes) -> F + Copy + Send + Sync + 'static,
+        handle: impl Fn(S, HostId, Bytes) -> F + Copy + Send + Sync + 'static,
     ) {
-        let route: Route = Box::new(move |from, version, bytes| {
+        let route: Route = Box::new(move |from, bytes| {
             let service = service.clone();
             Box::pin(async move {
-                let response = handle(service, from, version, bytes).await;
+                let response = handle(service, from, bytes).await;
                 response.map_or(RpcOutcome::NotTaken, RpcOutcome::With)
             })
         });

@@ -1,37 +1,23 @@
-//! The framing of typed RPCs, against the enums with which released hosts encode them.
+//! The framing of typed RPCs.
 
 use serde::Deserialize;
 
 use super::*;
-use crate::{RpcOutcome, Since};
+use crate::RpcOutcome;
 
 const PEER: HostId = HostId([7; 16]);
 
 #[derive(Serialize, Deserialize)]
 struct Double(u32);
-rpc!(Double => (u32, Since<6, String>), Services(1, 2), since V4);
+rpc!(Double => u32, Services(1, 2));
 
 #[derive(Serialize, Deserialize)]
 struct Fail;
-rpc!(Fail => (), Keys(0, 0), since V4);
+rpc!(Fail => (), Keys(0, 0));
 
 #[derive(Serialize, Deserialize)]
 struct Untagged(u8);
-rpc!(Untagged => u8, Claims, since V6);
-
-#[derive(Serialize)]
-enum OldRequest {
-    Unknown,
-    Double(u32),
-}
-
-#[derive(Debug, PartialEq, Deserialize)]
-enum OldResponse {
-    First,
-    Second,
-    Doubled(u32),
-    Elsewhere(HostId),
-}
+rpc!(Untagged => u8, Claims);
 
 struct Service;
 
@@ -41,7 +27,7 @@ impl Handler<Double> for Service {
             0 => Err(RpcError::Redirect(from)),
             1 => Err(CallFailure::before(Code::TooLarge, "no").into()),
             2 => Err(RpcError::Unsupported),
-            _ => Ok((2 * n, Since(Some("new".to_owned())))),
+            _ => Ok(2 * n),
         }
     }
 }
@@ -66,78 +52,61 @@ fn router() -> Router {
     router
 }
 
-async fn respond(version: WireVersion, request: impl Into<Bytes>) -> Option<Bytes> {
-    match router().handle(PEER, version, request.into()).await {
+async fn respond(request: impl Into<Bytes>) -> Option<Bytes> {
+    match router().handle(PEER, request.into()).await {
         RpcOutcome::With(response) => Some(response),
         RpcOutcome::NotTaken => None,
         RpcOutcome::Lost => panic!("the router loses nothing"),
     }
 }
 
-async fn double(version: WireVersion, n: u32) -> Option<Bytes> {
-    respond(version, encode_request(Topic::Services, &OldRequest::Double(n))).await
-}
-
-#[test]
-fn a_request_has_the_bytes_of_an_enum_variant() {
-    let (handle, _inbox) = crate::channel_to_task();
-    let old = encode_request(Topic::Services, &OldRequest::Double(300));
-    assert_eq!(handle.encode_for(PEER, &Double(300)), Ok(old));
-    assert_eq!(handle.encode_for(PEER, &Untagged(9)).unwrap(), [7, 9][..]);
+async fn double(n: u32) -> Option<Bytes> {
+    respond(encode_rpc(&Double(n))).await
 }
 
 #[tokio::test]
-async fn a_later_field_travels_only_in_its_wire_version() {
-    let old = double(WireVersion::V5, 300).await.unwrap();
-    assert_eq!(decode(&old), Some(OldResponse::Doubled(600)));
-    assert_eq!(decode_response::<Double>(WireVersion::V5, &old), Ok((600, Since(None))));
-    let (closed, _inbox) = crate::channel_to_task();
-    assert_eq!(closed.decode_from::<Double>(PEER, &old), Ok((600, Since(None))));
-    let new = double(WireVersion::V6, 300).await.unwrap();
-    let expected = (600, Since(Some("new".to_owned())));
-    assert_eq!(decode_response::<Double>(WireVersion::V6, &new), Ok(expected));
+async fn a_request_and_its_response_start_with_their_tags() {
+    assert_eq!(encode_rpc(&Double(5)), [3, 1, 5][..]);
+    assert_eq!(encode_rpc(&Untagged(9)), [7, 9][..]);
+    let response = double(5).await.unwrap();
+    assert_eq!(response, [2, 10][..]);
+    assert_eq!(decode_response::<Double>(&response), Ok(10));
 }
 
 #[tokio::test]
-async fn redirects_and_refusals_keep_their_released_tags() {
-    let version = WireVersion::V6;
-    let redirect = double(version, 0).await.unwrap();
-    assert_eq!(decode(&redirect), Some(OldResponse::Elsewhere(PEER)));
-    assert_eq!(
-        decode_response::<Double>(version, &redirect),
-        Err(RpcError::Redirect(PEER))
-    );
+async fn redirects_and_refusals_have_tags_of_their_own() {
+    let redirect = double(0).await.unwrap();
+    assert_eq!(decode(&redirect), Some((REDIRECT, PEER)));
+    assert_eq!(decode_response::<Double>(&redirect), Err(RpcError::Redirect(PEER)));
 
-    let refusal = double(version, 1).await.unwrap();
+    let refusal = double(1).await.unwrap();
     assert_eq!(refusal, b"\x12\x09too_large\x02no"[..]);
     let failure = CallFailure::before(Code::TooLarge, "no");
-    assert_eq!(decode_response::<Double>(version, &refusal), Err(failure.into()));
+    assert_eq!(decode_response::<Double>(&refusal), Err(failure.into()));
 
-    let refusal = respond(version, vec![4, 0]).await.unwrap();
+    let refusal = respond(vec![4, 0]).await.unwrap();
     assert_eq!(refusal, b"\x04\x02no"[..]);
-    assert_eq!(decode_response::<Fail>(version, &refusal), Err(RpcError::refused("no")));
+    assert_eq!(decode_response::<Fail>(&refusal), Err(RpcError::refused("no")));
     assert_eq!(refusal_tag(Topic::Tapes), Some(8));
 }
 
 #[tokio::test]
 async fn what_cannot_be_decoded_or_carried_is_not_taken() {
-    let version = WireVersion::V6;
-    let unknown = encode_request(Topic::Services, &OldRequest::Unknown).to_vec();
     for request in [
         vec![],
         vec![3],
         vec![99, 1],
-        unknown,
+        vec![3, 0],
         vec![3, 1],
         vec![3, 1, 5, 0],
         vec![7, 255],
     ] {
-        assert_eq!(respond(version, request.clone()).await, None, "{request:?}");
+        assert_eq!(respond(request.clone()).await, None, "{request:?}");
     }
-    assert_eq!(double(version, 2).await, None);
-    assert_eq!(respond(version, vec![7, 1]).await.unwrap(), [2][..]);
+    assert_eq!(double(2).await, None);
+    assert_eq!(respond(vec![7, 1]).await.unwrap(), [2][..]);
     for response in [&[][..], &[9, 1], &[2], &[18, 1], &[3, 1]] {
-        assert_eq!(decode_response::<Double>(version, response), Err(RpcError::Malformed));
+        assert_eq!(decode_response::<Double>(response), Err(RpcError::Malformed));
     }
 }
 

@@ -60,13 +60,21 @@ pub(crate) async fn enter(
     })
 }
 
-/// The level that the store records. Releases up to 0.4.0 record none, and their hosts may still be running.
+/// The level that the store records, which is raised to the baseline. Releases up to 0.4.0 record none.
 pub(crate) async fn format_level(store: &dyn SharedStore, supported: FormatLevel) -> Result<FormatLevel, MemberError> {
-    let (_, bytes) = store.table(table_id(format::TABLE)).await?;
-    // That of the first release with a shared store.
-    let level = bytes
-        .and_then(|bytes| decode(&bytes))
-        .unwrap_or(FormatLevel::EFFECTS.min(supported));
+    let table = table_id(format::TABLE);
+    let level = loop {
+        let (version, bytes) = store.table(table).await?;
+        match bytes.and_then(|bytes| decode::<FormatLevel>(&bytes)) {
+            Some(level) if level >= FormatLevel::BASELINE => break level,
+            // This fails if another host was faster, whose level is then read.
+            _ => {
+                store
+                    .replace_table(table, version, encode(&FormatLevel::BASELINE).to_vec())
+                    .await?
+            }
+        };
+    };
     if !level.admits(supported) {
         let why = format!(
             "the database is at cluster format level {level}, but this release only supports up to level {supported}"

@@ -38,6 +38,7 @@ mod events;
 mod files;
 mod identity;
 mod incoming;
+mod incompatible;
 mod join;
 mod known;
 mod lane;

@@ -12,7 +12,6 @@ use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::GrainName;
 use granary_core::identity::{Identity, User};
 use granary_grain::sessions::revocations::Revocation;
-use granary_protocol::format_level::FormatLevel;
 use granary_runtime::calls::{Freshness, Invocation};
 use granary_schema::description::{Action, MethodKind};
 use granary_services::deploy::Deployed;
@@ -101,7 +100,7 @@ impl Exchange<'_> {
     /// Ends the session of the request's sign-in cookie, if the response empties that. The request's origin does not matter,
     /// because the browser loses the cookie in any case.
     async fn sign_out(&self, response: &HeaderMap) -> Result<(), HttpError> {
-        let (api, request) = (self.api, self.arrival.id);
+        let api = self.api;
         let is_removed = cookies::set_by(response, cookies::USER)
             .last()
             .is_some_and(<[u8]>::is_empty);
@@ -111,11 +110,6 @@ impl Exchange<'_> {
         else {
             return Ok(());
         };
-        // Signing out must go on working during an upgrade, as far as it did before.
-        if api.services.cluster.format_level() < FormatLevel::SESSIONS {
-            tracing::warn!(%request, "a user has signed out, but their token stays valid: that needs format level 4");
-            return Ok(());
-        }
         let revoked = api
             .services
             .configs

@@ -96,7 +96,7 @@ fn grain((host, grain): (HostId, &BusyGrain)) -> body::BusyGrain {
         memory_bytes: activity.memory_bytes,
         slowest_us: activity.slowest_us,
         failed: activity.failed,
-        held: grain.held.0.as_ref().map(|held| body::Held {
+        held: grain.held.as_ref().map(|held| body::Held {
             us_per_s: held.us_per_s,
             holds_per_s: held.holds_per_s,
             r#type: held.kind.to_string(),

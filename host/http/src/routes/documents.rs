@@ -26,7 +26,7 @@ pub(super) fn module<M>(deployment: &Deployed, methods: M) -> Module<M> {
         deployed_at_ms: deployment.at_ms,
         durability: contract.durability.as_str().into(),
         placement: contract.placement.as_str().into(),
-        edition: contract.description.edition,
+        rules: contract.rules(),
         methods,
         upgrade: None,
     }
@@ -87,7 +87,7 @@ fn counts(status: &UpgradeProgress) -> UpgradeCounts {
         failed: status.failed,
         left: status.left,
         stuck: status.stuck,
-        held_back: status.held.0.as_ref().map_or(0, |(count, _)| *count),
+        held_back: status.held.0,
     }
 }
 
@@ -98,9 +98,6 @@ pub(super) fn upgrade(status: &UpgradeStatus) -> body::UpgradeStatus {
         revision: status.revision.0,
         counts: counts(&status.progress),
         failures: status.progress.failures.iter().map(upgrade_failure).collect(),
-        held: (status.progress.held.0.iter())
-            .flat_map(|(_, listed)| listed)
-            .map(upgrade_failure)
-            .collect(),
+        held: status.progress.held.1.iter().map(upgrade_failure).collect(),
     }
 }

@@ -103,7 +103,6 @@ async fn recent(api: &Api, options: &Options) -> LogPage {
     if options.search.is_empty() {
         return api.services.inspect.logs(&options.filter, None, options.limit).await;
     }
-    // This host searches the pages itself, which also works with peers of older releases.
     let mut found = LogPage::default();
     for _ in 0..SEARCH_PAGES {
         let page = api

@@ -96,9 +96,6 @@ async fn one(
         deployed(api, &grain.kind).await?;
     }
     if last == Some("result") {
-        if api.services.cluster.format_level() < granary_protocol::format_level::FormatLevel::EDITIONS {
-            return Err(unknown_task(grain, id).into());
-        }
         let contract = deployed(api, &grain.kind).await?.contract;
         let is_handler = contract.serves_http && contract.handler(&find(request).await?.task.call.method).is_some();
         let timeout = headers::timeout(&parts.headers, &api.config)?;

@@ -11,7 +11,6 @@ use crate::configuration::config::{Config, ConfigNumber, Member};
 use crate::configuration::event as chain;
 use crate::configuration::event::Share;
 use crate::directory::DirectoryMessage;
-use crate::format_level::FormatLevel;
 use crate::membership::MemberChange;
 use crate::placement::LoadReport;
 use crate::replication::body::Body;
@@ -33,9 +32,9 @@ pub enum PeerMessage {
     Load(LoadReport),
     /// The sender's weight and zone as a member. Repeated until the configuration has them.
     Share(Share),
-    /// About replicas that have missed commits. Since wire version 6.
+    /// About replicas that have missed commits.
     AntiEntropy(anti_entropy::Message),
-    /// About the reads of a round. Since wire version 7.
+    /// About the reads of a round.
     Epoch(epochs::Message),
 }
 
@@ -115,8 +114,6 @@ pub enum Input {
     Seen(MemberChange),
     /// This host's load metrics. Give them in every [round](crate::fanout::ROUND_NANOS).
     Load(LoadReport),
-    /// The cluster is at this format level.
-    FormatLevel(FormatLevel),
     /// Replaces the [fences](crate::rows::check) of all types.
     RowFences(RowFences),
     /// A quorum has returned this version of the table of revisions.

@@ -226,14 +226,6 @@ impl Protocols {
             Input::Leave => self.leave(now, out),
             Input::Evict { host, is_lost } => self.evict(now, host, is_lost, out),
             Input::Load(load_report) => self.load_report(load_report, out),
-            Input::FormatLevel(level) => {
-                self.reporter.set_format_level(level);
-                self.anti_entropy.set_format_level(level);
-                self.replicas.set_format_level(level);
-                let mut said = Vec::new();
-                self.replicas.resume(now, &mut said);
-                self.apply_replicas(now, None, &mut said, out);
-            }
             Input::Activate {
                 grain,
                 may_speculate: true,

@@ -32,7 +32,7 @@ const STALLED_SAMPLES: u8 = 2;
 /// Samples without any packet after which a connection that is in use counts as dead.
 const DEAD_SAMPLES: u8 = 6;
 
-/// A datagram about links. Only peers that can relay understand these.
+/// A datagram about links.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkMessage {
     /// Asks for a relay to this host.
@@ -72,8 +72,6 @@ pub struct RelayCounts {
 pub struct LinkState {
     /// The relay, unless the connection is direct.
     pub via: Option<HostId>,
-    /// Whether the peer's release supports relaying.
-    pub supports_relay: bool,
     /// Whether the peer has stopped acknowledging, see [`StallDetector`].
     pub is_stalled: bool,
 }
@@ -126,7 +124,7 @@ impl Links {
     /// Whether this host can relay to `peer`, and `peer` to others.
     pub fn is_relay_hop(&self, peer: HostId) -> bool {
         let state = self.open.get(&peer);
-        state.is_some_and(|state| state.via.is_none() && state.supports_relay && !state.is_stalled)
+        state.is_some_and(|state| state.via.is_none() && !state.is_stalled)
     }
 
     /// Whether `peer` responds through a relay.
@@ -166,10 +164,7 @@ impl Links {
             .collect();
         // One empty report withdraws the previous one before it expires.
         let had_reported = std::mem::replace(&mut self.has_reported, !links.is_empty());
-        (had_reported || self.has_reported).then(|| {
-            let peers = self.open.iter().filter(|(_, state)| state.supports_relay);
-            (LinkMessage::Report(links), peers.map(|(peer, _)| *peer).collect())
-        })
+        (had_reported || self.has_reported).then(|| (LinkMessage::Report(links), self.open.keys().copied().collect()))
     }
 
     /// Returns this host's own broken links.
@@ -268,7 +263,6 @@ mod tests {
 
     const DIRECT: LinkState = LinkState {
         via: None,
-        supports_relay: true,
         is_stalled: false,
     };
 
@@ -283,18 +277,11 @@ mod tests {
         }
     }
 
-    fn older() -> LinkState {
-        LinkState {
-            supports_relay: false,
-            ..DIRECT
-        }
-    }
-
     #[test]
-    fn only_working_direct_links_to_current_releases_are_hops() {
+    fn only_working_direct_links_are_hops() {
         let mut links = Links::new(host(0));
         let is_stalled = true;
-        let states = [DIRECT, DIRECT, through(1), older(), LinkState { is_stalled, ..DIRECT }];
+        let states = [DIRECT, DIRECT, through(1), LinkState { is_stalled, ..DIRECT }];
         for (n, state) in (1..).zip(states) {
             links.connected(host(n), state);
         }
@@ -314,10 +301,9 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_link_is_reported_until_it_heals_and_never_to_older_releases() {
+    fn a_broken_link_is_reported_until_it_heals() {
         let mut links = Links::new(host(0));
         links.connected(host(1), DIRECT);
-        links.connected(host(3), older());
         assert_eq!(links.tick(Time(0)), None);
         links.connected(host(2), through(1));
         let report = |links| Some((LinkMessage::Report(links), vec![host(1), host(2)]));

@@ -1,7 +1,7 @@
 //! Partial failures that a host reports about itself: it is alive, but a poor place for a new activation.
 //!
-//! Only impaired hosts send reports, and a report expires unless it is repeated. A host that says nothing, such as one
-//! of an earlier release, counts as healthy.
+//! Only impaired hosts send reports, and a report expires unless it is repeated. A host that says nothing
+//! counts as healthy.
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,6 @@ use granary_core::id::HostId;
 use super::LoadReport;
 use crate::configuration::config::{Config, ConfigNumber};
 use crate::fanout::{Fanout, Ring};
-use crate::format_level::FormatLevel;
 
 // Smaller changes are noise to placement and balancing.
 const CPU_PERMILLE: u16 = 30;
@@ -22,11 +21,6 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// Takes the cluster's format level.
-    pub fn set_format_level(&mut self, level: FormatLevel) {
-        self.fanout.set_format_level(level);
-    }
-
     /// Call this when membership sees a change: a host that was away has no reports.
     pub fn announce(&mut self) {
         self.fanout.announce();

@@ -66,7 +66,7 @@ struct World {
     /// Grains by the hosts that know them, and what these have of them. Commit 2 is the last acknowledged one.
     grains: BTreeMap<GrainKey, BTreeMap<HostId, Presence>>,
     /// What every host reports about itself.
-    lister: Option<Lister>,
+    lister: Lister,
     /// Hosts that do not respond before this time.
     delayed: BTreeMap<HostId, Time>,
     /// When hosts stop responding.
@@ -95,7 +95,7 @@ impl World {
         };
         World {
             grains: (0..grains).map(key).map(|key| (key.clone(), replicas(&key))).collect(),
-            lister: Some(Lister::new(Durability::Committed, true, Some(&config))),
+            lister: Lister::new(Durability::Committed, true, Some(&config)),
             delayed: BTreeMap::new(),
             config: Arc::new(config),
             rng: Rng::new(seed),
@@ -386,7 +386,7 @@ fn lists_that_may_lack_grains_give_no_share() {
         answer(&|world| world.dead = [(host(2), Time(0)), (host(3), Time(0))].into()),
         (100, None)
     );
-    let volatile = |world: &mut World| world.lister = Some(Lister::new(Durability::Volatile, true, None));
+    let volatile = |world: &mut World| world.lister = Lister::new(Durability::Volatile, true, None);
     assert_eq!(answer(&volatile), (100, Some(10_000)));
     let one_is_away = |world: &mut World| {
         volatile(world);
@@ -395,7 +395,7 @@ fn lists_that_may_lack_grains_give_no_share() {
     assert_eq!(answer(&one_is_away), (100, None));
     let moved = |world: &mut World| {
         let next = ConfigNumber(world.config.n.0 + 1);
-        world.lister.as_mut().unwrap().config = Some((next, next));
+        world.lister.config = Some((next, next));
     };
     assert_eq!(answer(&moved), (100, None));
 }
@@ -413,7 +413,7 @@ fn the_end_of_a_handover_matters_only_if_a_host_drops_a_slot() {
             let new = std::mem::replace(&mut slot.replicas, old);
             *slot = slot.then(config.n, new, true);
         }
-        world.lister.as_mut().unwrap().config = Some((ConfigNumber(3), ConfigNumber(2)));
+        world.lister.config = Some((ConfigNumber(3), ConfigNumber(2)));
         assert_eq!(world.check(1_000 * MS).completeness.share().is_some(), is_complete);
     }
 }
@@ -452,14 +452,9 @@ fn grains_are_called_when_no_quorum_vouches_for_a_replica() {
             )
         });
     }));
-    // Hosts of earlier releases list keys only.
-    assert!(is_all_called(&|world| {
-        (2..=3).for_each(|number| set(world, number, Presence::default()));
-        world.lister = None;
-    }));
     // The host that is away may have acknowledged a change that has not arrived.
     assert!(is_all_called(&|world| {
-        world.lister = Some(Lister::new(Durability::Relaxed, true, None));
+        world.lister = Lister::new(Durability::Relaxed, true, None);
         world.frozen.insert(host(2), Time(0));
     }));
 }
@@ -481,7 +476,7 @@ fn an_invalid_response_silences_its_host() {
     out.clear();
     // The second key comes twice, and counts once.
     let (host, grains) = (host(1), vec![listed("a"), listed("b"), listed("b"), listed("a")]);
-    let (more, lister) = (false, None);
+    let (more, lister) = (false, Lister::new(Durability::Committed, true, None));
     query.handle(
         Time(1),
         Input::Listed {

@@ -13,8 +13,7 @@
 //! A host that is cut off from only some peers cannot tell that from their skipped summaries for a long time. So a peer
 //! whose commits it does not respond to reports their shared slots as lagging in its place.
 //!
-//! Digests only decide when to repair: safety never depends on them. Hosts of older releases send no summaries, and are
-//! never counted as lagging. They do respond to the requests of a repair.
+//! Digests only decide when to repair: safety never depends on them.
 //!
 //! **Not here:** the repair of one slot (`replica/repair.rs`), its rate limit (`transfers.rs`).
 
@@ -29,7 +28,6 @@ use super::replica::{RepairEvent, Replica};
 use super::replicas::Replicas;
 use crate::configuration::config::{Config, ConfigNumber};
 use crate::fanout::{Fanout, REPEATS, ROUND_NANOS, Ring};
-use crate::format_level::FormatLevel;
 use crate::membership::MemberChange;
 use crate::slot::{SLOTS, Slot, SlotSet};
 
@@ -251,11 +249,6 @@ impl AntiEntropy {
         }
     }
 
-    /// Takes the cluster's format level.
-    pub fn set_format_level(&mut self, level: FormatLevel) {
-        self.fanout.set_format_level(level);
-    }
-
     /// When [`Input::Wake`] is due.
     pub fn deadline(&self) -> Option<Time> {
         self.tick_at
@@ -333,7 +326,7 @@ impl AntiEntropy {
         // The neighbours send in every round, so a host that hears nobody need not wait for the others' turns.
         let is_isolated = now.nanos_since(self.heard_at) > SILENCE_NANOS;
         for peer in self.peers.values_mut().filter(|peer| !peer.is_silent) {
-            let is_overdue = is_isolated || peer.is_gone || peer.is_neighbour || !self.fanout.may_skip();
+            let is_overdue = is_isolated || peer.is_gone || peer.is_neighbour;
             let limit = SILENCE_NANOS + if is_overdue { 0 } else { self.ring.slack_nanos() };
             if peer.heard_at.is_some_and(|at| now.nanos_since(at) > limit) {
                 peer.is_silent = true;
@@ -354,7 +347,7 @@ impl AntiEntropy {
         self.suspected = SlotSet::new();
         let unnoticed = SILENCE_ROUNDS..SILENCE_ROUNDS + self.ring.slack_nanos() / ROUND_NANOS;
         for peer in self.peers.values_mut() {
-            let is_skipped = self.fanout.may_skip() && !peer.is_neighbour && peer.heard_at.is_some();
+            let is_skipped = !peer.is_neighbour && peer.heard_at.is_some();
             if peer.is_gone {
                 peer.suspected_until = now;
             } else if is_skipped && unnoticed.contains(&peer.unanswered_rounds) {

@@ -10,7 +10,7 @@
 //! 4. the replica has responded to a later request with the same epoch.
 //!
 //! Step 4 is the response that **invariant 9** asks for. A read that lacks a quorum of such replicas, at first or later, takes
-//! the proposer's own path, which names its grain. That also covers peers of earlier releases, which never respond.
+//! the proposer's own path, which names its grain.
 //!
 //! **Not here:** that path (`proposer/reads.rs`), and when a holder is displaced (`replica/groups.rs`).
 

@@ -326,7 +326,7 @@ pub enum Handover {
         after: Option<GrainId>,
         /// The slot's floor: grains that aren't listed accept nothing below it.
         floor: Option<Ballot>,
-        /// Grains in the order of their ids. From format level 3 on, a provisional one has a second head without a commit.
+        /// Grains in the order of their ids. A provisional one has a second head without a commit.
         heads: Vec<GrainHead>,
         /// Whether more grains follow.
         more: bool,

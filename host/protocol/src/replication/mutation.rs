@@ -49,6 +49,8 @@ pub enum Mutation {
     EarlyOwnAccept,
     /// A speculation is aborted when one of the two other replicas has refused its commit.
     EarlyAbort,
+    /// A handover does not mark a copied commit that a later promise outranks as provisional.
+    NoMarks,
 }
 
 impl Mutation {

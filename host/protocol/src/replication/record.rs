@@ -63,7 +63,7 @@ pub enum ReplicaRecord {
     },
     /// All grains of the slot are dropped: other replicas have them.
     Discard,
-    /// Marks a grain's commit as one that the replica has not voted for, or ends that. Needs format level 3.
+    /// Marks a grain's commit as one that the replica has not voted for, or ends that.
     Provisional {
         /// The marked grain.
         grain: GrainId,

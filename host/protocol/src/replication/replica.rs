@@ -199,8 +199,6 @@ pub struct Replica {
     /// Only while the replica serves.
     repair: Option<Box<Repair>>,
     marks: Marks,
-    /// Whether the cluster's format level allows marks.
-    pub(super) may_mark: bool,
     /// The last ticket given out.
     pub(super) ticket: u64,
     persisted: u64,
@@ -230,7 +228,6 @@ impl Replica {
             install: None,
             repair: None,
             marks: Marks::default(),
-            may_mark: true,
             ticket: 0,
             persisted: 0,
             waiting: VecDeque::new(),

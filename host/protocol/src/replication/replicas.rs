@@ -14,7 +14,6 @@ use super::mutation::{Mutation, Rules};
 use super::record::ReplicaRecord;
 use super::replica::{Input, Limits, Output, Replica};
 use super::transfers::{self, Transfers};
-use crate::format_level::FormatLevel;
 use crate::slot::{SLOTS, Slot, SlotMap};
 
 /// All replicas of one host, by slot.
@@ -23,7 +22,6 @@ pub struct Replicas {
     me: HostId,
     limits: Limits,
     rules: Rules,
-    level: FormatLevel,
     slots: SlotMap<Replica>,
     deadlines: BTreeSet<(Time, Slot)>,
     transfers: Transfers,
@@ -41,7 +39,6 @@ impl Replicas {
             me,
             limits,
             rules,
-            level: FormatLevel::FIRST,
             slots: SlotMap::default(),
             deadlines: BTreeSet::new(),
             transfers: Transfers::new(limits.retry_nanos, rules),
@@ -49,21 +46,6 @@ impl Replicas {
             takeovers: Takeovers::default(),
             outputs: Vec::new(),
         }
-    }
-
-    /// Takes the cluster's format level.
-    pub fn set_format_level(&mut self, level: FormatLevel) {
-        self.level = level;
-    }
-
-    /// The level that was last set.
-    pub fn format_level(&self) -> FormatLevel {
-        self.level
-    }
-
-    /// Sends the requests that have waited for the format level.
-    pub fn resume(&mut self, now: Time, out: &mut Vec<(Slot, Output)>) {
-        self.send_requests(now, self.transfers.peers(), out);
     }
 
     /// Takes in a durable record of a slot at a start, in the slot's order.
@@ -89,9 +71,7 @@ impl Replicas {
             _ => (None, false),
         };
         let mut outputs = std::mem::take(&mut self.outputs);
-        let may_mark = self.level >= FormatLevel::EDITIONS;
         let replica = self.slot(slot);
-        replica.may_mark = may_mark;
         let (before, last_ticket) = (replica.deadline(), replica.ticket);
         let displaced = replica.handle(now, input, &mut outputs);
         let (after, ticket, digest) = (replica.deadline(), replica.ticket, replica.digest);
@@ -187,10 +167,6 @@ impl Replicas {
 
     /// Sends each of these peers as many requests as its window allows.
     fn send_requests(&mut self, now: Time, peers: Vec<HostId>, out: &mut Vec<(Slot, Output)>) {
-        // The level decides whether a handover may mark its copies, and that cannot be made up for later.
-        if self.level == FormatLevel::UNKNOWN {
-            return;
-        }
         for to in peers {
             self.transfers.fill(now, to, |slot| {
                 let (request, message) = self.slots.get_mut(slot)?.requests()?.next(slot, to)?;

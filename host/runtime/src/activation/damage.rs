@@ -1,7 +1,7 @@
 //! The failures of requests that need a grain's damaged state.
 //!
-//! Between hosts, a failure is a code and a detail, and earlier releases both send and look for these details. So the
-//! texts cannot change, and only [`Damage::of`] reads them.
+//! Between hosts, a failure is a code and a detail, so these texts are part of the peer protocol.
+//! Only [`Damage::of`] reads them.
 //!
 //! **Not here:** finding damage (`granary_storage`), discarding a damaged state (`calls::damaged`).
 

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::guest::Refusal;
 use granary_core::guest::wit::tokens::{Grant, Revocation};
 use granary_core::id::GrainType;
 use granary_grain::environment::{Config, Pending, RequestOptions};
 use granary_outgoing::{Failure, Request};
-use granary_protocol::format_level::FormatLevel;
 
 use super::Parts;
 use crate::type_config::{TypeConfig, TypeConfigs};
@@ -18,7 +17,6 @@ struct GuestConfig {
     configs: Arc<TypeConfigs>,
     kind: GrainType,
     config: Arc<TypeConfig>,
-    level: FormatLevel,
 }
 
 pub(super) fn of(parts: &Parts, kind: &GrainType) -> Arc<dyn Config> {
@@ -26,7 +24,6 @@ pub(super) fn of(parts: &Parts, kind: &GrainType) -> Arc<dyn Config> {
         configs: parts.configs.clone(),
         kind: kind.clone(),
         config: parts.configs.of(kind),
-        level: parts.format_level(),
     })
 }
 
@@ -59,9 +56,6 @@ impl Config for GuestConfig {
             is_at_most_once: request.is_at_most_once(),
             stream_to: request.stream_to(),
         })?;
-        if request.has_placeholders() && !request.is_in_parts() {
-            (self.level).require(FormatLevel::SESSIONS, Code::EffectNotAllowed, "a secret in a query")?;
-        }
         self.configs
             .grant(&self.kind, &self.config, &request)
             .map_err(refusal)?;

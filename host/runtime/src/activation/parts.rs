@@ -16,7 +16,6 @@ use granary_core::waits::WaitGraph;
 use granary_grain::activation::Limits;
 use granary_grain::blobs::store::{Store, no_store};
 use granary_grain::rows::finder::RowFinder;
-use granary_protocol::format_level::FormatLevel;
 use granary_storage::{Storage, Stored, StoredGrains};
 use granary_wasm::snapshot::Tracking;
 use granary_wasm::{Engine, Pool};
@@ -66,7 +65,7 @@ pub struct Parts {
     pub clock: Clock,
     pub(crate) limits: Limits,
     pub(crate) upgrade_timeout: Duration,
-    /// Whether the state is saved around each read of edition 3, to find reads that change it.
+    /// Whether the state is saved around each read, to find reads that change it.
     pub(crate) checks_reads: bool,
     /// The cluster, once this host is in one.
     pub cluster: Arc<OnceLock<cluster::Handle>>,
@@ -211,7 +210,6 @@ impl Parts {
 
     /// The blob store, if this host can use one. It may be unreachable.
     pub fn blob_store(&self) -> Result<Arc<dyn Store>, CallFailure> {
-        (self.format_level()).require(FormatLevel::BLOBS, Code::EffectNotAllowed, "a blob")?;
         match self.blob_store.get() {
             Some((store, is_shared)) if *is_shared || self.cluster().is_none() => Ok(store.clone()),
             _ => Err(no_store()),
@@ -221,12 +219,6 @@ impl Parts {
     /// The cluster, unless this host is alone.
     pub fn cluster(&self) -> Option<&cluster::Handle> {
         self.cluster.get()
-    }
-
-    /// The format level that new commits may use; see [`Modules::format_level`].
-    pub(crate) fn format_level(&self) -> FormatLevel {
-        self.cluster()
-            .map_or(FormatLevel::NEWEST, cluster::Handle::format_level)
     }
 
     pub(crate) fn token(&self) -> Token {

@@ -53,8 +53,6 @@ impl Calls {
     pub async fn post(&self, call: Invocation, delay: Duration) -> Reply {
         let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
         let prepare = || {
-            let level = self.parts().format_level();
-            level.require_effects(Code::EffectNotAllowed, "sending a message")?;
             let receiver = self.parts().modules.revisions(&call.grain.kind)?.current();
             let (message, trace) = ((&*call.method, &call.args[..]), (call.id, call.span));
             let work = post(&receiver, &call.grain, &call.identity, message, trace, delay_ms)?;

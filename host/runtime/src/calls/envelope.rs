@@ -10,10 +10,9 @@ use granary_cluster::{Topic, decode, encode, encode_request};
 use granary_core::api::pipelining::Position;
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, HostId, RequestId, Revision, Seq};
-use granary_core::idempotency::{SHARED_SCOPE, client_of};
 use granary_core::identity::Identity;
 use granary_core::message::{Envelope, MemoryWork, Once, Precondition, Reply, RestsOn, Token, Work};
-use granary_core::system::{Branch, CallRecord, Encoding, SystemWork};
+use granary_core::system::{Encoding, SystemWork};
 use granary_core::time::Time;
 use granary_protocol::routing::ForwardState;
 use serde::{Deserialize, Serialize};
@@ -27,59 +26,14 @@ pub(super) enum GrainRequest<T> {
     ProbeDeadlock(GrainId, GrainId, u8),
     /// Cancel the asker's call of this number: it's part of a circle.
     Cancel(u64),
-    /// Serve this request, which has this [`Once::alias`]. Since wire version 6.
-    InvokeWithAlias(T, u64),
-    /// Serve this request, which has this alias, or 0, and this encoded [`Identity`]. Since wire version 6.
-    InvokeAs(T, u64, Vec<u8>),
-    /// Send the chunk of this held image that starts at this offset. Sent only at format level 2.
+    /// Send the chunk of this held image that starts at this offset.
     ImageChunk(u64, u64),
-    /// Serve this request, which has this encoded [`Identity`] and [`CallRecord`]. The response is followed by the
-    /// encoded aftermath of a failure. Sent only at format level 3.
-    InvokeRecorded(T, Vec<u8>, Vec<u8>),
-    /// Serve this request, which has this encoded [`Identity`] and [`Branch`]. Sent only at format level 4.
-    InvokeInTransaction(T, Vec<u8>, Vec<u8>),
-    /// Like `InvokeAs`, with the fields of a [`Position`]. Sent only at format level 4.
-    InvokePipelined(T, u64, Vec<u8>, (u64, u64, bool)),
 }
 
 impl GrainRequest<&SentEnvelope> {
     /// Encodes a request that is sent on.
-    pub(super) fn invoke(sent: &SentEnvelope, alias: Option<NonZeroU64>, identity: Option<&Identity>) -> Bytes {
-        if let Some(identity) = identity {
-            let request = GrainRequest::InvokeAs(sent, alias.map_or(0, NonZeroU64::get), identity.to_bytes());
-            return encode_request(Topic::Grains, &request);
-        }
-        let with_alias = |alias: NonZeroU64| GrainRequest::InvokeWithAlias(sent, alias.get());
-        encode_request(Topic::Grains, &alias.map_or(GrainRequest::Invoke(sent), with_alias))
-    }
-
-    /// Encodes a client's pipelined call.
-    pub(super) fn invoke_pipelined(
-        sent: &SentEnvelope,
-        alias: Option<NonZeroU64>,
-        identity: &Identity,
-        position: Position,
-    ) -> Bytes {
-        let (alias, position) = (
-            alias.map_or(0, NonZeroU64::get),
-            (position.pipeline, position.index, position.follows),
-        );
-        encode_request(
-            Topic::Grains,
-            &GrainRequest::InvokePipelined(sent, alias, identity.to_bytes(), position),
-        )
-    }
-
-    /// Encodes a call within a transaction.
-    pub(super) fn invoke_in_transaction(sent: &SentEnvelope, identity: &Identity, branch: &Branch) -> Bytes {
-        let request = GrainRequest::InvokeInTransaction(sent, identity.to_bytes(), branch.to_bytes());
-        encode_request(Topic::Grains, &request)
-    }
-
-    /// Encodes a turn's call that carries a record.
-    pub(super) fn invoke_recorded(sent: &SentEnvelope, identity: &Identity, record: &CallRecord) -> Bytes {
-        let request = GrainRequest::InvokeRecorded(sent, identity.to_bytes(), record.to_bytes());
-        encode_request(Topic::Grains, &request)
+    pub(super) fn invoke(sent: &SentEnvelope) -> Bytes {
+        encode_request(Topic::Grains, &GrainRequest::Invoke(sent))
     }
 }
 
@@ -104,43 +58,46 @@ pub(super) struct SentEnvelope {
     kind: String,
     key: String,
     work: SentWork,
-    once: Option<([u8; 16], [u8; 16], u64)>,
+    once: Option<SentOnce>,
+    /// An encoded [`Identity`], unless it is the default.
+    identity: Option<Vec<u8>>,
+    /// The encoded record of a retried turn.
+    record: Option<Vec<u8>>,
+    /// The encoded branch of a transaction.
+    branch: Option<Vec<u8>>,
+    /// The fields of a [`Position`].
+    position: Option<(u64, u64, bool)>,
+    is_live: bool,
     chain: Vec<GrainId>,
     /// Time left until the deadline: clocks differ.
     left_nanos: u64,
     forward_state: ForwardState,
-    /// The sender's number for the request, with the flags [`TRACED`], [`LEGACY_ID`] and [`LIVE`].
+    /// The sender's number for the request, with the flag [`TRACED`].
     number: u64,
 }
 
-/// What the variants of [`GrainRequest`] add to a [`SentEnvelope`].
-#[derive(Default)]
-pub(super) struct Extras {
-    pub(super) alias: Option<NonZeroU64>,
-    pub(super) identity: Identity,
-    pub(super) record: Option<Arc<CallRecord>>,
-    pub(super) branch: Option<Arc<Branch>>,
-    pub(super) position: Option<Position>,
+/// The wire form of a [`Once`]. The grain's host computes [`Once::exact`].
+#[derive(Serialize, Deserialize)]
+struct SentOnce {
+    call: [u8; 16],
+    fingerprint: [u8; 16],
+    client: u64,
+    legacy: Option<NonZeroU64>,
+    alias: Option<NonZeroU64>,
 }
 
 /// Set in the number of a traced request. The id of the sender's span follows from the number, so that a trace needs no
 /// bytes on the way.
 const TRACED: u64 = 1 << 63;
 
-/// Set in the number of a request that carries [`Once::legacy`] in place of its client, which is that of the shared
-/// scope. This needs no new wire version: release 8bdc53f ignores the flag and takes the value for a client, so it
-/// deduplicates as before and applies only the table's limit to such calls, not the limit per client.
-const LEGACY_ID: u64 = 1 << 62;
-
-/// Set in the number of a request that is [live](Envelope::is_live). Releases up to 0.4.0 ignore the flag and reply
-/// without sources, which their editions do not follow anyway.
-const LIVE: u64 = 1 << 61;
-
 /// Returns a request's number for its way to another host.
 pub(super) fn number_of(envelope: &Envelope, token: Token) -> u64 {
-    let legacy = envelope.once.and_then(|once| once.legacy);
-    let live = if envelope.is_live { LIVE } else { 0 };
-    token.0 | envelope.span.map_or(0, |_| TRACED) | legacy.map_or(0, |_| LEGACY_ID) | live
+    token.0 | envelope.span.map_or(0, |_| TRACED)
+}
+
+/// Decodes an optional field. The outer `None` means that it is malformed.
+fn decode_field<T: Encoding>(bytes: Option<Vec<u8>>) -> Option<Option<T>> {
+    bytes.map(|bytes| T::from_bytes(&bytes)).transpose().ok()
 }
 
 #[derive(Serialize, Deserialize)]
@@ -154,13 +111,12 @@ enum SentWork {
     Delete,
     Upgrade,
     Expire,
-    /// The sequence numbers that match, or `None` for any. Since wire version 6.
+    /// The sequence numbers that match, or `None` for any.
     DeleteIf(Option<Vec<u64>>),
-    /// An encoded [`SystemWork`]. Sent only at format level 2, so no host of wire version 5 receives it.
+    /// An encoded [`SystemWork`].
     System(Vec<u8>),
-    /// Sent only at format level 2.
     Snapshot,
-    /// An image or its ticket, and whether to overwrite. Sent only at format level 2.
+    /// An image or its ticket, and whether to overwrite.
     Replace(Vec<u8>, bool),
 }
 
@@ -196,10 +152,18 @@ impl SentEnvelope {
                     MemoryWork::Replace { image, overwrites } => SentWork::Replace(image.to_vec(), *overwrites),
                 },
             },
-            once: envelope.once.map(|once| {
-                let client = once.legacy.map_or(once.client, NonZeroU64::get);
-                (once.call.0, once.fingerprint, client)
+            once: envelope.once.map(|once| SentOnce {
+                call: once.call.0,
+                fingerprint: once.fingerprint,
+                client: once.client,
+                legacy: once.legacy,
+                alias: once.alias,
             }),
+            identity: (envelope.identity != Identity::default()).then(|| envelope.identity.to_bytes()),
+            record: envelope.record.as_deref().map(Encoding::to_bytes),
+            branch: envelope.branch.as_deref().map(Encoding::to_bytes),
+            position: envelope.position.map(|it| (it.pipeline, it.index, it.follows)),
+            is_live: envelope.is_live,
             chain: envelope.chain.to_vec(),
             left_nanos: envelope.deadline.nanos_since(now),
             forward_state,
@@ -212,19 +176,8 @@ impl SentEnvelope {
         self.number
     }
 
-    /// Returns the envelope from this host and how it has travelled; `None` when a peer has sent names that there can't be.
-    pub(super) fn open(
-        self,
-        from: HostId,
-        Extras {
-            alias,
-            identity,
-            record,
-            branch,
-            position,
-        }: Extras,
-        now: Time,
-    ) -> Option<(Envelope, ForwardState)> {
+    /// Returns the envelope from this host and how it has travelled; `None` when the peer has sent an invalid field.
+    pub(super) fn open(self, from: HostId, now: Time) -> Option<(Envelope, ForwardState)> {
         let grain = GrainName::new(GrainType::new(&self.kind).ok()?, GrainKey::new(&self.key).ok()?);
         let work = match self.work {
             SentWork::Call {
@@ -250,30 +203,37 @@ impl SentEnvelope {
                 Work::Memory(Arc::new(MemoryWork::Replace { image, overwrites }))
             }
         };
-        let has_legacy_id = self.number & LEGACY_ID != 0;
-        let once = self.once.map(|(call, fingerprint, client)| Once {
-            call: CallId(call),
-            fingerprint,
-            client: if has_legacy_id { client_of(SHARED_SCOPE) } else { client },
-            legacy: NonZeroU64::new(client).filter(|_| has_legacy_id),
-            alias,
+        let once = self.once.map(|once| Once {
+            call: CallId(once.call),
+            fingerprint: once.fingerprint,
+            client: once.client,
+            legacy: once.legacy,
+            alias: once.alias,
             exact: None,
         });
+        let identity = match self.identity {
+            Some(bytes) => Identity::from_bytes(&bytes).ok()?,
+            None => Identity::default(),
+        };
         let envelope = Envelope {
             id: RequestId(self.id),
             grain,
             work,
             once,
-            record,
-            branch,
+            record: decode_field(self.record)?,
+            branch: decode_field(self.branch)?,
             chain: self.chain.into(),
             deadline: now.plus_nanos(self.left_nanos),
             caller: None,
             identity,
             max_age: Duration::ZERO,
             stateless: false,
-            is_live: self.number & LIVE != 0,
-            position,
+            is_live: self.is_live,
+            position: self.position.map(|(pipeline, index, follows)| Position {
+                pipeline,
+                index,
+                follows,
+            }),
             span: (self.number & TRACED != 0).then(|| spans::of_message(from, self.number)),
         };
         Some((envelope, self.forward_state))
@@ -297,33 +257,20 @@ struct SentFailure {
     committed: u8,
     error: Option<Vec<u8>>,
     status: Option<u16>,
+    /// An encoded [`CallFailure::aftermath`].
+    aftermath: Option<Vec<u8>>,
 }
 
-/// A value of [`SentFailure::committed`]: no, and the grain has no stored reply for this keyed write either. Release
-/// 8bdc53f reads it as unknown and never sends it, so a mixed cluster errs towards doubt.
+/// A value of [`SentFailure::committed`]: no, and the grain has no stored reply for this keyed write either.
 const VERIFIED_NO: u8 = 3;
 
 impl SentReply {
-    /// Encodes the response to a request, which `is_recorded` if it has carried a record.
-    pub(super) fn encode(reply: Reply, is_recorded: bool) -> Bytes {
-        if !is_recorded {
-            return encode(&SentReply::new(reply));
-        }
-        let aftermath = reply.result.as_ref().err().and_then(|it| it.aftermath.as_deref());
-        let aftermath = aftermath.map(Encoding::to_bytes);
-        encode(&(SentReply::new(reply), aftermath))
+    pub(super) fn encode(reply: Reply) -> Bytes {
+        encode(&SentReply::new(reply))
     }
 
-    pub(super) fn decode(bytes: &[u8], is_recorded: bool) -> Option<Reply> {
-        if !is_recorded {
-            return decode(bytes).map(SentReply::open);
-        }
-        let (sent, aftermath) = decode::<(SentReply, Option<Vec<u8>>)>(bytes)?;
-        let mut reply = sent.open();
-        if let (Err(failure), Some(aftermath)) = (&mut reply.result, aftermath) {
-            failure.aftermath = Some(Box::new(Encoding::from_bytes(&aftermath).ok()?));
-        }
-        Some(reply)
+    pub(super) fn decode(bytes: &[u8]) -> Option<Reply> {
+        decode(bytes).and_then(SentReply::open)
     }
 
     fn new(reply: Reply) -> SentReply {
@@ -340,6 +287,7 @@ impl SentReply {
                 },
                 error: failure.error,
                 status: failure.status,
+                aftermath: failure.aftermath.as_deref().map(Encoding::to_bytes),
             }),
             seq: reply.seq.0,
             revision: reply.revision.0,
@@ -352,9 +300,10 @@ impl SentReply {
         }
     }
 
-    fn open(self) -> Reply {
+    fn open(mut self) -> Option<Reply> {
         let is_verified = matches!(&self.result, Err(failure) if failure.committed == VERIFIED_NO);
-        Reply {
+        let aftermath = decode_field(self.result.as_mut().err().and_then(|it| it.aftermath.take()))?;
+        Some(Reply {
             result: self.result.map_err(|failure| CallFailure {
                 // A peer of a later release may have more codes.
                 code: Code::from_word(&failure.code).unwrap_or(Code::Internal),
@@ -366,7 +315,7 @@ impl SentReply {
                 },
                 error: failure.error,
                 status: failure.status,
-                aftermath: None,
+                aftermath: aftermath.map(Box::new),
             }),
             seq: Seq(self.seq),
             revision: Revision(self.revision),
@@ -378,18 +327,19 @@ impl SentReply {
             // The grain's host has confirmed the reply, so its grounds matter only for a keyed write's outcome.
             rests_on: if is_verified { RestsOn::State } else { RestsOn::Nothing },
             by: self.by,
-        }
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use granary_core::idempotency::SHARED_SCOPE;
     use granary_wire_schema::WireSchema;
 
     use super::*;
 
     #[test]
-    fn forwarding_preserves_the_client_and_the_legacy_id() {
+    fn forwarding_preserves_the_key_the_caller_and_the_position() {
         let grain = GrainName::new(GrainType::new("counter").unwrap(), GrainKey::new("a").unwrap());
         for (scope, has_legacy_id) in [("address:10.0.0.7", true), ("token:ci", false), (SHARED_SCOPE, false)] {
             let once = granary_core::idempotency::once(scope, "k", grain.id(), [1; 16]);
@@ -401,29 +351,29 @@ mod tests {
                 once: Some(once),
                 record: None,
                 branch: None,
-                is_live: false,
-                position: None,
+                is_live: true,
+                position: Some(Position {
+                    pipeline: 5,
+                    index: 6,
+                    follows: true,
+                }),
                 chain: [].into(),
                 deadline: Time(9),
                 caller: None,
-                identity: Identity::default(),
+                identity: Identity::Service(Some("ci".into())),
                 max_age: Duration::ZERO,
                 stateless: false,
                 span: None,
             };
             let number = number_of(&envelope, Token(3));
             let sent = SentEnvelope::new(&envelope, ForwardState::default(), number, Time(0));
-            let (opened, _) = sent
-                .open(
-                    HostId([4; 16]),
-                    Extras {
-                        alias: once.alias,
-                        ..Extras::default()
-                    },
-                    Time(0),
-                )
-                .unwrap();
-            assert_eq!((opened.once, opened.span), (Some(once), None));
+            let sent: SentEnvelope = decode(&encode(&sent)).unwrap();
+            let (opened, _) = sent.open(HostId([4; 16]), Time(0)).unwrap();
+            assert_eq!((opened.once, opened.span, opened.is_live), (Some(once), None, true));
+            assert_eq!(
+                (opened.identity, opened.position),
+                (envelope.identity, envelope.position)
+            );
         }
     }
 
@@ -434,7 +384,7 @@ mod tests {
                 rests_on,
                 ..Reply::refused(CallFailure::before(Code::Deadlock, "a cycle"))
             };
-            assert_eq!(SentReply::new(reply.clone()).open(), reply);
+            assert_eq!(SentReply::new(reply.clone()).open(), Some(reply));
         }
     }
 

@@ -6,15 +6,13 @@
 //! **Not here:** finding a grain's host (`granary_protocol::routing`), carrying bytes (`cluster::transport`).
 
 use granary_base::timeout;
-use granary_cluster::{CallError, Handle, Route, WireVersion};
+use granary_cluster::{CallError, Handle, Route};
 use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{Ballot, GrainId, GrainType, HostId, Revision};
-use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Principal, Reply, RestsOn, Work};
 use granary_grain::transactions::messages::frees_held_grain;
 use granary_grain::turn::rerun::is_misfit;
-use granary_protocol::format_level::FormatLevel;
 use granary_protocol::placement::Policy;
 use granary_protocol::routing::{ForwardState, RouteError};
 
@@ -43,7 +41,7 @@ impl Calls {
         let attempt = self.attempt(cluster, envelope, sender, forward_state, &mut None).await;
         let mut reply = attempt.into_reply();
         if !envelope.is_keyed_write() {
-            // The sender needs the grounds only for a keyed write, and earlier releases would read them as a doubt.
+            // The sender needs the grounds only for a keyed write.
             reply.rests_on = RestsOn::Nothing;
         }
         reply
@@ -57,7 +55,7 @@ impl Calls {
         pipelined: Option<&PipelinedCall>,
     ) -> Reply {
         let (mut attempts, mut tried) = (Attempts::new(&envelope), None);
-        let pipelined = pipelined.filter(|_| self.may_follow(envelope.is_read(), envelope.stateless));
+        let pipelined = pipelined.filter(|_| Calls::may_follow(envelope.is_read(), envelope.stateless));
         loop {
             let forward_state = ForwardState {
                 tried: tried.take(),
@@ -78,10 +76,9 @@ impl Calls {
         }
     }
 
-    /// Whether a call may be sent before the earlier ones of its pipeline have ended. Only a commit proves the order, and
-    /// a host of an older release would not check it.
-    pub(super) fn may_follow(&self, is_read: bool, is_stateless: bool) -> bool {
-        !is_read && !is_stateless && self.parts().format_level() >= FormatLevel::PIPELINING
+    /// Whether a call may be sent before the earlier ones of its pipeline have ended. Only a commit proves the order.
+    pub(super) fn may_follow(is_read: bool, is_stateless: bool) -> bool {
+        !is_read && !is_stateless
     }
 
     /// Waits until a pipelined call may make its next attempt.
@@ -322,22 +319,6 @@ impl Calls {
             .inspect_err(|_| self.parts().metrics.surplus_refused.inc())
     }
 
-    /// The caller, unless the receiver assumes it anyway, or may be of an older release and cannot need it. Such a host
-    /// refuses a request that names its caller, so it never runs a user's call as a service's.
-    fn identity_to_send<'a>(&self, envelope: &'a Envelope) -> Option<&'a Identity> {
-        let is_sent = match &envelope.identity {
-            Identity::Service(None) => false,
-            Identity::User(_) => true,
-            _ if self.parts().format_level() >= FormatLevel::EFFECTS => true,
-            // This host may hear of a deploy before it hears of the level that allowed it.
-            _ => {
-                let revisions = self.parts().modules.revisions(&envelope.grain.kind);
-                revisions.is_ok_and(|revisions| revisions.current().code().imports_caller())
-            }
-        };
-        is_sent.then_some(&envelope.identity)
-    }
-
     async fn send_there(
         &self,
         cluster: &Handle,
@@ -345,17 +326,6 @@ impl Calls {
         sender: Option<Sender>,
         (to, forward_state): (HostId, ForwardState),
     ) -> Result<Reply, CallError> {
-        let is_older = || {
-            cluster
-                .wire_version(to)
-                .is_some_and(|version| version < WireVersion::V6)
-        };
-        if matches!(envelope.work, Work::DeleteIf(_)) && is_older() {
-            let detail = "the grain's host runs a release that cannot check if-match: finish upgrading the cluster";
-            return Ok(Reply::refused(CallFailure::before(Code::NotImplemented, detail)));
-        }
-        let alias = envelope.once.and_then(|once| once.alias);
-        let alias = alias.filter(|_| cluster.wire_version(to) >= Some(WireVersion::V6));
         let number = number_of(envelope, self.parts().token());
         let sent = SentEnvelope::new(envelope, forward_state, number, self.parts().clock.time());
         let callee = envelope.grain.id();
@@ -371,14 +341,7 @@ impl Calls {
             .parts()
             .spans
             .begin_message(envelope.id, envelope.span, (here, number), name);
-        let request = match (&envelope.record, &envelope.branch) {
-            (_, Some(branch)) => GrainRequest::invoke_in_transaction(&sent, &envelope.identity, branch),
-            (Some(record), None) => GrainRequest::invoke_recorded(&sent, &envelope.identity, record),
-            (None, None) if let Some(position) = envelope.position => {
-                GrainRequest::invoke_pipelined(&sent, alias, &envelope.identity, position)
-            }
-            (None, None) => GrainRequest::invoke(&sent, alias, self.identity_to_send(envelope)),
-        };
+        let request = GrainRequest::invoke(&sent);
         let answer = cluster.call(to, request, self.time_left(envelope.deadline));
         // The search for a circle begins where the call was sent to first.
         let within_a_turn = sender.filter(|_| !envelope.chain.is_empty());
@@ -390,7 +353,7 @@ impl Calls {
             }
             None => answer.await,
         };
-        let Some(reply) = SentReply::decode(&answer?, envelope.record.is_some()) else {
+        let Some(reply) = SentReply::decode(&answer?) else {
             return Ok(lost(
                 "cannot decode the response; that host may be running an incompatible release",
             ));

@@ -70,8 +70,6 @@ impl Calls {
     }
 
     async fn memory_work(&self, grain: &GrainName, work: MemoryWork) -> Result<(Vec<u8>, Seq), CallFailure> {
-        let level = self.parts().format_level();
-        level.require_effects(Code::NotImplemented, "copying or replacing a grain's state")?;
         let was_here = self.catalog.find(grain.id()).is_some();
         let overwrites = matches!(work, MemoryWork::Replace { overwrites: true, .. });
         let work = Work::Memory(Arc::new(work));

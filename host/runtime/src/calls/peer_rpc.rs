@@ -1,21 +1,16 @@
 //! Answers the questions that other hosts ask about calls to grains.
 
-use std::num::NonZeroU64;
-
 use bytes::Bytes;
 use granary_cluster::{Handle, decode, encode};
 use granary_core::admission::Source;
-use granary_core::api::pipelining::Position;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
-use granary_core::identity::Identity;
 use granary_core::message::Reply;
-use granary_core::system::Encoding;
 
 use super::Calls;
 use super::admission::is_from_outside;
 use super::deadlock::HOPS_MOST;
-use super::envelope::{Extras, GrainRequest, SentEnvelope, SentReply};
+use super::envelope::{GrainRequest, SentEnvelope, SentReply};
 
 /// Bytes of a value that the network's thread encodes itself. A longer one would hold up frames and probes.
 const SHORT_REPLY: usize = 16 << 10;
@@ -23,36 +18,8 @@ const SHORT_REPLY: usize = 16 << 10;
 impl Calls {
     /// Answers a question of another host; `None` when it can't be read.
     pub async fn handle_rpc(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
-        let mut extras = Extras::default();
         let sent = match decode::<GrainRequest<SentEnvelope>>(&asked)? {
             GrainRequest::Invoke(sent) => sent,
-            GrainRequest::InvokeWithAlias(sent, alias) => {
-                extras.alias = NonZeroU64::new(alias);
-                sent
-            }
-            GrainRequest::InvokeAs(sent, alias, identity) => {
-                (extras.alias, extras.identity) = (NonZeroU64::new(alias), Identity::from_bytes(&identity).ok()?);
-                sent
-            }
-            GrainRequest::InvokeRecorded(sent, identity, record) => {
-                extras.identity = Identity::from_bytes(&identity).ok()?;
-                extras.record = Some(Encoding::from_bytes(&record).ok()?);
-                sent
-            }
-            GrainRequest::InvokeInTransaction(sent, identity, branch) => {
-                extras.identity = Identity::from_bytes(&identity).ok()?;
-                extras.branch = Some(Encoding::from_bytes(&branch).ok()?);
-                sent
-            }
-            GrainRequest::InvokePipelined(sent, alias, identity, (pipeline, index, follows)) => {
-                (extras.alias, extras.identity) = (NonZeroU64::new(alias), Identity::from_bytes(&identity).ok()?);
-                extras.position = Some(Position {
-                    pipeline,
-                    index,
-                    follows,
-                });
-                sent
-            }
             GrainRequest::ProbeDeadlock(origin, at, hops) => {
                 let hops = hops.min(HOPS_MOST);
                 return Some(encode(&Box::pin(self.probe_deadlock(cluster, origin, at, hops)).await));
@@ -63,10 +30,9 @@ impl Calls {
                 return Some(encode(&true));
             }
         };
-        let is_recorded = extras.record.is_some();
-        let reply = self.invoke_sent(cluster, from, sent, extras).await;
+        let reply = self.invoke_sent(cluster, from, sent).await;
         let is_long = reply.result.as_ref().is_ok_and(|value| value.len() > SHORT_REPLY);
-        let encoded = async move { SentReply::encode(reply, is_recorded) };
+        let encoded = async move { SentReply::encode(reply) };
         match is_long {
             true => tokio::spawn(encoded).await.ok(),
             false => Some(encoded.await),
@@ -74,10 +40,13 @@ impl Calls {
     }
 
     /// Serves a request that another host has sent here, unless admission control refuses it.
-    async fn invoke_sent(&self, cluster: &Handle, from: HostId, sent: SentEnvelope, extras: Extras) -> Reply {
+    async fn invoke_sent(&self, cluster: &Handle, from: HostId, sent: SentEnvelope) -> Reply {
         let sender = (from, sent.number());
-        let Some((envelope, forward_state)) = sent.open(from, extras, self.parts().clock.time()) else {
-            return Reply::refused(CallFailure::before(Code::BadArguments, "invalid grain type or key"));
+        let Some((envelope, forward_state)) = sent.open(from, self.parts().clock.time()) else {
+            return Reply::refused(CallFailure::before(
+                Code::BadArguments,
+                "the forwarded request is invalid",
+            ));
         };
         let admitted = if is_from_outside(&envelope) {
             let left = self.time_left(envelope.deadline);

@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
 pub struct GetReplicaHealth(GrainName);
-rpc!(GetReplicaHealth => ReplicaHealth, Services(32, 33), since V7);
+rpc!(GetReplicaHealth => ReplicaHealth, Services(32, 33));
 
 /// What one host has of a grain.
 #[derive(Debug, Serialize, Deserialize)]

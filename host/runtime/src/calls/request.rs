@@ -175,7 +175,7 @@ impl Calls {
             admitted.is_ok_and(|hook| hook.is_none())
         };
         let target = current.target(Principal::Client, &call.method);
-        target.is_ok_and(|it| self.may_follow(it.read, it.stateless)) && call.identity.user().is_none_or(has_no_hook)
+        target.is_ok_and(|it| Calls::may_follow(it.read, it.stateless)) && call.identity.user().is_none_or(has_no_hook)
     }
 
     /// Waits for the earlier calls of a pipeline, and returns what is then left of `timeout`.

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use granary_cluster::Since;
 use granary_core::api::Code;
 use granary_core::id::{GrainId, GrainKey, GrainType, Revision};
 use serde::{Deserialize, Serialize};
@@ -48,7 +47,7 @@ pub struct UpgradeProgress {
     /// The first hundred stuck grains.
     pub failures: Vec<UpgradeFailure>,
     /// How many grains tasks hold back, and the first hundred of them.
-    pub held: Since<7, (u64, Vec<UpgradeFailure>)>,
+    pub held: (u64, Vec<UpgradeFailure>),
 }
 
 impl UpgradeProgress {
@@ -72,13 +71,11 @@ impl UpgradeProgress {
         }
         self.failures.sort_by(|a, b| a.key.cmp(&b.key));
         self.failures.truncate(LISTED);
-        if let Some((count, listed)) = other.held.0 {
-            let held = self.held.0.get_or_insert_default();
-            sum(&mut held.0, count);
-            held.1.extend(listed);
-            held.1.sort_by(|a, b| a.key.cmp(&b.key));
-            held.1.truncate(LISTED);
-        }
+        let (count, listed) = &mut self.held;
+        sum(count, other.held.0);
+        listed.extend(other.held.1);
+        listed.sort_by(|a, b| a.key.cmp(&b.key));
+        listed.truncate(LISTED);
     }
 }
 

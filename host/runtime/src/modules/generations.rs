@@ -7,10 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, GrainType, ModuleHash};
 use granary_core::rows::generations::{Generations, generations_of};
-use granary_protocol::format_level::FormatLevel;
 use granary_schema::compat::generations::next;
 use granary_storage::{Storage, StorageError};
 use granary_wasm::{split_generations, with_generations};
@@ -50,20 +49,11 @@ impl Modules {
         {
             return Ok((known.clone(), self.candidate(kind, known.into()).await?));
         }
-        let (candidate, level) = (self.candidate(kind, module.to_vec()).await?, self.format_level());
-        if candidate
-            .contract
-            .description
-            .row
-            .as_ref()
-            .is_some_and(|row| row.version != 1)
-        {
-            level.require(FormatLevel::GENERATIONS, Code::BadModule, "a row with a version")?;
-        }
+        let candidate = self.candidate(kind, module.to_vec()).await?;
         // Not a counter: after a rollback, rows of the abandoned revision's generation are still around.
         let fresh = u32::from_le_bytes(std::array::from_fn(|at| hash.0[at]));
         let generations = current.map(|it| next(&it.contract, &candidate.contract, changed, fresh));
-        let Some(generations) = generations.filter(|it| *it != inherited && level >= FormatLevel::GENERATIONS) else {
+        let Some(generations) = generations.filter(|it| *it != inherited) else {
             return Ok((module, candidate));
         };
         let module = with_generations(&upload, &generations);

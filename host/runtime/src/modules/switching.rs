@@ -11,7 +11,6 @@ use granary_base::boxed;
 use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, Revision};
-use granary_schema::compat;
 use granary_storage::ModuleRecord;
 use granary_wasm::unwrap_component;
 
@@ -43,16 +42,6 @@ impl Switch {
     pub fn is_first(&self) -> bool {
         self.edit.from.0 == 0
     }
-
-    /// Refuses a module that offers its callers less than the current one.
-    fn check_interface(&self) -> Result<(), CallFailure> {
-        let Some(from) = &self.from else { return Ok(()) };
-        let differences = compat::differences(&from.contract, &self.to.contract);
-        match differences.is_empty() {
-            true => Ok(()),
-            false => Err(breaking_change(from, &differences)),
-        }
-    }
 }
 
 /// The refusal of a module because of its `differences` from the current revision.
@@ -77,45 +66,16 @@ pub fn changed_concurrently() -> CallFailure {
 }
 
 impl Modules {
-    /// Makes `bytes` the type's current module. The flag says whether this is a new revision (`false`: these bytes were
-    /// current already). On an error nothing has changed.
-    ///
-    /// A module that offers less than the current one is refused with [`Code::BreakingChange`] and the list of
-    /// differences, unless `allow_breaking`.
+    /// Makes `bytes` the type's current module, without any check.
     #[boxed]
-    pub async fn deploy(
-        &self,
-        kind: GrainType,
-        bytes: Vec<u8>,
-        allow_breaking: bool,
-    ) -> Result<(Arc<Deployment>, bool), CallFailure> {
-        (self.deploy_after(kind, bytes, allow_breaking, |_| std::future::ready(Ok(())))).await
-    }
-
-    /// The same, once `prepare` has succeeded for the new revision.
-    pub async fn deploy_after<F: Future<Output = Result<(), CallFailure>> + Send>(
-        &self,
-        kind: GrainType,
-        bytes: Vec<u8>,
-        allow_breaking: bool,
-        prepare: impl Fn(Arc<Deployment>) -> F + Send + Sync + 'static,
-    ) -> Result<(Arc<Deployment>, bool), CallFailure> {
-        let modules = self.clone();
-        detached(async move {
-            let (_one, bytes) = (modules.shared.deploying.lock().await, Bytes::from(bytes));
-            for _ in 0..DEPLOY_TRIES {
-                let switch = modules.plan_deploy(&kind, bytes.clone()).await?;
-                if !allow_breaking {
-                    switch.check_interface()?;
-                }
-                prepare(switch.to.clone()).await?;
-                if let Some(mut made) = modules.shared.apply(std::slice::from_ref(&switch)).await? {
-                    return Ok((made.remove(0), switch.is_change()));
-                }
+    pub async fn deploy(&self, kind: GrainType, bytes: Vec<u8>) -> Result<Arc<Deployment>, CallFailure> {
+        let bytes = Bytes::from(bytes);
+        for _ in 0..DEPLOY_TRIES {
+            if let Some(mut made) = self.apply(vec![self.plan_deploy(&kind, bytes.clone()).await?]).await? {
+                return Ok(made.remove(0));
             }
-            Err(changed_concurrently())
-        })
-        .await
+        }
+        Err(changed_concurrently())
     }
 
     /// Makes the revision that the current one followed current again, without any check.
@@ -129,8 +89,7 @@ impl Modules {
     #[boxed]
     pub async fn mark_deleted(&self, kind: &GrainType) -> Result<Revision, CallFailure> {
         self.find(kind).await?;
-        let (tombstone, _) = self.deploy(kind.clone(), tombstone::module(), true).await?;
-        Ok(tombstone.revision)
+        Ok(self.deploy(kind.clone(), tombstone::module()).await?.revision)
     }
 
     /// Validates and compiles a module for a type.

@@ -165,11 +165,6 @@ impl Mount {
         ))
     }
 
-    /// Whether the key has a form that needs format level 4.
-    pub(super) fn joins(&self) -> bool {
-        placeholders(&self.key).any(|names| names.contains('/'))
-    }
-
     /// A JSON array, to which a later release can append.
     pub(super) fn encode(&self) -> String {
         let (pattern, key) = (self.pattern.to_string(), self.key_template());

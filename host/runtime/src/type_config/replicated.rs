@@ -1,7 +1,7 @@
 //! Keeps the configuration table the same on all hosts of a cluster.
 //!
 //! A host changes the agreed table and pushes the result to the live hosts before it replies. Each host also asks one
-//! peer every second for a version that it has missed. Nothing is sent below [`FormatLevel::EFFECTS`].
+//! peer every second for a version that it has missed.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,7 +10,6 @@ use granary_base::boxed;
 use granary_cluster::{AgreedTable, Handle, Handler, Router, RpcResult, decode, encode, rpc};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainType, HostId};
-use granary_protocol::format_level::FormatLevel;
 use serde::{Deserialize, Serialize};
 
 use super::TypeConfigs;
@@ -28,7 +27,7 @@ struct ConfigMessage {
     version: u64,
     table: Option<ConfigTable>,
 }
-rpc!(ConfigMessage => ConfigMessage, TypeConfig, since V6);
+rpc!(ConfigMessage => ConfigMessage, TypeConfig);
 
 #[derive(Debug)]
 pub(super) struct Replicated {
@@ -69,7 +68,7 @@ impl TypeConfigs {
     /// Reads the agreed table. Without a quorum, this host keeps the version that it has, and returns false.
     #[boxed]
     pub async fn refresh(&self) -> bool {
-        let Some(cluster) = self.active_cluster() else {
+        let Some(cluster) = self.cluster.get() else {
             return true;
         };
         let Some((_, bytes)) = cluster.agreed.edit(RPC_TIMEOUT, |_| None).await else {
@@ -86,8 +85,7 @@ impl TypeConfigs {
         let mut has_heard = false;
         loop {
             let others = cluster.handle.others();
-            // A new member may not know the level yet, so it asks regardless, until it has tried one peer.
-            if !others.is_empty() && (!has_heard || self.active_cluster().is_some()) {
+            if !others.is_empty() {
                 let (version, table) = (self.table().version, None);
                 let response = cluster
                     .agreed
@@ -106,8 +104,6 @@ impl TypeConfigs {
     }
 
     pub(super) async fn agree(&self, cluster: &Replicated, kind: GrainType, edit: Edit) -> Result<(), CallFailure> {
-        let level = cluster.handle.format_level();
-        level.require_effects(Code::EffectNotAllowed, "configuration")?;
         // The edit may run again after its own result was agreed on, so an earlier success stands.
         let outcome = Arc::new(Mutex::new(edit.unchanged(&kind)));
         let (recorded, own) = (outcome.clone(), self.table());
@@ -152,20 +148,6 @@ impl TypeConfigs {
             // In a cluster this fails only while the host shuts down.
             let _ = self.adopt(table).await;
         }
-    }
-
-    /// Refuses `what` while a host of an earlier release may be in the cluster, which would ignore it.
-    pub(super) fn require_sessions_level(&self, what: &str) -> Result<(), CallFailure> {
-        let level = self
-            .cluster
-            .get()
-            .map_or(FormatLevel::NEWEST, |it| it.handle.format_level());
-        level.require(FormatLevel::SESSIONS, Code::EffectNotAllowed, what)
-    }
-
-    fn active_cluster(&self) -> Option<&Replicated> {
-        let cluster = self.cluster.get();
-        cluster.filter(|cluster| cluster.handle.format_level() >= FormatLevel::EFFECTS)
     }
 }
 

@@ -98,7 +98,6 @@ impl TypeConfigs {
     /// Stores a revocation durably. The hosts that this one can reach obey it when this returns.
     #[boxed]
     pub async fn revoke(self: &Arc<Self>, revocation: Revocation) -> Result<(), CallFailure> {
-        self.require_sessions_level("ending a session")?;
         let pending = || self.sessions.pending.lock().expect("no panic under this lock");
         let is_stored = || self.table().revocations().is_some_and(|all| all.include(&revocation));
         pending().push(revocation.clone());

@@ -1,7 +1,6 @@
 //! What a secret may be used for.
 //!
-//! It is stored as the secret's origin, followed by a space and any detail. So it is authenticated with the value, and a
-//! host of an earlier release finds no request that the secret is for.
+//! It is stored as the secret's origin, followed by a space and any detail. So it is authenticated with the value.
 
 use std::fmt;
 

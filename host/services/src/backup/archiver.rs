@@ -13,7 +13,6 @@ use granary_archive::{ArchiveError, Owner, Writer};
 use granary_base::boxed;
 use granary_base::clock::wall_millis;
 use granary_protocol::archive::Progress;
-use granary_protocol::format_level::FormatLevel;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
@@ -122,9 +121,7 @@ impl BackupService {
         // The others do not ask a host that is joining or was drained, so it must not write.
         let config = self.host.cluster().map(|cluster| cluster.config());
         let is_member = config.is_none_or(|config| config.is_some_and(|config| config.holders().contains(&me)));
-        lower.retain(|host| {
-            (*host < me || !is_member) && *host != me && self.host.format_level() >= FormatLevel::EFFECTS
-        });
+        lower.retain(|host| (*host < me || !is_member) && *host != me);
         let mut responses = self.request_each(lower.into_iter().map(|host| (host, GetArchiveStatus)), STATUS_TIMEOUT);
         let mut statuses = Vec::new();
         while let Some(response) = responses.next().await {

@@ -13,7 +13,6 @@ use granary_core::id::{GrainName, GrainType, HostId, ModuleHash};
 use granary_core::system::{Listing, SystemWork};
 use granary_protocol::archive::{Floors, Freeze, Mark, Progress, Start};
 use granary_protocol::configuration::config::Config;
-use granary_protocol::format_level::FormatLevel;
 use granary_protocol::replication::body::Body;
 use granary_storage::TapeRecord;
 use tokio::time::{Instant, timeout_at};
@@ -206,9 +205,6 @@ impl BackupService {
 
 impl<'a> Round<'a> {
     async fn open(service: &'a Arc<BackupService>, series: &Series) -> Result<Round<'a>, String> {
-        if service.host.format_level() < FormatLevel::EFFECTS {
-            return Err("backups and the archive need cluster format level 2: upgrade every host".to_owned());
-        }
         let config = service.host.cluster().map(|cluster| cluster.config());
         let config = config.map(|config| config.ok_or("this host has not joined its cluster yet"));
         let mut round = Round {

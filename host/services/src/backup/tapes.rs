@@ -1,5 +1,4 @@
-//! A host's side of a recovery point: it opens, marks and reads its tape, and restates grains on it. These RPCs are
-//! sent only at format level 2.
+//! A host's side of a recovery point: it opens, marks and reads its tape, and restates grains on it.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -30,7 +29,7 @@ pub(super) const PAGE_BYTES: usize = 2 << 20;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetArchiveStatus;
-rpc!(GetArchiveStatus => Option<ArchiveStatus>, Tapes(0, 0), since V6);
+rpc!(GetArchiveStatus => Option<ArchiveStatus>, Tapes(0, 0));
 
 /// Keeps the tape from this mark on. The response is where reading starts.
 #[derive(Serialize, Deserialize)]
@@ -38,13 +37,13 @@ pub(crate) struct OpenTape {
     pub(super) reader: u64,
     pub(super) mark: Option<Mark>,
 }
-rpc!(OpenTape => Mark, Tapes(1, 1), since V6);
+rpc!(OpenTape => Mark, Tapes(1, 1));
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CloseTape {
     pub(super) reader: u64,
 }
-rpc!(CloseTape => (), Tapes(2, 2), since V6);
+rpc!(CloseTape => (), Tapes(2, 2));
 
 /// Asks for the next keys of a type, including those of deleted grains, and whether there are more.
 #[derive(Clone, Serialize, Deserialize)]
@@ -52,7 +51,7 @@ pub(crate) struct ListStoredKeys {
     pub(super) kind: String,
     pub(super) after: Option<String>,
 }
-rpc!(ListStoredKeys => (Vec<String>, bool), Tapes(3, 3), since V6);
+rpc!(ListStoredKeys => (Vec<String>, bool), Tapes(3, 3));
 
 /// Puts these grains' states on the tape: all of them, or else about one page.
 #[derive(Clone, Serialize, Deserialize)]
@@ -60,7 +59,7 @@ pub(crate) struct Restate {
     pub(super) grains: Vec<(String, String)>,
     pub(super) all: bool,
 }
-rpc!(Restate => Restated, Tapes(4, 4), since V6);
+rpc!(Restate => Restated, Tapes(4, 4));
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Restated {
@@ -80,14 +79,14 @@ pub(crate) struct Restated {
 pub(crate) struct FreezeTape {
     pub(super) token: u64,
 }
-rpc!(FreezeTape => (Mark, Option<u64>), Tapes(5, 5), since V6);
+rpc!(FreezeTape => (Mark, Option<u64>), Tapes(5, 5));
 
 /// Ends a freeze. The response says whether the host was stopped all the time.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct ReleaseTape {
     pub(super) token: u64,
 }
-rpc!(ReleaseTape => bool, Tapes(6, 6), since V6);
+rpc!(ReleaseTape => bool, Tapes(6, 6));
 
 /// The response is the next durable bytes, and the tape's end.
 #[derive(Serialize, Deserialize)]
@@ -95,7 +94,7 @@ pub(crate) struct ReadTape {
     pub(super) reader: u64,
     pub(super) from: Mark,
 }
-rpc!(ReadTape => (Body, u64), Tapes(7, 7), since V6);
+rpc!(ReadTape => (Body, u64), Tapes(7, 7));
 
 /// The freeze in progress, or the last one that was released, which must not start late.
 #[derive(Debug, Default)]

@@ -35,12 +35,12 @@ pub(crate) struct MigrateGrain {
     grain: GrainName,
     to: HostId,
 }
-rpc!(MigrateGrain => Result<u64, (Code, String)>, Services(2, 4), since V4);
+rpc!(MigrateGrain => Result<u64, (Code, String)>, Services(2, 4));
 
 /// Asks a host to activate a grain that the sender has released. The response is its ballot there, if it has.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct TakeGrain(GrainName);
-rpc!(TakeGrain => Option<Ballot>, Services(3, 5), since V4);
+rpc!(TakeGrain => Option<Ballot>, Services(3, 5));
 
 impl BalanceService {
     /// Migrates a grain to a host, wherever it is. Returns for how many microseconds no host had it; 0 when it was

@@ -48,7 +48,7 @@ pub struct MigrationList {
 pub(crate) struct ListMigrations {
     planned: bool,
 }
-rpc!(ListMigrations => Vec<Migration>, Services(13, 14), since V4);
+rpc!(ListMigrations => Vec<Migration>, Services(13, 14));
 
 /// The last grains that have left this host for balance.
 #[derive(Debug, Default)]

@@ -129,7 +129,6 @@ impl BlobService {
                     .ask(grain, BlobRequest::List(prefix.into(), after.into()))
                     .await
             }
-            // Hosts of earlier releases would not know the request.
             false => Ok(BlobPage::default()),
         }
     }

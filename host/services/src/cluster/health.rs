@@ -27,7 +27,7 @@ pub(crate) struct ReportHealth {
     host: HostId,
     health: Health,
 }
-rpc!(ReportHealth => (), Services(18, 19), since V6);
+rpc!(ReportHealth => (), Services(18, 19));
 
 /// Reports this host's health. It exists before the services, because the cluster's load reports drive it.
 #[derive(Debug)]

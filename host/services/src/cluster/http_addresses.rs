@@ -28,12 +28,12 @@ pub struct HttpAddress {
 /// The response is a URL.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetHttpAddress;
-rpc!(GetHttpAddress => String, Services(21, 22), since V6);
+rpc!(GetHttpAddress => String, Services(21, 22));
 
 /// The response is the host's `--direct-url`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetDirectUrl;
-rpc!(GetDirectUrl => Option<String>, Services(43, 44), since V8);
+rpc!(GetDirectUrl => Option<String>, Services(43, 44));
 
 impl HttpAddress {
     fn parse(url: &str) -> Option<HttpAddress> {
@@ -57,7 +57,7 @@ impl ClusterService {
         self.http_address.get_or_init(|| address);
     }
 
-    /// Returns the address of this host and of each peer that responds. Peers of older releases do not.
+    /// Returns the address of this host and of each peer that responds.
     #[boxed]
     pub async fn http_addresses(self: &Arc<Self>) -> BTreeMap<HostId, HttpAddress> {
         let (urls, _) = self.host.gather(self, |_| GetHttpAddress, TIMEOUT).await;
@@ -76,12 +76,8 @@ impl ClusterService {
         if host != self.host.id && self.host.cluster().is_none() {
             return Err(alone());
         }
-        match self.host.request(self, host, GetDirectUrl, TIMEOUT).await {
-            Ok(url) => Ok(url),
-            // An older release has no such setting.
-            Err(RpcError::Unsupported) => Ok(None),
-            Err(_) => Err(silent(host)),
-        }
+        let url = self.host.request(self, host, GetDirectUrl, TIMEOUT).await;
+        url.map_err(|_| silent(host))
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct EvictHosts {
     hosts: Vec<HostId>,
     are_lost: bool,
 }
-rpc!(EvictHosts => (), Services(31, 32), since V7);
+rpc!(EvictHosts => (), Services(31, 32));
 
 impl ClusterService {
     /// Removes hosts that are down, and with `are_lost` also those whose disks are needed. Returns whether the cluster
@@ -68,8 +68,7 @@ impl ClusterService {
         let (_, silent) = self.host.gather(self, request, RPC_TIMEOUT).await;
         match silent.into_iter().find(|host| is_reachable(*host)) {
             Some(host) => {
-                let detail =
-                    format!("host {host} did not respond, or runs an earlier release: upgrade it, and try again");
+                let detail = format!("host {host} did not respond: try again");
                 Err(CallFailure::before(Code::NoQuorum, detail))
             }
             None => Ok(false),

@@ -14,7 +14,7 @@ const POLL: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetSecretKeyId;
-rpc!(GetSecretKeyId => Option<[u8; 8]>, Services(30, 31), since V7);
+rpc!(GetSecretKeyId => Option<[u8; 8]>, Services(30, 31));
 
 impl ClusterService {
     /// Encrypts the previous key's secrets again when that is safe, until the task is dropped.

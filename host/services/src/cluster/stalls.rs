@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use granary_base::boxed;
-use granary_cluster::{Handle, Handler, RpcError, RpcResult, WireVersion, rpc};
+use granary_cluster::{Handle, Handler, RpcError, RpcResult, rpc};
 use granary_core::id::HostId;
 use granary_protocol::stall::{Cause, Condition, PROMPT_NANOS, StallWatch, WELL_NANOS};
 use granary_storage::StorageError;
@@ -26,7 +26,7 @@ pub(crate) struct ReportStall {
     cause: Option<Cause>,
     is_withdrawn: bool,
 }
-rpc!(ReportStall => StallResponse, Services(40, 41), since V8);
+rpc!(ReportStall => StallResponse, Services(40, 41));
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct StallResponse {
@@ -45,10 +45,8 @@ async fn tell_peers(cluster: &Handle, me: HostId, report: ReportStall) -> Vec<(H
 pub(crate) async fn can_peers_commit(cluster: &Handle, me: HostId) -> bool {
     let (cause, is_withdrawn) = (cluster.stalled().get(&me).copied(), cluster.is_withdrawn());
     let responses = tell_peers(cluster, me, ReportStall { cause, is_withdrawn }).await;
-    let is_prompt = |(host, response): &&(HostId, RpcResult<ReportStall>)| match response {
-        Ok(response) => response.condition == Condition::Prompt,
-        // An earlier release has no such probe.
-        Err(_) => cluster.wire_version(*host).is_some_and(|it| it < WireVersion::V8),
+    let is_prompt = |(_, response): &&(HostId, RpcResult<ReportStall>)| {
+        response.as_ref().is_ok_and(|it| it.condition == Condition::Prompt)
     };
     responses.iter().filter(is_prompt).count() >= responses.len().min(2)
 }

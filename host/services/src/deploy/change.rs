@@ -13,6 +13,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, Revision};
 use granary_runtime::modules::{DEPLOY_TRIES, Deployment, Switch, breaking_change, changed_concurrently};
 use granary_schema::compat::{self, Difference};
+use granary_schema::description::{RULES_CHANGE, rules_change};
 use memchr::memmem;
 
 use super::pending::Narrowings;
@@ -30,13 +31,15 @@ const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, Default)]
 pub struct ChangeOptions {
     pub is_dry_run: bool,
+    /// Tries no grains and counts no pending work.
+    pub is_interface_only: bool,
     /// How many grains of each type to try. By default a few, and all in a dry run.
     pub sample: Option<usize>,
     /// The time for the grains of each type, and for counting pending work.
     pub timeout: Option<Duration>,
     /// The accepted breaking changes, each a type and one of its methods, topics or settings.
     pub allowed: BTreeSet<(GrainType, String)>,
-    /// Accepts all breaking changes, and the dead letters that follow from them.
+    /// Accepts all breaking changes but one of the rules, and the dead letters that follow from them.
     pub allows_breaking: bool,
     /// Accepts pending work that no longer fits, or that could not be counted.
     pub allows_dead_letters: bool,
@@ -116,19 +119,6 @@ impl DeployService {
         self.change(switches, options).await?.ok_or_else(changed_concurrently)
     }
 
-    /// Rolls one type back. Like [`DeployService::deploy`] it tries no grains.
-    #[boxed]
-    pub async fn rollback(self: &Arc<Self>, kind: GrainType, allow_breaking: bool) -> Result<Deployed, CallFailure> {
-        let switches = vec![self.modules.plan_rollback(&kind).await?];
-        if !allow_breaking {
-            let checks = self.check_interfaces(&switches, &ChangeOptions::default()).await?;
-            let objection = interface_objection(&switches, &checks).or_else(|| pending_objection(&checks));
-            objection.map_or(Ok(()), Err)?;
-        }
-        let made = self.modules.apply(switches.clone()).await?;
-        Ok(made.ok_or_else(changed_concurrently)?.remove(0).into())
-    }
-
     /// Checks and applies a plan. `None` if a type has changed meanwhile.
     async fn change(
         self: &Arc<Self>,
@@ -141,15 +131,14 @@ impl DeployService {
         let mut checks: Vec<DryRunReport> = Vec::new();
         for switch in &mut switches {
             // A dry run of the current module shows whether the remaining grains could move to it.
-            checks.push(
-                match (switch.is_change() || options.is_dry_run) && switch.to.kind.app().is_none() {
-                    true => {
-                        self.try_grains(switch, (options.for_grains(switch), options.for_counting()))
-                            .await?
-                    }
-                    false => DryRun::default().into_body(&switch.to.kind),
-                },
-            );
+            let has_grains = switch.to.kind.app().is_none() && !options.is_interface_only;
+            checks.push(match (switch.is_change() || options.is_dry_run) && has_grains {
+                true => {
+                    self.try_grains(switch, (options.for_grains(switch), options.for_counting()))
+                        .await?
+                }
+                false => DryRun::default().into_body(&switch.to.kind),
+            });
         }
         // After the compilations, so that little work is created between the count and the switch.
         for (check, found) in checks.iter_mut().zip(self.check_interfaces(&switches, options).await?) {
@@ -158,6 +147,7 @@ impl DeployService {
         }
         for (switch, check) in switches.iter().zip(&mut checks) {
             check.breaking.extend(reverted_migration(switch, check, options));
+            check.breaking.splice(..0, changed_rules(switch, options));
         }
         let apps = self.app_changes(&switches).await?;
         // A rollback must not wait for an administrator.
@@ -202,7 +192,7 @@ impl DeployService {
         for Switch { from, to, .. } in switches {
             let Some(from) = from else { continue };
             let mut narrowed = compat::narrowings(&from.contract, &to.contract);
-            if narrowed.is_empty() {
+            if narrowed.is_empty() || options.is_interface_only {
                 continue;
             }
             let methods = from
@@ -354,7 +344,6 @@ impl ChangeOptions {
             false => (Some(SAMPLE), SAMPLE_TIMEOUT),
         };
         DryRunOptions {
-            allow_breaking: true,
             sample: self.sample.or(sample),
             timeout: self.timeout.unwrap_or(timeout),
         }
@@ -383,6 +372,19 @@ fn reverted_versions(switch: &Switch) -> Option<(u32, u32)> {
     let from = switch.from.as_ref().filter(|_| switch.module.is_none())?;
     let [newer, older] = [from, &switch.to].map(|it| it.contract.description.version);
     (older < newer).then_some((newer, older))
+}
+
+/// A deploy from or to a module with earlier rules. It has to be allowed by name, because a script that allows all breaking
+/// changes would not notice that a method's errors now undo it.
+fn changed_rules(switch: &Switch, options: &ChangeOptions) -> Option<BreakingChange> {
+    let (kind, is_deploy) = (&switch.to.kind, switch.module.is_some() && switch.is_change());
+    let from = switch.from.as_ref().map(|from| &from.contract.description);
+    let detail = rules_change(from, &switch.to.contract.description).filter(|_| is_deploy && kind.app().is_none())?;
+    Some(BreakingChange {
+        name: RULES_CHANGE.to_owned(),
+        detail,
+        allowed: options.allowed.contains(&(kind.clone(), RULES_CHANGE.to_owned())),
+    })
 }
 
 /// A migration may have changed what values mean, and the older code loads them all the same.
@@ -420,7 +422,7 @@ fn interface_objection(switches: &[Switch], checks: &[DryRunReport]) -> Option<C
         let first = refused.first()?;
         Some(match &switch.from {
             Some(from) => breaking_change(from, &refused),
-            // A new type breaks nothing, but a mount may not fit it.
+            // A new type breaks nothing, but it may have earlier rules, or a mount may not fit it.
             None => CallFailure::before(Code::BreakingChange, first.clone()),
         })
     })

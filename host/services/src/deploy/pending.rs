@@ -11,7 +11,6 @@ use granary_api::modules::PendingWork;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::{GrainName, GrainType, HostId};
 use granary_core::system::{Effects, WorkKind};
-use granary_protocol::format_level::FormatLevel;
 use granary_schema::compat::Narrowing;
 use serde::{Deserialize, Serialize};
 
@@ -38,11 +37,11 @@ pub(crate) struct CountMisfits {
     division: Division,
     timeout: Duration,
 }
-rpc!(CountMisfits => Misfits, Services(28, 29), since V7);
+rpc!(CountMisfits => Misfits, Services(28, 29));
 
 impl DeployService {
     pub(super) async fn count_misfits(self: &Arc<Self>, narrowings: Narrowings, timeout: Duration) -> Misfits {
-        if narrowings.is_empty() || self.host.format_level() < FormatLevel::EFFECTS {
+        if narrowings.is_empty() {
             return Misfits::default();
         }
         let request = |division| CountMisfits {

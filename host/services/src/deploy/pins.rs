@@ -7,7 +7,6 @@ use std::time::Duration;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::{GrainName, GrainType, HostId};
 use granary_core::system::{Effects, Tasks};
-use granary_protocol::format_level::FormatLevel;
 use serde::{Deserialize, Serialize};
 
 use super::DeployService;
@@ -29,11 +28,11 @@ pub(crate) struct FindPins {
     division: Division,
     timeout: Duration,
 }
-rpc!(FindPins => Pins, Services(42, 43), since V8);
+rpc!(FindPins => Pins, Services(42, 43));
 
 impl DeployService {
     pub(super) async fn find_pins(self: &Arc<Self>, kinds: BTreeSet<GrainType>, timeout: Duration) -> Pins {
-        if kinds.is_empty() || self.host.format_level() < FormatLevel::WORKFLOWS {
+        if kinds.is_empty() {
             return Pins::default();
         }
         let request = |division| FindPins {

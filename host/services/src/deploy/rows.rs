@@ -22,7 +22,7 @@ impl DeployService {
     ) -> Result<DryRunReport, CallFailure> {
         let kind = switch.to.kind.clone();
         let mut tried = self.upgrade.dry_run(switch, options).await?;
-        let changed: BTreeSet<String> = tried.changed.0.clone().unwrap_or_default();
+        let changed: BTreeSet<String> = tried.changed.clone();
         let mut undeclared = Vec::new();
         if let Some(module) = switch.module.clone().filter(|_| !changed.is_empty()) {
             let renewing = self.modules.plan_with_changes(&kind, module, &changed).await?;

@@ -14,7 +14,6 @@ use granary_base::telemetry::Metrics;
 use granary_core::api::Code;
 use granary_core::system::{Claim, ClaimFetch, Claimed, Fetch, Message, SystemWork, idempotency_key};
 use granary_outgoing::{Attempts, Failure, FailureCode, Grant, Labels, Outcome, Request, ResponseMemory, Slot, Step};
-use granary_protocol::format_level::FormatLevel;
 
 use super::formats::with_result;
 use super::relay::Relay;
@@ -115,7 +114,7 @@ impl<'a> Sender<'a> {
     /// Gives the claim back if no server has seen the request. Otherwise one that may be sent only once would end as `unknown`.
     async fn release(&self, replaces: Option<Claim>) {
         let (task, host) = (self.task, &self.task.service.host);
-        let is_unsent = replaces.is_none() && !self.may_have_left && host.format_level() >= FormatLevel::WORKFLOWS;
+        let is_unsent = replaces.is_none() && !self.may_have_left;
         let Some(own) = self.own.as_ref().filter(|_| is_unsent) else {
             return;
         };

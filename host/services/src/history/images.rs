@@ -14,11 +14,12 @@ use granary_core::id::{GrainName, GrainType, RequestId, Seq};
 use granary_core::image::Image;
 use granary_core::system::{BlobSet, RowReply, SystemWork, TaskRequest, TaskView};
 use granary_grain::blobs::copies;
-use granary_protocol::format_level::FormatLevel;
 use granary_runtime::activation::{GrainImage, SavedState, StateFormat, WantedValue};
 use granary_runtime::modules::Deployment;
+use granary_schema::description::RULES_CHANGE;
 
 use super::HistoryService;
+use crate::deploy::ChangeOptions;
 
 /// Starts a bundle, which continues with a module's length, the module and an encoded [`Image`].
 const BUNDLE: &[u8] = b"granary image 1\n";
@@ -89,10 +90,7 @@ impl HistoryService {
     #[boxed]
     pub async fn replace(&self, grain: &GrainName, image: GrainImage, overwrites: bool) -> Result<Seq, CallFailure> {
         let mut image = self.upgrade_image(grain, image).await?;
-        // Below that level no grain has any, and older hosts could not read the list.
-        let is_needed = |it: &Arc<BlobSet>| !it.blobs.is_empty() || self.host.format_level() >= FormatLevel::BLOBS;
-        let blobs = image.blobs.take().filter(is_needed);
-        image.blobs = match blobs {
+        image.blobs = match image.blobs.take() {
             Some(blobs) if blobs.copy.is_none() && !blobs.blobs.is_empty() => {
                 self.prepare_copy(grain, &image, overwrites).await?;
                 Some(Arc::new(copies::copy(&*self.blobs, &blobs, grain).await?))
@@ -173,9 +171,6 @@ impl HistoryService {
     }
 
     async fn ask_for_tasks(&self, grain: &GrainName) -> Result<Vec<TaskView>, CallFailure> {
-        if self.host.format_level() < FormatLevel::EDITIONS {
-            return Ok(Vec::new());
-        }
         let (mut all, mut request) = (Vec::<TaskView>::new(), TaskRequest::default());
         (request.filter.is_unfinished, request.is_brief) = (true, true);
         loop {
@@ -222,7 +217,12 @@ impl HistoryService {
             .await
             .is_err_and(|failure| failure.code == Code::UnknownType)
         {
-            self.deploy.deploy(kind.clone(), module.to_vec(), false).await?;
+            // Like a restore, a fork keeps the rules of its module.
+            let options = ChangeOptions {
+                allowed: [(kind.clone(), RULES_CHANGE.to_owned())].into(),
+                ..ChangeOptions::default()
+            };
+            self.deploy.deploy(kind.clone(), module.to_vec(), options).await?;
         }
         let (revisions, bytes) = (modules.revisions(kind)?, async { Ok(module.to_vec()) });
         let deployment = modules

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_base::boxed;
-use granary_cluster::{Handler, RpcResult, Since, rpc};
+use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::{GrainType, HostId};
-use granary_protocol::format_level::FormatLevel;
 use granary_runtime::activation::{Catalog, Driver, GrainActivity, HoldActivity};
 use granary_runtime::calls::{CallCounts, Wait};
 use serde::{Deserialize, Serialize};
@@ -35,8 +34,7 @@ pub enum WorkOrder {
     Slowest,
     /// How many of its last turns have failed.
     Failed,
-    /// The time for which transactions hold it. Older hosts could not decode this, so it has a request of its own.
-    #[serde(skip)]
+    /// The time for which transactions hold it.
     Held,
 }
 
@@ -50,12 +48,7 @@ pub struct ActivityFilter {
     /// How many grains.
     pub most: usize,
 }
-rpc!(ActivityFilter => HostActivity, Services(15, 15), since V4);
-
-/// An [`ActivityFilter`] with [`WorkOrder::Held`].
-#[derive(Serialize, Deserialize)]
-pub(crate) struct ListHeld(Option<GrainType>, usize);
-rpc!(ListHeld => HostActivity, Services(41, 42), since V8);
+rpc!(ActivityFilter => HostActivity, Services(15, 15));
 
 /// What all hosts do now.
 #[derive(Clone, Debug, Default)]
@@ -87,22 +80,14 @@ pub struct BusyGrain {
     /// What it does.
     pub activity: GrainActivity,
     /// How much transactions hold it.
-    pub held: Since<8, HoldActivity>,
+    pub held: Option<HoldActivity>,
 }
 
 impl InspectService {
     /// Returns what all hosts do now, with the `filter.most` grains that have the most work of a kind.
     #[boxed]
     pub async fn activity(self: &Arc<Self>, filter: &ActivityFilter) -> Activity {
-        let (hosts, silent) = match filter.order {
-            WorkOrder::Held if self.host.format_level() >= FormatLevel::TRANSACTIONS => {
-                let request = |_| ListHeld(filter.kind.clone(), filter.most);
-                self.host.gather(self, request, TIMEOUT).await
-            }
-            // No grain can be held yet, and the default asks for none.
-            WorkOrder::Held => self.host.gather(self, |_| ActivityFilter::default(), TIMEOUT).await,
-            _ => self.host.gather(self, |_| filter.clone(), TIMEOUT).await,
-        };
+        let (hosts, silent) = self.host.gather(self, |_| filter.clone(), TIMEOUT).await;
         Activity { hosts, silent }
     }
 }
@@ -123,13 +108,6 @@ impl Handler<ActivityFilter> for InspectService {
             grains,
             waits: self.host.calls.waits(WAITS_MOST),
         })
-    }
-}
-
-impl Handler<ListHeld> for InspectService {
-    async fn handle(self: &Arc<Self>, from: HostId, ListHeld(kind, most): ListHeld) -> RpcResult<ListHeld> {
-        let order = WorkOrder::Held;
-        Handler::<ActivityFilter>::handle(self, from, ActivityFilter { kind, order, most }).await
     }
 }
 
@@ -155,7 +133,7 @@ async fn busiest(catalog: &Catalog, filter: &ActivityFilter) -> Vec<BusyGrain> {
         kind: driver.name().kind.as_str().to_owned(),
         key: driver.name().key.as_str().to_owned(),
         activity,
-        held: Since(driver.hold_activity()),
+        held: driver.hold_activity(),
     };
     busiest.into_iter().map(named).collect()
 }
@@ -181,7 +159,7 @@ impl Activity {
         for (host, activity) in &self.hosts {
             grains.extend(activity.grains.iter().map(|grain| (*host, grain)));
         }
-        grains.sort_by_key(|(_, grain)| Reverse(order.amount(&grain.activity, grain.held.0.as_ref())));
+        grains.sort_by_key(|(_, grain)| Reverse(order.amount(&grain.activity, grain.held.as_ref())));
         grains.truncate(most);
         grains
     }
@@ -196,7 +174,7 @@ mod tests {
         let busy = |key: &str, turns_per_s: f64, memory_bytes| BusyGrain {
             kind: "a".into(),
             key: key.into(),
-            held: Since(None),
+            held: None,
             activity: GrainActivity {
                 turns_per_s,
                 memory_bytes,

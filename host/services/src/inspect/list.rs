@@ -32,7 +32,7 @@ pub(crate) struct ListKeys {
     after: Option<GrainKey>,
     limit: usize,
 }
-rpc!(ListKeys => Option<(Vec<GrainKey>, bool)>, Services(4, 2), since V4);
+rpc!(ListKeys => Option<(Vec<GrainKey>, bool)>, Services(4, 2));
 
 impl KeyPage {
     fn new(keys: BTreeSet<GrainKey>, limit: usize, has_more: bool) -> KeyPage {

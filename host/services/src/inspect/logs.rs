@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use granary_base::boxed;
 use granary_cluster::{Handler, RpcResult, rpc};
-use granary_core::id::{GrainKey, GrainType, HostId};
+use granary_core::id::HostId;
 use granary_runtime::activation::{LogFilter, LogRecord, RecordsPage};
 use serde::{Deserialize, Serialize};
 
@@ -42,17 +42,7 @@ pub(crate) struct GetLogs {
     after: Option<u64>,
     most: usize,
 }
-rpc!(GetLogs => RecordsPage, Services(14, 7), since V4);
-
-/// Sent only by hosts of earlier releases.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct GetUnfilteredLogs {
-    kind: Option<GrainType>,
-    key: Option<GrainKey>,
-    after: Option<u64>,
-    most: usize,
-}
-rpc!(GetUnfilteredLogs => RecordsPage, Services(7, 7), since V4);
+rpc!(GetLogs => RecordsPage, Services(14, 7));
 
 impl InspectService {
     /// Returns the records behind a cursor, at most `most` of each host; without a cursor the last `most` of all.
@@ -89,17 +79,6 @@ impl InspectService {
 impl Handler<GetLogs> for InspectService {
     async fn handle(self: &Arc<Self>, _: HostId, request: GetLogs) -> RpcResult<GetLogs> {
         Ok(self.records.page(&request.filter, request.after, request.most))
-    }
-}
-
-impl Handler<GetUnfilteredLogs> for InspectService {
-    async fn handle(self: &Arc<Self>, _: HostId, request: GetUnfilteredLogs) -> RpcResult<GetUnfilteredLogs> {
-        let filter = LogFilter {
-            kind: request.kind,
-            key: request.key,
-            ..LogFilter::default()
-        };
-        Ok(self.records.page(&filter, request.after, request.most))
     }
 }
 

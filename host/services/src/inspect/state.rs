@@ -20,15 +20,15 @@ const STATE_LIMIT: usize = 1 << 20;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetState(GrainName);
-rpc!(GetState => Option<Vec<u8>>, Services(16, 16), since V4);
+rpc!(GetState => Option<Vec<u8>>, Services(16, 16));
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetDigest(GrainName);
-rpc!(GetDigest => Option<Option<String>>, Services(1, 1), since V4);
+rpc!(GetDigest => Option<Option<String>>, Services(1, 1));
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetLastTurns(GrainName);
-rpc!(GetLastTurns => Vec<TurnRecord>, Services(17, 17), since V4);
+rpc!(GetLastTurns => Vec<TurnRecord>, Services(17, 17));
 
 impl InspectService {
     /// Returns a grain's last commit as its code saves it, which is JSON for the SDK's guests; `None` when the grain has

@@ -4,20 +4,19 @@ use std::sync::Arc;
 
 use granary_api::grains::GrainStatus;
 use granary_base::boxed;
-use granary_cluster::{Handler, RpcResult, Since, rpc};
+use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::{CallFailure, Durability};
-use granary_core::id::{GrainId, GrainName, HostId, Revision, Seq};
+use granary_core::id::{GrainName, HostId, Revision, Seq};
 use granary_runtime::modules::UpgradeFailure;
 use granary_storage::StoredHead;
 use serde::{Deserialize, Serialize};
 
 use super::transactions::TransactionStatus;
 use super::{InspectService, owner_failed};
-use crate::local_host::{RPC_TIMEOUT, unreadable};
+use crate::local_host::unreadable;
 use crate::upgrade::upgrade_failure;
 
-/// A grain's status on its owner, in its wire format: a new field is a [`Since`]. The fields
-/// are those of [`GrainStatus`].
+/// A grain's status on its owner. The fields are those of [`GrainStatus`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Status {
     host: HostId,
@@ -27,24 +26,18 @@ pub(crate) struct Status {
     ballot: u64,
     pub(crate) seq: Seq,
     memory_bytes: u64,
-    #[serde(skip)]
     parked_bytes: Option<u64>,
     idle_ms: Option<u64>,
     durability: Durability,
     last_error: Option<String>,
     queued: usize,
     upgrade_failure: Option<UpgradeFailure>,
-    pub(super) transactions: Since<8, TransactionStatus>,
+    pub(super) transactions: TransactionStatus,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetStatus(GrainName);
-rpc!(GetStatus => Option<Status>, Services(0, 0), since V4);
-
-/// Asks for [`GrainStatus::parked_bytes`], which the status of wire version 6 does not carry.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct GetParkedBytes(GrainId);
-rpc!(GetParkedBytes => Option<u64>, Services(25, 26), since V6);
+rpc!(GetStatus => Option<Status>, Services(0, 0));
 
 impl InspectService {
     /// Returns a grain's status from the host that has it, without the parts that have to be asked for.
@@ -53,7 +46,7 @@ impl InspectService {
         let status = self.owner_status(grain).await?;
         let current = self.modules.current(&grain.kind);
         let replicas = self.host.cluster().map(|cluster| cluster.replica_hosts(grain.id()));
-        let transactions = status.transactions.0.unwrap_or_default();
+        let transactions = status.transactions;
         Ok(GrainStatus {
             r#type: grain.kind.to_string(),
             key: grain.key.to_string(),
@@ -83,12 +76,7 @@ impl InspectService {
         let Some(status) = self.host.request_owner(grain, GetStatus(grain.clone())).await? else {
             return self.local_status(grain).await;
         };
-        let mut status = status.ok_or_else(owner_failed)?;
-        if let Some(cluster) = self.host.cluster().filter(|_| status.resident) {
-            let request = GetParkedBytes(grain.id());
-            status.parked_bytes = cluster.request(status.host, &request, RPC_TIMEOUT).await.ok().flatten();
-        }
-        Ok(status)
+        status.ok_or_else(owner_failed)
     }
 
     async fn local_status(&self, grain: &GrainName) -> Result<Status, CallFailure> {
@@ -114,7 +102,7 @@ impl InspectService {
                     last_error: status.last_error,
                     queued: status.queued,
                     upgrade_failure,
-                    transactions: Since(Some(transactions)),
+                    transactions,
                 });
             }
         }
@@ -137,7 +125,7 @@ impl InspectService {
             durability,
             // A damaged grain still has a status.
             last_error: transactions.as_ref().err().map(CallFailure::to_string),
-            transactions: Since(transactions.ok()),
+            transactions: transactions.unwrap_or_default(),
             queued: 0,
             upgrade_failure,
         })
@@ -148,12 +136,5 @@ impl Handler<GetStatus> for InspectService {
     async fn handle(self: &Arc<Self>, _: HostId, GetStatus(grain): GetStatus) -> RpcResult<GetStatus> {
         self.host.redirect(&grain).await?;
         Ok(self.local_status(&grain).await.ok())
-    }
-}
-
-impl Handler<GetParkedBytes> for InspectService {
-    async fn handle(self: &Arc<Self>, _: HostId, GetParkedBytes(grain): GetParkedBytes) -> RpcResult<GetParkedBytes> {
-        let driver = self.host.catalog.find(grain);
-        Ok(driver.and_then(|driver| driver.status().parked_bytes))
     }
 }

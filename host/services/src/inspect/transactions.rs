@@ -10,7 +10,6 @@ use granary_base::clock::wall_millis;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{CallId, GrainName};
 use granary_core::system::{Effects, SystemWork, Transaction, TransactionRequest, TransactionVerb};
-use granary_protocol::format_level::FormatLevel;
 use granary_storage::StoredHead;
 use serde::{Deserialize, Serialize};
 
@@ -55,8 +54,7 @@ impl InspectService {
     /// Applies or discards a grain's intent, unless its root answers. Returns why the root does not.
     #[boxed]
     pub async fn settle(&self, grain: &GrainName, id: CallId, commits: bool) -> Result<CallFailure, CallFailure> {
-        let (level, calls) = (self.host.format_level(), &self.host.calls);
-        level.require(FormatLevel::TRANSACTIONS, Code::EffectNotAllowed, "settling an intent")?;
+        let calls = &self.host.calls;
         let step = |verb| SystemWork::Transaction(TransactionRequest { id, verb, calls: 0 });
         let root = self.root_of_intent(grain, id).await?;
         let failure = require_lost(&root, calls.system(&root, step(TransactionVerb::Outcome)).await)?;
@@ -95,13 +93,7 @@ impl InspectService {
             .calls
             .system_request(grain, SystemWork::List { after: 0 })
             .await?;
-        match self
-            .owner_status(grain)
-            .await?
-            .transactions
-            .0
-            .and_then(|it| it.prepared)
-        {
+        match self.owner_status(grain).await?.transactions.prepared {
             Some((prepared, root)) if prepared == id => Ok(root),
             _ => {
                 let detail = format!("{grain} has no intent of the transaction {id}: check `granary inspect`");

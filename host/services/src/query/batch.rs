@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use granary_api::queries::QueryFailure;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::CallFailure;
-use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId, Revision};
+use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId};
 use granary_grain::deployed::Target;
 use granary_protocol::query::plan::Way;
 use granary_protocol::query::{BATCH_TIME, Pace, Tally};
@@ -43,13 +43,11 @@ pub(crate) struct Batch {
     pub(super) millis: u64,
     pub(super) keys: Vec<GrainKey>,
 }
-// By itself, a batch is sent only by hosts of earlier releases.
-rpc!(Batch => BatchResult, Services(9, 10), since V4);
 
 /// Asks a host to read a batch, each grain in its way.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReadPlanned(pub(super) Batch, pub(super) Vec<Way>);
-rpc!(ReadPlanned => PlannedResult, Services(20, 21), since V6);
+rpc!(ReadPlanned => PlannedResult, Services(20, 21));
 
 /// What has become of a batch.
 #[derive(Debug, Serialize, Deserialize)]
@@ -197,24 +195,6 @@ impl QueryService {
         let _ = self.combine(&by, &mut planned.result.partial).await;
         Some(planned)
     }
-
-    /// Calls the grains of a batch for a host of an earlier release, which has not compared their replicas and cannot
-    /// decode decimals.
-    async fn call_batch(self: Arc<Self>, batch: Batch) -> Option<BatchResult> {
-        let folder = Folder::new(&batch.reduction, &Value::Null);
-        let mut planned = PlannedResult::new(&batch.reduction);
-        let work = Target::read(&batch.method, Revision(batch.revision)).work(batch.args.clone());
-        let in_time = || self.host.now().plus_nanos(batch.millis.saturating_mul(1_000_000));
-        let ends = in_time();
-        for grain in batch.names() {
-            let outcome = self.call_for_query(RequestId(batch.id), &grain, &work, in_time()).await;
-            planned.add(&folder, &grain.key, outcome);
-            if self.host.now() >= ends || planned.result.partial.list_bytes() >= LIST_BYTES {
-                break;
-            }
-        }
-        Some(planned.result)
-    }
 }
 
 impl Batch {
@@ -227,11 +207,5 @@ impl Batch {
 impl Handler<ReadPlanned> for QueryService {
     async fn handle(self: &Arc<Self>, _: HostId, request: ReadPlanned) -> RpcResult<ReadPlanned> {
         self.in_background(|service| service.read_batch(request)).await
-    }
-}
-
-impl Handler<Batch> for QueryService {
-    async fn handle(self: &Arc<Self>, _: HostId, batch: Batch) -> RpcResult<Batch> {
-        self.in_background(|service| service.call_batch(batch)).await
     }
 }

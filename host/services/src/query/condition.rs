@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::meaning::{Meaning, canonical};
-use super::number::Number;
 use super::path::Path;
 use super::shape::Shape;
 
@@ -56,8 +55,6 @@ const SIGNS: [char; 4] = ['<', '>', '=', '!'];
 /// A value to compare with.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 enum Operand {
-    /// Sent only by hosts of earlier releases: it rounds decimals.
-    Number(Number),
     Text(String),
     /// Anything else, as JSON.
     Json(String),
@@ -127,7 +124,6 @@ impl fmt::Display for Condition {
         let sign = RELATIONS.iter().find(|(_, relation)| *relation == self.relation);
         write!(f, "{}{}", self.path, sign.map_or("", |(sign, _)| sign))?;
         match &self.operand {
-            Operand::Number(number) => number.fmt(f),
             Operand::Text(text) => Value::from(text.as_str()).fmt(f),
             Operand::Json(json) => json.fmt(f),
         }
@@ -143,7 +139,6 @@ impl Condition {
     pub(super) fn filter<'a>(&'a self, whole: &Shape<'a>) -> Filter<'a> {
         let mut shape = self.path.shape(whole);
         let operand = match &self.operand {
-            Operand::Number(number) => Meaning::read(&number.to_string(), &shape),
             Operand::Text(text) => Meaning::of_text(text.clone(), &shape),
             Operand::Json(json) => Meaning::read(json, &shape),
         };

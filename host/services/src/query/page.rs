@@ -32,49 +32,18 @@ pub(super) struct KeyRange {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ListHeads(KeyRange);
-rpc!(ListHeads => Page, Services(19, 20), since V6);
-
-/// The listing of earlier releases: keys, each with whether its grain is resident, and whether there are more.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct ListUnplanned(KeyRange);
-rpc!(ListUnplanned => (Vec<(GrainKey, bool)>, bool), Services(8, 9), since V4);
+rpc!(ListHeads => Page, Services(19, 20));
 
 impl QueryService {
-    /// Fetches a page from a host, which may be this one. `is_older` skips the request that such a host rejects.
-    pub(super) async fn list_at(
-        self: &Arc<Self>,
-        host: HostId,
-        range: KeyRange,
-        is_older: bool,
-        timeout: Duration,
-    ) -> Option<Input> {
-        let listed = |(key, presence)| Listed { key, presence };
-        if !is_older && let Ok(page) = self.host.request(self, host, ListHeads(range.clone()), timeout).await {
-            let (grains, more, lister) = (
-                page.grains.into_iter().map(listed).collect(),
-                page.more,
-                Some(page.lister),
-            );
-            return Some(Input::Listed {
-                host,
-                grains,
-                more,
-                lister,
-            });
-        }
-        // An older host's keys count, but it reads no grain. Whether a grain is resident there doesn't matter: a call
-        // finds it, and a replica that a quorum vouches for has all of its commits.
-        let (keys, more) = self
-            .host
-            .request(self, host, ListUnplanned(range), timeout)
-            .await
-            .ok()?;
-        let grains = keys.into_iter().map(|(key, _)| listed((key, Presence::default())));
+    /// Fetches a page from a host, which may be this one.
+    pub(super) async fn list_at(self: &Arc<Self>, host: HostId, range: KeyRange, timeout: Duration) -> Option<Input> {
+        let page = self.host.request(self, host, ListHeads(range), timeout).await.ok()?;
+        let grains = page.grains.into_iter().map(|(key, presence)| Listed { key, presence });
         Some(Input::Listed {
             host,
             grains: grains.collect(),
-            more,
-            lister: None,
+            more: page.more,
+            lister: page.lister,
         })
     }
 
@@ -147,13 +116,5 @@ impl QueryService {
 impl Handler<ListHeads> for QueryService {
     async fn handle(self: &Arc<Self>, _: HostId, ListHeads(range): ListHeads) -> RpcResult<ListHeads> {
         self.in_background(|service| service.local_page(range)).await
-    }
-}
-
-impl Handler<ListUnplanned> for QueryService {
-    async fn handle(self: &Arc<Self>, _: HostId, ListUnplanned(range): ListUnplanned) -> RpcResult<ListUnplanned> {
-        let page = self.in_background(|service| service.local_page(range)).await?;
-        let grains = page.grains.into_iter().map(|(key, has)| (key, has.is_resident));
-        Ok((grains.collect(), page.more))
     }
 }

@@ -21,11 +21,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Responds with the host's version of the table of revisions if that has the index, once its earlier rows are durable.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct DrainRows(pub(super) GrainType, pub(super) IndexId);
-rpc!(DrainRows => Option<u64>, Services(39, 40), since V7);
+rpc!(DrainRows => Option<u64>, Services(39, 40));
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct UpdateCheck(pub(super) GrainType, pub(super) IndexId, pub(super) CheckUpdate);
-rpc!(UpdateCheck => (Standing, ()), Services(38, 39), since V7);
+rpc!(UpdateCheck => (Standing, ()), Services(38, 39));
 
 pub(super) fn register(service: &Arc<RowService>, router: &mut Router) {
     router.add::<DrainRows>(service);

@@ -28,25 +28,25 @@ const STORE_POLL: Duration = Duration::from_millis(100);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ScanIndex(pub(super) Scan);
-rpc!(ScanIndex => (Standing, Scanned), Services(33, 34), since V7);
+rpc!(ScanIndex => (Standing, Scanned), Services(33, 34));
 
 /// With whether the rows are wanted.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReadRecords(pub(super) GrainType, pub(super) Vec<GrainKey>, pub(super) bool);
-rpc!(ReadRecords => (Standing, Option<Vec<Option<Held>>>), Services(34, 35), since V7);
+rpc!(ReadRecords => (Standing, Option<Vec<Option<Held>>>), Services(34, 35));
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ListChanges(pub(super) GrainType, pub(super) Option<Position>, pub(super) usize);
-rpc!(ListChanges => (Standing, Option<Changed>), Services(35, 36), since V7);
+rpc!(ListChanges => (Standing, Option<Changed>), Services(35, 36));
 
 /// Responds when there is a change after the position, or after this many milliseconds.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AwaitChange(pub(super) GrainType, pub(super) Position, pub(super) u64);
-rpc!(AwaitChange => (), Services(36, 37), since V7);
+rpc!(AwaitChange => (), Services(36, 37));
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CountRows(pub(super) GrainType);
-rpc!(CountRows => (Standing, Option<TableStatus>), Services(37, 38), since V7);
+rpc!(CountRows => (Standing, Option<TableStatus>), Services(37, 38));
 
 pub(super) fn register(service: &Arc<RowService>, router: &mut Router) {
     router.add::<AwaitChange>(service);

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use granary_base::boxed;
 use granary_cluster::{Handler, RpcError, RpcResult, rpc};
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_core::system::{Attempted, DeadLetter, Details, Listing, Resolution, Resolved, SystemWork};
-use granary_protocol::format_level::FormatLevel;
 use serde::{Deserialize, Serialize};
 
 use super::Scheduler;
@@ -52,38 +51,25 @@ pub struct BulkPage {
     pub next: Option<GrainKey>,
 }
 
-/// Asks which grains have dead letters, from this one on. Sent only at format level 2.
+/// Asks which grains have dead letters, from this one on.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ListDeadLetterGrains(Option<GrainName>);
-rpc!(ListDeadLetterGrains => Vec<GrainName>, Services(23, 24), since V6);
+rpc!(ListDeadLetterGrains => Vec<GrainName>, Services(23, 24));
 
 impl Scheduler {
     /// Lists a grain's effects, with the dead letters whose ids are above `after`.
     #[boxed]
     pub async fn effects(&self, grain: &GrainName, after: u64) -> Result<(Listing, Details), CallFailure> {
-        let (level, calls) = (self.host.format_level(), &self.host.calls);
-        if level >= FormatLevel::EDITIONS {
-            calls.peek(grain, SystemWork::Inspect(after)).await
-        } else if level >= FormatLevel::EFFECTS {
-            Ok((calls.peek(grain, SystemWork::List { after }).await?, Details::default()))
-        } else {
-            Ok(Default::default())
-        }
+        self.host.calls.peek(grain, SystemWork::Inspect(after)).await
     }
 
     /// Retries or drops some of a grain's dead letters.
     #[boxed]
     pub async fn resolve(&self, grain: &GrainName, resolution: &Resolution) -> Result<Resolved, CallFailure> {
-        let (level, calls) = (self.host.format_level(), &self.host.calls);
-        level.require_effects(Code::EffectNotAllowed, "changing dead letters")?;
-        if level < FormatLevel::EDITIONS && resolution.method.is_none() && resolution.code.is_none() {
-            // No dead letter has a record at this level, so the other choices make no difference.
-            let Resolution { id, retries, .. } = *resolution;
-            let count = calls.system(grain, SystemWork::Resolve { id, retries }).await?;
-            return Ok(Resolved { count, skipped: 0 });
-        }
-        self.require_editions("selecting dead letters by method or code")?;
-        calls.system(grain, SystemWork::ResolveSome(resolution.clone())).await
+        self.host
+            .calls
+            .system(grain, SystemWork::Resolve(resolution.clone()))
+            .await
     }
 
     /// Like [`Scheduler::resolve`] for one page of a type's grains, those after the key `after`.
@@ -94,9 +80,6 @@ impl Scheduler {
         after: Option<GrainKey>,
         resolution: &Resolution,
     ) -> Result<BulkPage, CallFailure> {
-        if resolution.method.is_some() || resolution.code.is_some() {
-            self.require_editions("selecting dead letters by method or code")?;
-        }
         let (keys, next) = self.keys_with_dead_letters(kind, after.as_ref()).await?;
         let grains: Vec<_> = keys.into_iter().map(|key| GrainName::new(kind.clone(), key)).collect();
         let mut page = BulkPage {
@@ -195,16 +178,9 @@ impl Scheduler {
             .await?
             .into_iter()
             .collect();
-        if self.host.format_level() >= FormatLevel::EFFECTS {
-            let request = ListDeadLetterGrains(from.cloned());
-            grains.extend(
-                self.host
-                    .gather_from_replicas(request, Some)
-                    .await?
-                    .into_iter()
-                    .flatten(),
-            );
-        }
+        let request = ListDeadLetterGrains(from.cloned());
+        let remote = self.host.gather_from_replicas(request, Some).await?;
+        grains.extend(remote.into_iter().flatten());
         Ok(grains)
     }
 }

@@ -8,10 +8,9 @@ use std::sync::Arc;
 use granary_base::boxed;
 use granary_base::clock::wall_millis;
 use granary_cluster::{Handler, RpcResult, rpc};
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, GrainType, HostId};
 use granary_core::system::{Holdup, SystemWork};
-use granary_protocol::format_level::FormatLevel;
 use serde::{Deserialize, Serialize};
 
 use super::Scheduler;
@@ -61,7 +60,7 @@ pub struct StuckWork {
 /// Asks for a host's oldest backlogs.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ListBacklogs;
-rpc!(ListBacklogs => Vec<Backlog>, Services(26, 27), since V7);
+rpc!(ListBacklogs => Vec<Backlog>, Services(26, 27));
 
 impl Scheduler {
     #[boxed]
@@ -86,23 +85,16 @@ impl Scheduler {
     /// Pauses or resumes a grain's deliveries. Returns whether they were paused.
     #[boxed]
     pub async fn set_paused(&self, grain: &GrainName, is_paused: bool) -> Result<bool, CallFailure> {
-        self.require_editions("pausing a grain's deliveries")?;
         self.host.calls.system(grain, SystemWork::Pause(is_paused)).await
     }
 
     /// Drops the messages in a grain's outbox that are for this method, or all of them. Returns their count.
     #[boxed]
     pub async fn drop_messages(&self, grain: &GrainName, method: Option<&str>) -> Result<u64, CallFailure> {
-        self.require_editions("dropping pending messages")?;
         let work = SystemWork::DropMessages(method.map(Arc::from));
         let count = self.host.calls.system(grain, work).await?;
         tracing::warn!(%grain, count, "dropped pending messages on an operator's request");
         Ok(count)
-    }
-
-    pub(super) fn require_editions(&self, what: &str) -> Result<(), CallFailure> {
-        let level = self.host.format_level();
-        level.require(FormatLevel::EDITIONS, Code::EffectNotAllowed, what)
     }
 }
 

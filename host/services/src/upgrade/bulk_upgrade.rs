@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use granary_base::boxed;
 use granary_base::threads;
-use granary_cluster::Since;
 use granary_core::api::{CallFailure, Code};
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType, Revision};
@@ -113,7 +112,7 @@ impl UpgradeService {
             running: bulk_upgrade.is_some_and(|bulk_upgrade| bulk_upgrade.is_at_work(&self.division())),
             stuck: revisions.failed_upgrades().count(),
             failures: revisions.failed_upgrades().listed(),
-            held: Since(Some((held.count(), held.listed()))),
+            held: (held.count(), held.listed()),
         }
     }
 

@@ -32,7 +32,7 @@ pub(crate) struct TryShare {
     division: Division,
     options: DryRunOptions,
 }
-rpc!(TryShare => DryRun, Services(22, 23), since V6);
+rpc!(TryShare => DryRun, Services(22, 23));
 
 /// Asks a host to try its share for a rollback to this revision.
 #[derive(Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub(crate) struct TryRollback {
     division: Division,
     options: DryRunOptions,
 }
-rpc!(TryRollback => DryRun, Services(27, 28), since V7);
+rpc!(TryRollback => DryRun, Services(27, 28));
 
 impl UpgradeService {
     /// Has every live host compile the code that `switch` leads to, and upgrades copies of the type's grains to it.
@@ -98,7 +98,7 @@ impl UpgradeService {
                     return Err(CallFailure::before(failure.code, detail));
                 }
                 (host, Err(why @ RpcError::Refused(_))) => report.skip(&format!("host {host}: {why}")),
-                (host, _) => report.skip(&format!("host {host} did not respond, or runs an older release")),
+                (host, _) => report.skip(&format!("host {host} did not respond")),
             }
         }
         report.conclude(target);
@@ -161,7 +161,7 @@ impl UpgradeService {
                     report.skip("the timeout expired");
                     return Ok(report);
                 }
-                let values = report.values.0.get_or_insert_default();
+                let values = &mut report.values;
                 let trial = Box::pin(self.copies.try_upgrade(revisions, &grain, target, values));
                 match timeout_at(deadline + GRACE, trial).await {
                     Ok(Ok(trial)) => report.record(grain.key.as_str(), trial),

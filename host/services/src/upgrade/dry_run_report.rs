@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use granary_api::modules::{self as body, DryRunReport, UpgradeFailure};
-use granary_cluster::Since;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainType, Revision};
 use granary_runtime::activation::{Trial, TriedValues};
@@ -19,8 +18,6 @@ const TEXT_LIMIT: usize = 500;
 /// What a dry run tries.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct DryRunOptions {
-    /// Unused, but part of a released RPC.
-    pub allow_breaking: bool,
     /// How many grains to try, rounded up to a multiple of the hosts; `None` for all.
     pub sample: Option<usize>,
     /// When to stop starting on further grains, counted from when the module is compiled.
@@ -45,13 +42,13 @@ pub(crate) struct DryRun {
     /// Other reasons why grains were not tried.
     pub skipped: BTreeSet<String>,
     /// How many grains tasks would hold back, and the key of one.
-    pub held: Since<7, (u64, String)>,
+    pub held: Option<(u64, String)>,
     /// For the comparison with those of other hosts.
-    pub values: Since<7, TriedValues>,
+    pub values: TriedValues,
     /// For each kept field that the module's types do not declare: how many grains have it, and the key of one.
-    pub unknown: Since<8, BTreeMap<String, (u64, String)>>,
+    pub unknown: BTreeMap<String, (u64, String)>,
     /// The properties of the row that the module computes differently.
-    pub changed: Since<8, BTreeSet<String>>,
+    pub changed: BTreeSet<String>,
     /// Found by the comparison of `values`.
     #[serde(skip)]
     pub duplicates: Vec<body::SharedValue>,
@@ -77,7 +74,7 @@ impl DryRun {
             grains: dropped.grains,
             example: dropped.example,
         });
-        let unknown = self.unknown.0.into_iter().flatten();
+        let unknown = self.unknown.into_iter();
         let unknown = unknown.map(|(field, (grains, example))| body::UnknownField { field, grains, example });
         DryRunReport {
             r#type: kind.as_str().into(),
@@ -87,9 +84,9 @@ impl DryRun {
             failed: self.failed,
             failures: self.failures,
             duplicates: self.duplicates,
-            changed_properties: self.changed.0.into_iter().flatten().collect(),
+            changed_properties: self.changed.into_iter().collect(),
             unknown_fields: unknown.collect(),
-            held_back: self.held.0.map(|(grains, example)| body::HeldBack { grains, example }),
+            held_back: self.held.map(|(grains, example)| body::HeldBack { grains, example }),
             drops: (!self.drops_unknown).then(|| drops.collect()),
             ..DryRunReport::default()
         }
@@ -98,18 +95,18 @@ impl DryRun {
     pub(super) fn record(&mut self, key: &str, trial: Trial) {
         let mut one = DryRun {
             checked: 1,
-            changed: Since(self.values.0.as_mut().map(|values| std::mem::take(&mut values.changed))),
+            changed: std::mem::take(&mut self.values.changed),
             ..DryRun::default()
         };
         match trial {
             Trial::Unneeded => return,
             Trial::Held(trial) => {
-                self.held.0.get_or_insert_with(|| (0, key.to_owned())).0 += 1;
+                self.held.get_or_insert_with(|| (0, key.to_owned())).0 += 1;
                 return self.record(key, *trial);
             }
             Trial::Upgraded(drops, unknown) => {
                 let unknown = unknown.iter().take(LISTED);
-                one.unknown.0 = Some(unknown.map(|field| (bounded(field), (1, key.to_owned()))).collect());
+                one.unknown = unknown.map(|field| (bounded(field), (1, key.to_owned()))).collect();
                 one.drops_unknown = drops.is_none();
                 let (declared, undeclared) = drops.unwrap_or_default();
                 for (fields, declared) in [(declared, true), (undeclared, false)] {
@@ -129,7 +126,7 @@ impl DryRun {
 
     /// Adds the collisions between grains, once all hosts' reports are in.
     pub(super) fn conclude(&mut self, target: &Deployment) {
-        let values = self.values.0.take().unwrap_or_default();
+        let values = std::mem::take(&mut self.values);
         if !values.is_complete() {
             self.skip("there are too many new unique values to compare them all");
         }
@@ -166,9 +163,7 @@ impl DryRun {
     }
 
     pub(super) fn add(&mut self, other: DryRun) {
-        if let Some(theirs) = other.values.0 {
-            self.values.0.get_or_insert_default().merge(theirs);
-        }
+        self.values.merge(other.values);
         self.checked = self.checked.saturating_add(other.checked);
         self.failed = self.failed.saturating_add(other.failed);
         self.failures.extend(other.failures);
@@ -181,19 +176,17 @@ impl DryRun {
                 self.drops.insert(field, dropped);
             }
         }
-        for (field, (count, example)) in other.unknown.0.into_iter().flatten() {
-            let unknown = self.unknown.0.get_or_insert_default();
+        for (field, (count, example)) in other.unknown {
+            let unknown = &mut self.unknown;
             if unknown.len() < LISTED || unknown.contains_key(&field) {
                 let (grains, _) = unknown.entry(field).or_insert((0, example));
                 *grains = grains.saturating_add(count);
             }
         }
-        if let Some(changed) = other.changed.0 {
-            self.changed.0.get_or_insert_default().extend(changed);
-        }
+        self.changed.extend(other.changed);
         self.sampled |= other.sampled;
-        if let Some((count, example)) = other.held.0 {
-            let held = self.held.0.get_or_insert((0, example));
+        if let Some((count, example)) = other.held {
+            let held = self.held.get_or_insert((0, example));
             held.0 = held.0.saturating_add(count);
         }
         other.skipped.iter().for_each(|why| self.skip(why));

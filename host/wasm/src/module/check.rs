@@ -231,14 +231,9 @@ pub(super) fn returns_buffers(module: &str) -> bool {
     ![WASI, LOG, IDS].contains(&module)
 }
 
-/// Whether an imported interface is one that release 8bdc53f lacks.
+/// Whether an imported interface is any other than WASI, the log and calls.
 pub(super) fn is_for_effects(module: &str) -> bool {
     ![WASI, LOG, CALLS].contains(&module)
-}
-
-/// Whether an imported interface is one that release 0.4.0 lacks.
-pub(super) fn is_typed(module: &str) -> bool {
-    ![WASI, LOG, CALLS, IDS, CALLER, EFFECTS, HTTP, EVENTS, CONFIG].contains(&module)
 }
 
 fn check_imports(census: &Census<'_>) -> Result<(), ModuleError> {

@@ -5,7 +5,7 @@
 //! | `mailbox` | Messages, schedules, dead letters and deletion |
 //! | `till`, `bank`, `kiosk` | Deliveries that call other grains, and are retried |
 //! | `worker`, `flow` | Tasks and workflows |
-//! | `saga`, `shop`, `depot` | Tasks of edition 3, whose calls are repeated |
+//! | `saga`, `shop`, `depot` | Tasks whose calls are repeated |
 //! | `member` | Rows and unique values |
 //! | `room` | Sockets and pipelined calls |
 //! | `account` | Transactions, in which members take part too |

@@ -15,7 +15,7 @@ pub(super) enum Place {
     Account(u64),
     /// An account without money, which is deleted and created again.
     Temporary,
-    /// Likewise, but of edition 2 and with a row.
+    /// Likewise, but with the earlier rules of a stored module, and with a row.
     Member(u64),
 }
 

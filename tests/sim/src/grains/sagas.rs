@@ -1,4 +1,4 @@
-//! What clients and operators do with tasks of edition 3, whose callees trap for a while or until a repair.
+//! What clients and operators do with tasks whose callees trap for a while or until a repair.
 
 use std::collections::BTreeSet;
 

@@ -53,7 +53,7 @@ impl Sim {
         self.storm(20).await;
     }
 
-    /// Tasks of edition 3 call grains that trap, while an operator cancels, kills and deploys.
+    /// Tasks call grains that trap, while an operator cancels, kills and deploys.
     pub(super) async fn sagas(&self) {
         self.begin(Release::Plain).await;
         self.with(|world| (world.conditions.lost_receipts_percent, world.conditions.has_bug) = (5, true));

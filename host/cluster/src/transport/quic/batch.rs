@@ -23,7 +23,7 @@ use super::message::{self, MESSAGE_MOST, Writer};
 use super::peer_connection::{Call, PeerConnection, unanswered};
 use crate::transport::CallError;
 use crate::wakeups::after_ready_tasks;
-use crate::wire::{self, Topic, WireVersion};
+use crate::wire::{self, Topic};
 
 /// A longer request has a stream of its own.
 const MAX_REQUEST_BYTES: usize = 1 << 10;
@@ -117,11 +117,7 @@ impl PeerConnection {
         let link = self.connected().await.map_err(CallError::NotSent)?;
         // A call whose caller has given up meanwhile must not start late.
         calls.retain(|call| !call.reply.is_closed());
-        if link.version < WireVersion::V7 {
-            for call in calls.drain(..) {
-                tokio::spawn(self.clone().send_alone(call));
-            }
-        } else if calls.len() > 1 {
+        if calls.len() > 1 {
             return self.exchange(&link, calls).await;
         } else if let Some(call) = calls.pop() {
             self.clone().send_alone(call).await;

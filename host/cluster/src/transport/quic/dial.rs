@@ -13,11 +13,11 @@ use quinn::{Connection, SendStream};
 use tokio::time::{sleep, timeout};
 
 use super::Quic;
+use super::incompatible::incompatible_release;
 use super::known::OTHER_DATABASE;
 use super::lane::Lane;
 use super::link::{Link, Path};
 use super::message::close_if_open;
-use crate::wire::WireVersion;
 
 /// How long a dial may take, over all paths.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -104,7 +104,6 @@ impl Dialler {
         if self.lane == Lane::Short {
             let state = LinkState {
                 via: link.via(),
-                supports_relay: link.version >= WireVersion::V6,
                 is_stalled,
             };
             self.quic.relay.links().connected(self.peer, state);
@@ -113,6 +112,9 @@ impl Dialler {
 
     async fn direct(&self, address: SocketAddr) -> Result<Dialled, String> {
         let connection = self.quic.connect(self.peer, address)?.await.map_err(|error| {
+            if self.quic.is_incompatible(address, &error) {
+                return incompatible_release();
+            }
             self.quic.doubted();
             self.quic.note_clock_error(self.peer, &error);
             error.to_string()

@@ -28,6 +28,7 @@ use super::events::Events;
 use super::files::AuthorityError;
 use super::identity::Identity;
 use super::incoming::{Refusals, accept};
+use super::incompatible::incompatible_release;
 use super::known::Known;
 use super::lane::Lane;
 use super::message::ANSWERED;
@@ -145,7 +146,7 @@ impl Quic {
             cluster: settings.identity.cluster,
             known: Arc::new(known),
             wire: settings.wire,
-            format_level: AtomicU8::new(FormatLevel::FIRST.0),
+            format_level: AtomicU8::new(FormatLevel::BASELINE.0),
             credentials: Mutex::new(Shown {
                 identity: settings.identity,
                 authority: settings.authority,
@@ -476,6 +477,9 @@ impl Quic {
     async fn look(&self, address: SocketAddr) -> Result<(), String> {
         let connecting = self.connect_as(&cluster_name(self.cluster()), address)?;
         let connection = connecting.await.map_err(|error| {
+            if self.is_incompatible(address, &error) {
+                return incompatible_release();
+            }
             self.doubted();
             error.to_string()
         })?;

@@ -10,7 +10,6 @@ use granary_protocol::membership::Life;
 use super::allowance::Held;
 use super::replace::Consent;
 use crate::transport::CallError;
-use crate::wire::WireVersion;
 
 /// An answer on its way.
 pub type HandlerFuture = Pin<Box<dyn Future<Output = RpcOutcome> + Send>>;
@@ -87,7 +86,7 @@ pub(crate) trait Events: Send + Sync {
     /// Notes that nothing listens at the address of `host`.
     fn port_closed(&self, _host: HostId) {}
     /// Answers a question that came on a connection of this version.
-    fn ask(&self, from: HostId, version: WireVersion, question: Bytes) -> HandlerFuture;
+    fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture;
     /// Prepares for a host that is about to join.
     fn joins(&self, host: HostId, from: std::net::SocketAddr) -> JoinFuture;
     /// Ends this process before it does any harm: host `by` takes another process for this host, for good.

@@ -1,5 +1,6 @@
 //! Connections that others have dialled: finds out who the other side is, then passes its messages on as events.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -10,13 +11,13 @@ use granary_protocol::membership::{Doubt, Life};
 use quinn::{Connection, ConnectionError, Incoming, RecvStream, SendStream, TransportErrorCode, VarInt};
 
 use super::events::RpcOutcome;
+use super::incompatible::incompatible_release;
 use super::known::{Met, OTHER_DATABASE};
 use super::link::{Link, Path};
-use super::message::{HEAD_BYTES, Writer, frame_most, read_head};
+use super::message::{HEAD_BYTES, Writer, read_head};
 use super::strangers::{Admission, Stranger};
 use super::tls::{Protocol, host_of, life_of, protocol, welcome_peer, wire_version};
 use super::{Quic, batch, join, message, replace};
-use crate::wire::{WireVersion, from_peer};
 
 /// How many connections of peers there may be; more are refused.
 const PEERS_MOST: usize = 4096;
@@ -24,6 +25,8 @@ const PEERS_MOST: usize = 4096;
 const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(5);
 /// Pause between lines in the log about refusals, which strangers can cause.
 const LOG_PAUSE: Duration = Duration::from_millis(100);
+/// Pause between lines in the log about an incompatible host, which keeps dialling until it is upgraded.
+const INCOMPATIBLE_LOG_PAUSE: Duration = Duration::from_secs(10);
 /// Code of refused connections; the reason beside it is for the other side's log.
 const STRANGER: VarInt = VarInt::from_u32(1);
 /// quinn's reason for an Initial packet that fails its integrity check.
@@ -64,6 +67,7 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
         Ok(Err(ConnectionError::TransportError(error))) if error.reason == UNDECRYPTABLE => {
             return tracing::debug!(%remote, "ignoring a handshake packet that cannot be decrypted");
         }
+        Ok(Err(error)) if quic.is_incompatible(remote, &error) => return,
         Ok(Err(error)) => {
             quic.doubted();
             return quic.refused(&remote, &error.to_string());
@@ -73,6 +77,7 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
     let path = Path::Direct(remote);
     match protocol(&connection) {
         Some(Protocol::Join(supported)) => join::welcome(&quic, connection, supported).await,
+        Some(Protocol::EarlierJoin) => join::refuse_earlier_release(&quic, connection).await,
         Some(Protocol::Peers(_)) => {
             let Some(link) = identify(&quic, path, connection).await else {
                 return;
@@ -175,7 +180,7 @@ async fn listen(quic: &Arc<Quic>, link: &Arc<Link>, floor: Lsn) -> ConnectionErr
             streams = connection.accept_bi() => match streams {
                 Ok((send, receive)) if hear(&link.met, Lsn(0), connection) => {
                     // Not the link itself: while that is held, a restarted peer looks like a rival.
-                    tokio::spawn(serve_request(quic.clone(), (from, link.version), link.writer.clone(), (send, receive)));
+                    tokio::spawn(serve_request(quic.clone(), from, link.writer.clone(), (send, receive)));
                 }
                 Ok(_) => {}
                 Err(error) => return error,
@@ -187,7 +192,7 @@ async fn listen(quic: &Arc<Quic>, link: &Arc<Link>, floor: Lsn) -> ConnectionErr
 /// Serves the request or the batch on a stream.
 async fn serve_request(
     quic: Arc<Quic>,
-    (from, version): (HostId, WireVersion),
+    from: HostId,
     writer: Writer,
     (mut send, mut receive): (SendStream, RecvStream),
 ) {
@@ -198,7 +203,7 @@ async fn serve_request(
     let (events, taken) = (quic.events(), quic.desk().take());
     let is_taken = taken.is_some();
     let ask = move |question| match is_taken {
-        true => events.ask(from, version, question),
+        true => events.ask(from, question),
         false => Box::pin(std::future::ready(RpcOutcome::NotTaken)),
     };
     if let Some(requests) = batch::requests(&question) {
@@ -233,7 +238,7 @@ fn hear(met: &Met, durable: Lsn, connection: &Connection) -> bool {
 /// Passes a stream's frames on. The peer has called its log durable up to `floor` before.
 async fn hear_frames(quic: Arc<Quic>, link: Arc<Link>, mut stream: RecvStream, floor: Lsn) {
     let (events, allowance) = (quic.events(), quic.held().frames.clone());
-    let (from, wire) = (link.peer, link.version);
+    let from = link.peer;
     loop {
         let mut head = [0; HEAD_BYTES];
         if stream.read_exact(&mut head).await.is_err() {
@@ -253,18 +258,13 @@ async fn hear_frames(quic: Arc<Quic>, link: Arc<Link>, mut stream: RecvStream, f
             link.connection.closed().await;
             return;
         }
-        if len > frame_most(wire) {
-            tracing::warn!(%from, len, "frame exceeds the size limit");
-            link.connection.close(STRANGER, b"frame exceeds the size limit");
-            return;
-        }
         let Some((frame, held)) = message::read_body(&mut stream, len, &allowance).await else {
             return;
         };
         if !hear(&link.met, durable, &link.connection) {
             return;
         }
-        events.frame(from, from_peer(wire, frame), held);
+        events.frame(from, frame, held);
     }
 }
 
@@ -273,19 +273,36 @@ async fn hear_frames(quic: Arc<Quic>, link: Arc<Link>, mut stream: RecvStream, f
 pub(super) struct Refusals {
     count: AtomicU64,
     logged: Mutex<Option<Instant>>,
+    logged_incompatible: Mutex<Option<Instant>>,
 }
 
 impl Refusals {
     pub(super) fn note(&self, remote: &dyn std::fmt::Display, why: &str) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut logged = self.logged.lock().expect("no panic under this lock");
-        if logged.is_none_or(|at| at.elapsed() >= LOG_PAUSE) {
-            *logged = Some(Instant::now());
+        if is_due(&self.logged, LOG_PAUSE) {
             tracing::warn!(%remote, why, count, "refused a connection");
+        }
+    }
+
+    /// Notes a handshake, in either direction, with a host that shares no protocol with this one.
+    pub(super) fn note_incompatible(&self, remote: SocketAddr) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        if is_due(&self.logged_incompatible, INCOMPATIBLE_LOG_PAUSE) {
+            tracing::error!(%remote, "{}", incompatible_release());
         }
     }
 
     pub(super) fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
+}
+
+/// Returns whether `pause` has passed since the `last` line, and if so begins the next pause.
+fn is_due(last: &Mutex<Option<Instant>>, pause: Duration) -> bool {
+    let mut last = last.lock().expect("no panic under this lock");
+    let is_due = last.is_none_or(|at| at.elapsed() >= pause);
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
 }

@@ -3,7 +3,7 @@
 //!
 //! This file has joining by token, and the member's side of both ways. A host with the secret uses `bootstrap`.
 
-mod anonymous;
+pub(super) mod anonymous;
 mod bootstrap;
 mod exchange;
 mod lobby;
@@ -26,6 +26,7 @@ use self::exchange::{Rejection, Request, Response, Role};
 use super::Quic;
 use super::files::AuthorityError;
 use super::identity::{Applicant, Identity, Origin};
+use super::incompatible::{incompatible_release, lacks_common_protocol};
 use super::names::cluster_name;
 use super::tls::first_contact;
 use super::token::JoinToken;
@@ -38,8 +39,7 @@ const MOST: usize = 64 << 10;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Each guess of a secret takes at least this long.
 const PENALTY: Duration = Duration::from_millis(200);
-/// The start of a refusal that is temporary. Earlier releases send the same text, and the response has no other field
-/// that could say so.
+/// The start of a refusal that is temporary.
 const NOT_READY: &str = "the issuing host is not ready to admit hosts";
 
 #[derive(Serialize, Deserialize)]
@@ -49,15 +49,16 @@ struct JoinRequest {
     public_key: Vec<u8>,
 }
 
+/// Releases up to 0.5.0 read `Refused` too, so it stays the second variant.
 #[derive(Serialize, Deserialize)]
-enum JoinResponse {
+pub(super) enum JoinResponse {
     Welcome(Welcome),
     Refused(String),
 }
 
 /// Answer to a new host that may join.
 #[derive(Serialize, Deserialize)]
-struct Welcome {
+pub(super) struct Welcome {
     /// The authority's certificate for the new host's key.
     certificate: Vec<u8>,
     /// The authority's own certificate.
@@ -80,6 +81,9 @@ pub enum JoinError {
          a new one"
     )]
     Unreachable(SocketAddr, String),
+    /// The host at the token's address runs a release that shares no protocol with this one. The token is not used up.
+    #[error("cannot join through the host at {0}: {why}", why = incompatible_release())]
+    Incompatible(SocketAddr),
     /// The host that made the token refuses it.
     #[error("the cluster rejected the join token: {0}")]
     Refused(String),
@@ -153,6 +157,9 @@ pub(super) async fn join_supporting(
 
 /// Classifies a failed handshake. A TLS or protocol error would only happen again.
 fn failure(address: SocketAddr, end: &ConnectionError) -> JoinError {
+    if lacks_common_protocol(end) {
+        return JoinError::Incompatible(address);
+    }
     let is_permanent = match end {
         ConnectionError::TransportError(_) | ConnectionError::VersionMismatch => true,
         // A host that is stopping or overloaded refuses the connection or closes it.
@@ -177,15 +184,31 @@ impl Quic {
     }
 }
 
-/// Answers a host that wants to join. Only a join by token checks the `supported` level: every release that knows the
-/// cluster secret supports the newest one.
+/// Tells a joining host of release 0.5.0 or earlier what to do, without reading its request. One that joins with the
+/// cluster secret cannot decode this, and keeps waiting.
+pub(super) async fn refuse_earlier_release(quic: &Quic, connection: Connection) {
+    let remote = connection.remote_address();
+    quic.refusals.note_incompatible(remote);
+    let responded = async {
+        let (mut send, _request) = connection.accept_bi().await.ok()?;
+        let refusal = JoinResponse::Refused(incompatible_release());
+        send.write_chunk(wire::encode(&refusal)).await.ok()?;
+        send.finish().ok()?;
+        Some(connection.closed().await)
+    };
+    if tokio::time::timeout(PATIENCE, responded).await.ok().flatten().is_none() {
+        connection.close(0u32.into(), b"");
+    }
+}
+
+/// Answers a host that wants to join. `supported` is the highest format level of its release.
 pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection, supported: FormatLevel) {
     let remote = connection.remote_address();
     let answered = async {
         let (mut send, mut receive) = connection.accept_bi().await.ok()?;
         let request = receive.read_to_end(MOST).await.ok()?;
         let response = if request.starts_with(exchange::MAGIC) {
-            match by_secret(quic, &connection, &request).await {
+            match by_secret(quic, &connection, &request, supported).await {
                 Ok(response) => response,
                 Err(rejection) => {
                     quic.refused(&remote, &rejection.to_string());
@@ -216,7 +239,12 @@ pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection, supported:
     }
 }
 
-async fn by_secret(quic: &Quic, connection: &Connection, request: &[u8]) -> Result<Bytes, Rejection> {
+async fn by_secret(
+    quic: &Quic,
+    connection: &Connection,
+    request: &[u8],
+    supported: FormatLevel,
+) -> Result<Bytes, Rejection> {
     let secret = quic.tokens().secret.get().ok_or(Rejection::NoSecret)?;
     let (cluster, remote) = (quic.cluster(), connection.remote_address());
     let response = match exchange::open(connection, secret, Role::Client, request)? {
@@ -229,7 +257,8 @@ async fn by_secret(quic: &Quic, connection: &Connection, request: &[u8]) -> Resu
             }
         }
         Request::Join { host, public_key } => {
-            let admitted = match running_hosts(quic, remote, host) {
+            let hosts = check_level(quic, remote, supported).and_then(|()| running_hosts(quic, remote, host));
+            let admitted = match hosts {
                 Ok(hosts) => admit(quic, remote, (host, &public_key), hosts).await,
                 Err(why) => Err(why),
             };
@@ -245,17 +274,7 @@ async fn by_token(
     ask: &JoinRequest,
     supported: FormatLevel,
 ) -> Result<Welcome, String> {
-    let level = quic.format_level();
-    if !level.admits(supported) {
-        quic.refused(
-            &remote,
-            "the joining host's release is too old for the cluster's format level",
-        );
-        return Err(format!(
-            "the cluster is at format level {level}, but this release only supports level {supported}: upgrade this \
-             host and join with the same token"
-        ));
-    }
+    check_level(quic, remote, supported)?;
     let hosts = running_hosts(quic, remote, ask.host)?;
     let (at, secret, host) = (quic.clone(), ask.secret, ask.host);
     // Taking a token waits for the disk. The network's thread must not: the others would miss this host's signs of
@@ -273,6 +292,21 @@ async fn by_token(
             Err("the issuing host cannot record the token as used; check its log".to_owned())
         }
     }
+}
+
+fn check_level(quic: &Quic, remote: SocketAddr, supported: FormatLevel) -> Result<(), String> {
+    let level = quic.format_level();
+    if level.admits(supported) {
+        return Ok(());
+    }
+    quic.refused(
+        &remote,
+        "the joining host's release is too old for the cluster's format level",
+    );
+    Err(format!(
+        "the cluster is at format level {level}, but this release only supports level {supported}: upgrade this host and \
+         join again"
+    ))
 }
 
 /// Returns the running hosts, including this one. Fails if `joining` is among them.

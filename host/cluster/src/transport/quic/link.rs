@@ -9,7 +9,7 @@ use quinn::Connection;
 use super::Quic;
 use super::known::Met;
 use super::message::{Writer, close_if_open};
-use super::tls::{Protocol, QUIET_SINCE, protocol, wire_version};
+use super::tls::{Protocol, protocol, wire_version};
 use super::traffic::Counted;
 use super::watchdog::{Request, Watched};
 use crate::wire::WireVersion;
@@ -43,7 +43,7 @@ pub(super) struct Link {
     /// How many bytes the connection will have sent, at least, when the last frame has left.
     frames_end: AtomicU64,
     _counted: Counted,
-    /// Hops, and connections with earlier releases, have QUIC's own short idle timeout instead.
+    /// Hops have QUIC's own short idle timeout instead.
     watched: Option<Watched>,
 }
 
@@ -53,7 +53,7 @@ impl Link {
         let address = path.address();
         // After a restart, the unused connections with the earlier process would linger, and make this one a rival.
         quic.watchdog.probe(peer);
-        let is_quiet = matches!(protocol(&connection), Some(Protocol::Peers(version)) if version >= QUIET_SINCE);
+        let is_quiet = matches!(protocol(&connection), Some(Protocol::Peers(_)));
         Ok(Link {
             met: quic.meet(peer, address, &connection)?,
             _counted: quic.traffic().begin(&connection, address.is_none()),

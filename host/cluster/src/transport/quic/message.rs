@@ -9,25 +9,17 @@ use quinn::{Connection, RecvStream, SendStream, VarInt, WriteError};
 
 use super::allowance::{Allowance, Held};
 use super::lane::Lane;
-use crate::wire::WireVersion;
 
-/// How long a request or response may be, and a frame before wire version 6.
+/// How long a request or response may be.
 pub(super) const MESSAGE_MOST: usize = 64 << 20;
+/// How long a frame may be. A frame can hold a grain's whole state, so it has the limit of a log record.
+pub(super) const FRAME_MOST: usize = u32::MAX as usize;
 /// Bytes that are read before the network thread turns to other work.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Close code of a stopping host that has answered all questions that it has taken on.
 pub(super) const ANSWERED: VarInt = VarInt::from_u32(5);
 /// Bytes before each frame: its length, and up to where the sender's log is durable.
 pub(super) const HEAD_BYTES: usize = 12;
-
-/// Returns how long a frame may be. A frame can hold a grain's whole state, so it has the limit of a log record.
-pub(super) fn frame_most(wire: WireVersion) -> usize {
-    if wire >= WireVersion::V6 {
-        u32::MAX as usize
-    } else {
-        MESSAGE_MOST
-    }
-}
 
 /// Why a request or response was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +86,7 @@ impl Writer {
     }
 }
 
-/// Encodes the head before a frame, which is no longer than [`frame_most`].
+/// Encodes the head before a frame, which is no longer than [`FRAME_MOST`].
 pub(super) fn head_of(frame: &Bytes, durable: Lsn) -> [u8; HEAD_BYTES] {
     let mut head = [0; HEAD_BYTES];
     head[..4].copy_from_slice(&(frame.len() as u32).to_le_bytes());

@@ -22,12 +22,12 @@ use super::dial::{Dialled, Dialler};
 use super::events::RpcOutcome;
 use super::lane::Lane;
 use super::link::Link;
-use super::message::{self, ANSWERED, Unread, close_if_open, frame_most, head_of};
+use super::message::{self, ANSWERED, FRAME_MOST, Unread, close_if_open, head_of};
 use super::redial::Redial;
 use super::send_budget::{Queued, SendBudget};
 use super::unsent::Unsent;
 use crate::transport::{CallError, PayloadId};
-use crate::wire::{WireVersion, to_peer};
+use crate::wire::WireVersion;
 
 /// How many frames may wait for a peer.
 const FRAMES_MOST: usize = 4096;
@@ -313,7 +313,6 @@ impl ConnectionShared {
         frames: &mut mpsc::Receiver<Queued>,
     ) -> Result<Dialled, ConnectionError> {
         let connection = &link.connection;
-        let wire = link.version;
         let mut replacement = pin!(dialler.replacement(link));
         loop {
             let queued = tokio::select! {
@@ -327,11 +326,11 @@ impl ConnectionShared {
             };
             // The frame keeps its share of the budget until flow control has let all of it through.
             let Some(queued) = queued else { break };
-            let frame = to_peer(wire, queued.frame());
-            if frame.len() > frame_most(wire) {
+            let frame = queued.frame();
+            if frame.len() > FRAME_MOST {
                 self.budget.count_dropped();
-                let (host, bytes, limit) = (link.peer, frame.len(), frame_most(wire));
-                tracing::warn!(%host, bytes, limit, "dropped a frame that is too large for the peer's release");
+                let (host, bytes, limit) = (link.peer, frame.len(), FRAME_MOST);
+                tracing::warn!(%host, bytes, limit, "dropped a frame that is too large");
                 continue;
             }
             let head = Bytes::copy_from_slice(&head_of(&frame, dialler.quic.known().durable()));

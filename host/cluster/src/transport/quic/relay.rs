@@ -252,7 +252,6 @@ mod tests {
         let mut links = Links::new(HostId([0; 16]));
         let state = granary_protocol::membership::LinkState {
             via: Some(HostId([1; 16])),
-            supports_relay: true,
             is_stalled: false,
         };
         (2..=255).for_each(|n| links.connected(HostId([n; 16]), state));

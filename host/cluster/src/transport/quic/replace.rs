@@ -43,7 +43,7 @@ impl Applying {
             draw: 0,
             began: Lsn(0),
         };
-        let credentials = Credentials::new(&identity, life, WireVersion::default())?;
+        let credentials = Credentials::new(&identity, life, WireVersion::NEWEST)?;
         Ok(Some(Applying { identity, credentials }))
     }
 

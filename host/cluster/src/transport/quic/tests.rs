@@ -16,7 +16,7 @@ mod versions;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use granary_core::id::{HostId, Lsn};
@@ -68,7 +68,7 @@ impl Events for Heard {
         self.news.notify_waiters();
     }
 
-    fn ask(&self, from: HostId, _: WireVersion, question: Bytes) -> HandlerFuture {
+    fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture {
         let gate = self.gate.clone();
         Box::pin(async move {
             match question
@@ -159,7 +159,7 @@ fn begun(identity: Identity, authority: Option<Authority>, incarnation: u32, com
 }
 
 fn begun_at(listen: &str, identity: Identity, authority: Option<Authority>, incarnation: u32, commits: u64) -> Side {
-    let newest = WireVersion::default();
+    let newest = WireVersion::NEWEST;
     speaking(newest, listen, identity, authority, incarnation, commits)
 }
 
@@ -524,7 +524,7 @@ async fn a_certificate_is_renewed_by_the_clock_on_the_wall_and_taken() {
     let authority = authority(1);
     let (a, b) = (side(1, &authority), side(2, &authority));
     let hours = |count: u64| Duration::from_secs(count * 60 * 60);
-    let now = SystemTime::now();
+    let now = granary_base::clock::wall();
     assert!(!a.quic.renew_if_due(now + hours(11)).unwrap());
     assert!(a.quic.renew_if_due(now + hours(13)).unwrap());
     assert!(b.quic.renew_if_due(now - hours(1)).unwrap(), "the clock was put back");

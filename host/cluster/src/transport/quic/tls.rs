@@ -28,19 +28,17 @@ use super::names::{cluster_name, host_name};
 use super::verifier::{Believed, HostVerifier, OwnTime, store};
 use crate::wire::WireVersion;
 
-/// Protocol that a host speaks when it wants to join.
-pub(super) const JOIN: &[u8] = b"granary-join/3";
-/// The names of that protocol, the best first. Each says which format level a host supports.
-const JOINS: [(&[u8], FormatLevel); 4] = [
-    (b"granary-join/6", FormatLevel::SESSIONS),
-    (b"granary-join/5", FormatLevel::EDITIONS),
-    (b"granary-join/4", FormatLevel::EFFECTS),
-    (JOIN, FormatLevel::FIRST),
-];
-/// Protocol of a hop to or from a relay. Hosts speak it since wire version 6.
-const HOP: &[u8] = b"granary-relay/1";
-/// Protocol in which a host asks to be replaced. Hosts speak it since wire version 7.
-const REPLACE: &[u8] = b"granary-replace/1";
+/// The name of the protocol for joining, before its version.
+const JOIN: &str = "granary-join/";
+/// The version of that protocol at [`FormatLevel::BASELINE`]. It rises with the level that a host supports.
+const JOIN_BASELINE: u8 = 7;
+/// What every release up to 0.5.0 offers when it joins. It is accepted only to say why the host is refused.
+const EARLIER_JOIN: &[u8] = b"granary-join/3";
+/// Protocol of a hop to or from a relay.
+const HOP: &[u8] = b"granary-relay/2";
+/// Protocol in which a host asks to be replaced. A host must not set its directory aside on the word of a member that it
+/// cannot join, so releases up to 0.5.0 have another version.
+const REPLACE: &[u8] = b"granary-replace/2";
 
 /// Send and receive window of a hop. Bounds what a relay holds when one side of a circuit is slow.
 const HOP_WINDOW: u32 = 256 << 10;
@@ -48,9 +46,8 @@ const HOP_WINDOW: u32 = 256 << 10;
 const IDLE: Duration = Duration::from_secs(3);
 /// Time between signs of life on a quiet connection.
 const KEEP_ALIVE: Duration = Duration::from_millis(800);
-/// From this version on, connections between peers have a watchdog. Their own idle timeout is only a backstop, and their
-/// keep-alive packets only keep firewalls open. QUIC uses the shorter timeout of the two ends.
-pub(super) const QUIET_SINCE: WireVersion = WireVersion::V7;
+/// Connections between peers have a watchdog. Their own idle timeout is only a backstop, and their keep-alive packets only
+/// keep firewalls open. QUIC uses the shorter timeout of the two ends.
 const QUIET_IDLE: Duration = Duration::from_secs(30);
 const QUIET_KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Packets that a peer takes before it acknowledges them, fewer than a first congestion window. Frames go one way on a
@@ -121,15 +118,12 @@ impl Credentials {
         server.alpn_protocols = wire.protocols().chain(join_protocols(wire.format_level())).collect();
         server
             .alpn_protocols
-            .extend((wire >= WireVersion::V6).then(|| HOP.to_vec()));
-        server
-            .alpn_protocols
-            .extend((wire >= WireVersion::V7).then(|| REPLACE.to_vec()));
+            .extend([HOP, REPLACE, EARLIER_JOIN].map(<[u8]>::to_vec));
         server.send_tls13_tickets = 0;
         let server = QuicServerConfig::try_from(server).map_err(|_: NoInitialCipherSuite| AuthorityError::Damaged)?;
         let mut server = ServerConfig::with_crypto(Arc::new(server));
         server
-            .transport_config(Arc::new(quiet(for_strangers(), wire)))
+            .transport_config(Arc::new(quiet(for_strangers())))
             .max_incoming(INCOMING_MOST)
             .incoming_buffer_size(u64::from(STRANGERS_WINDOW))
             .incoming_buffer_size_total(16 * u64::from(STRANGERS_WINDOW));
@@ -137,7 +131,7 @@ impl Credentials {
         hop.transport_config(Arc::new(for_hops()));
         let replace = quic_client(client.clone(), vec![REPLACE.to_vec()])?;
         let mut client = quic_client(client, wire.protocols().collect())?;
-        client.transport_config(Arc::new(quiet(for_peers(), wire)));
+        client.transport_config(Arc::new(quiet(for_peers())));
         Ok(Credentials {
             server,
             client,
@@ -168,9 +162,21 @@ pub(super) fn first_contact(
     quic_client(config, join_protocols(supported))
 }
 
-fn join_protocols(supported: FormatLevel) -> Vec<Vec<u8>> {
-    let known = JOINS.into_iter().filter(|(_, level)| *level <= supported);
-    known.map(|(name, _)| name.to_vec()).collect()
+/// The versions of the protocol for joining that a host offers, the best first.
+pub(super) fn join_protocols(supported: FormatLevel) -> Vec<Vec<u8>> {
+    let versions = JOIN_BASELINE..=JOIN_BASELINE + (supported.0 - FormatLevel::BASELINE.0);
+    versions
+        .rev()
+        .map(|version| format!("{JOIN}{version}").into_bytes())
+        .collect()
+}
+
+/// The level that a host supports which joins with this protocol.
+fn join_level(protocol: &[u8]) -> Option<FormatLevel> {
+    let version: u8 = str::from_utf8(protocol).ok()?.strip_prefix(JOIN)?.parse().ok()?;
+    Some(FormatLevel(
+        FormatLevel::BASELINE.0 + version.checked_sub(JOIN_BASELINE)?,
+    ))
 }
 
 fn quic_client(mut config: rustls::ClientConfig, protocols: Vec<Vec<u8>>) -> Result<ClientConfig, AuthorityError> {
@@ -208,12 +214,10 @@ fn for_peers() -> TransportConfig {
     transport
 }
 
-fn quiet(mut transport: TransportConfig, wire: WireVersion) -> TransportConfig {
-    if wire >= QUIET_SINCE {
-        transport
-            .max_idle_timeout(IdleTimeout::try_from(QUIET_IDLE).ok())
-            .keep_alive_interval(Some(QUIET_KEEP_ALIVE));
-    }
+fn quiet(mut transport: TransportConfig) -> TransportConfig {
+    transport
+        .max_idle_timeout(IdleTimeout::try_from(QUIET_IDLE).ok())
+        .keep_alive_interval(Some(QUIET_KEEP_ALIVE));
     transport
 }
 
@@ -254,6 +258,8 @@ pub(super) fn welcome_peer(connection: &Connection) {
 pub(super) enum Protocol {
     /// A host that supports this format level wants to join.
     Join(FormatLevel),
+    /// A host of release 0.5.0 or earlier wants to join.
+    EarlierJoin,
     /// Both are hosts of a cluster.
     Peers(WireVersion),
     /// Both are hosts of a cluster, and the connection carries a tunnel.
@@ -268,10 +274,8 @@ pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
     match data.protocol?.as_slice() {
         HOP => Some(Protocol::Hop),
         REPLACE => Some(Protocol::Replace),
-        other => match JOINS.into_iter().find(|(name, _)| *name == other) {
-            Some((_, level)) => Some(Protocol::Join(level)),
-            None => WireVersion::agreed(other).map(Protocol::Peers),
-        },
+        EARLIER_JOIN => Some(Protocol::EarlierJoin),
+        other => (join_level(other).map(Protocol::Join)).or_else(|| WireVersion::agreed(other).map(Protocol::Peers)),
     }
 }
 
@@ -279,7 +283,9 @@ pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
 pub(super) fn wire_version(connection: &Connection) -> WireVersion {
     match protocol(connection) {
         Some(Protocol::Peers(version)) => version,
-        Some(Protocol::Join(_) | Protocol::Hop | Protocol::Replace) | None => WireVersion::default(),
+        Some(Protocol::Join(_) | Protocol::EarlierJoin | Protocol::Hop | Protocol::Replace) | None => {
+            WireVersion::NEWEST
+        }
     }
 }
 

@@ -8,7 +8,6 @@ use crate::cluster::RowFences;
 use crate::cluster::event::{ClusterRecord, PeerMessage};
 use crate::cluster::garbage::Turn;
 use crate::configuration::config::{Config, ConfigNumber, Member};
-use crate::format_level::FormatLevel;
 use crate::membership::MemberChange;
 use crate::placement::LoadReport;
 use crate::replication::messages::{CommitHash, GrainState};
@@ -60,8 +59,6 @@ pub enum Input {
     Seen(MemberChange),
     /// This host's load metrics. Give them in every [round](crate::fanout::ROUND_NANOS).
     Load(LoadReport),
-    /// The cluster is at this format level.
-    FormatLevel(FormatLevel),
     /// Activate a grain on this host.
     Activate {
         /// The grain to activate.

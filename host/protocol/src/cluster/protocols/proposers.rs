@@ -5,7 +5,6 @@ use granary_core::time::Time;
 
 use super::{Output, Protocols};
 use crate::cluster::event::PeerMessage;
-use crate::format_level::FormatLevel;
 use crate::replication::messages::CommitHash;
 use crate::replication::proposer;
 use crate::slot::Slot;
@@ -18,8 +17,7 @@ impl Protocols {
             return false;
         };
         let hosts = config.replicas(slot);
-        self.replicas.format_level() >= FormatLevel::SPECULATION
-            && config.slot(slot).is_settled()
+        config.slot(slot).is_settled()
             && hosts.len() == proposer::SPECULATION_REPLICAS
             && hosts.contains(&self.me)
             && hosts.iter().all(|host| self.routing.directory().is_up(*host))

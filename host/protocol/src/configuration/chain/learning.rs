@@ -140,7 +140,7 @@ impl Chain {
         }
     }
 
-    /// Sends the newest configuration, unless `to` was just sent it. Hosts of older releases ask once for each slot.
+    /// Sends the newest configuration, unless `to` was just sent it.
     pub(super) fn tell(&mut self, now: Time, to: HostId, out: &mut Vec<Output>) {
         if self.told.admits(now, to, self.settings.times.resend_nanos)
             && let Some(config) = self.config.clone()

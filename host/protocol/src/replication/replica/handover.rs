@@ -364,7 +364,8 @@ impl Replica {
     /// Takes over the promise and commit found of a grain.
     fn take_over(&mut self, grain: GrainId, found: &Found, body: Option<Body>, out: &mut Vec<Output>) {
         let commit = found.accepted.max(self.register(grain).1);
-        let outranks = |dissent: &Ballot| self.may_mark && commit.is_some_and(|commit| *dissent > commit.ballot);
+        let may_mark = !self.rules.breaks(Mutation::NoMarks);
+        let outranks = |dissent: &Ballot| may_mark && commit.is_some_and(|commit| *dissent > commit.ballot);
         let Some(dissent) = found.dissent.filter(outranks) else {
             return self.install_register(grain, found, body, out);
         };

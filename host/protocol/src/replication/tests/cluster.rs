@@ -11,7 +11,6 @@ use granary_core::id::HostId;
 use granary_core::time::Time;
 
 use super::*;
-use crate::format_level::FormatLevel;
 use crate::replication::mutation::Rules;
 use crate::replication::proposer;
 use crate::replication::proposers::Proposers;
@@ -45,9 +44,12 @@ struct Cluster {
 
 impl Cluster {
     fn new(seed: u64) -> Cluster {
+        Cluster::with_replica_rules(seed, Rules::default())
+    }
+
+    fn with_replica_rules(seed: u64, rules: Rules) -> Cluster {
         let hosts = (1..=4).map(host).map(|at| {
-            let mut replicas = Replicas::new(at, replica::Limits::default(), Rules::default());
-            replicas.set_format_level(FormatLevel::NEWEST);
+            let replicas = Replicas::new(at, replica::Limits::default(), rules);
             let proposers = Proposers::new(at, 1, proposer::Limits::default(), Rules::default());
             (
                 at,

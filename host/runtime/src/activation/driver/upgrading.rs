@@ -9,7 +9,6 @@ use granary_grain::activation::{Input, UpgradeEnd, Upgraded};
 use granary_grain::environment::Environment;
 use granary_grain::rows::ahead;
 use granary_grain::upgrades::{self, UpgradePlan};
-use granary_protocol::format_level::FormatLevel;
 
 use super::Driver;
 use crate::activation::jobs::admission::admit;
@@ -31,7 +30,7 @@ impl Driver {
             let needs_row = plan.needs_row(&state.machine, from, &target);
             (resident, target, plan, state.unsaved_changes.is_some(), needs_row)
         };
-        if needs_row && self.grain.parts.format_level() >= FormatLevel::GENERATIONS {
+        if needs_row {
             self.stage_row_ahead(&mut resident, &target).await;
         }
         let (from, converted) = (

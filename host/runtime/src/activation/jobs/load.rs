@@ -19,7 +19,6 @@ use granary_core::commit::Delta;
 use granary_core::id::Ballot;
 use granary_core::reply_table::{TableTime, Window};
 use granary_grain::activation::Loaded;
-use granary_protocol::format_level::FormatLevel;
 use granary_storage::Stored;
 use tokio::time::Instant;
 
@@ -109,7 +108,7 @@ async fn resume(grain: &Grain, ballot: Ballot, left: Left) -> Option<Restored> {
             window: deployment.contract.window,
             system: left.system,
             seed: seed(),
-            nonce: nonce(grain),
+            nonce: seed(),
             shown,
             ..Loaded::default()
         },
@@ -162,7 +161,7 @@ async fn restore<B: Before + 'static>(
     let mut loaded = Loaded {
         seq,
         seed: seed(),
-        nonce: nonce(grain),
+        nonce: seed(),
         revision: deployment.revision,
         durability: deployment.contract.durability,
         window: deployment.contract.window,
@@ -194,13 +193,6 @@ async fn restore<B: Before + 'static>(
             deployment,
         },
     })
-}
-
-fn nonce(grain: &Grain) -> u64 {
-    match grain.parts.format_level() >= FormatLevel::SESSIONS {
-        true => seed(),
-        false => 0,
-    }
 }
 
 fn seed() -> u64 {

@@ -6,7 +6,6 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId};
 use granary_core::system::{Claim, Encoding, Frame, SocketEvent, SocketId, SystemWork};
 use granary_grain::sockets::frames::{after_failure, is_transient, work};
-use granary_protocol::format_level::FormatLevel;
 
 use super::{ABNORMAL, BATCH_FRAMES};
 use crate::streams::{BACKOFF, Streams};
@@ -18,7 +17,7 @@ impl Streams {
     /// Runs the close hooks of all sockets that a grain still has under a claim.
     pub(in crate::streams) async fn close_sockets_of(&self, grain: &GrainName, claim: Claim) {
         let mut backoff = BACKOFF;
-        while !self.host.calls.has_stopped_effects() && self.host.format_level() >= FormatLevel::EDITIONS {
+        while !self.host.calls.has_stopped_effects() {
             match self
                 .host
                 .calls

@@ -1,4 +1,4 @@
-//! A task of edition 3 that makes the calls of a [`Saga`], and the method that they call. The task checks which failures
+//! A task that makes the calls of a [`Saga`], and the method that they call. The task checks which failures
 //! reach it; the oracle checks what the calls have done.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -71,7 +71,7 @@ impl Instance {
         }
         self.sim.sleep_ms(call.takes_ms).await;
         if call.is_declined {
-            // Edition 2 commits a turn that ends with an error.
+            // A module with earlier rules commits a turn that ends with an error.
             self.events.pop();
             return Err(Stop::declined());
         }

@@ -1,4 +1,4 @@
-//! The rules of edition 3's tasks, whose calls the host repeats: how often and in which order they take effect, and which
+//! The rules of tasks, whose calls the host repeats: how often and in which order they take effect, and which
 //! tasks are reported as stalled.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +62,7 @@ struct Made {
 }
 
 impl Call {
-    /// One of the callees is of edition 2.
+    /// One of the callees has the earlier rules, under which a failed call commits.
     pub(in crate::grains) fn callee(&self) -> GrainName {
         grain(if self.to == 2 { "depot" } else { "shop" }, self.to)
     }

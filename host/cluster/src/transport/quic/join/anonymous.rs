@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_protocol::format_level::FormatLevel;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{ClientConfig, IdleTimeout, ServerConfig, TransportConfig, VarInt};
 use rustls::client::Resumption;
@@ -15,8 +16,9 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime
 use rustls::{DigitallySignedStruct, SignatureScheme, version};
 
 use super::super::files::AuthorityError;
-use super::super::tls::{JOIN, STRANGERS_WINDOW};
+use super::super::tls::{STRANGERS_WINDOW, join_protocols};
 use super::super::verifier::OwnTime;
+use crate::wire::WireVersion;
 
 /// A connection that is silent for this long is closed.
 const IDLE: Duration = Duration::from_secs(3);
@@ -26,7 +28,19 @@ const KEEP_ALIVE: Duration = Duration::from_millis(800);
 const INCOMING_LIMIT: usize = 256;
 
 /// Returns the settings for both directions, with a throwaway certificate.
-pub(super) fn configs() -> Result<(ServerConfig, ClientConfig), AuthorityError> {
+pub(in super::super) fn configs() -> Result<(ServerConfig, ClientConfig), AuthorityError> {
+    let joins = join_protocols(FormatLevel::NEWEST);
+    // A member that dials this address in search of a peer must fail at the certificate. If it failed at the protocol, it
+    // would report an incompatible release.
+    let accepted = joins.iter().cloned().chain(WireVersion::NEWEST.protocols()).collect();
+    with_protocols(accepted, joins)
+}
+
+/// Like [`configs`], with the protocols that the server accepts and those that the client offers.
+pub(in super::super) fn with_protocols(
+    accepted: Vec<Vec<u8>>,
+    offered: Vec<Vec<u8>>,
+) -> Result<(ServerConfig, ClientConfig), AuthorityError> {
     const SUPPORTED: &str = "ring supports TLS 1.3, QUIC and the keys that rcgen generates";
     let provider = Arc::new(granary_base::tls::provider());
     let own = rcgen::generate_simple_self_signed(["granary".to_owned()])?;
@@ -37,7 +51,7 @@ pub(super) fn configs() -> Result<(ServerConfig, ClientConfig), AuthorityError> 
         .with_no_client_auth()
         .with_single_cert(vec![own.cert.der().clone()], key.into())
         .expect(SUPPORTED);
-    server.alpn_protocols = vec![JOIN.to_vec()];
+    server.alpn_protocols = accepted;
     server.send_tls13_tickets = 0;
     let mut server = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(server).expect(SUPPORTED)));
     server
@@ -53,7 +67,7 @@ pub(super) fn configs() -> Result<(ServerConfig, ClientConfig), AuthorityError> 
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
-    client.alpn_protocols = vec![JOIN.to_vec()];
+    client.alpn_protocols = offered;
     client.resumption = Resumption::disabled();
     let mut client = ClientConfig::new(Arc::new(QuicClientConfig::try_from(client).expect(SUPPORTED)));
     client.transport_config(transport());

@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{MOST, PENALTY, Welcome};
 use crate::secret::Secret;
+use crate::transport::quic::incompatible::{incompatible_release, lacks_common_protocol};
 use crate::wire;
 
 /// The start of every request, with the version of this exchange.
@@ -169,9 +170,8 @@ fn describe(end: &ConnectionError) -> String {
     match (Rejection::of(end), end) {
         (Some(rejection), _) => rejection.to_string(),
         (None, ConnectionError::TimedOut) => "no response".to_owned(),
-        (None, ConnectionError::ApplicationClosed(_)) => {
-            "the host is stopping, or its release does not support --cluster-secret-file".to_owned()
-        }
+        (None, ConnectionError::ApplicationClosed(_)) => "the host is stopping".to_owned(),
+        (None, other) if lacks_common_protocol(other) => incompatible_release(),
         (None, other) => other.to_string(),
     }
 }

@@ -62,6 +62,22 @@ async fn a_seed_with_another_secret_or_without_an_address_leaves_the_survey_inco
 }
 
 #[tokio::test]
+async fn a_seed_of_an_earlier_release_leaves_the_survey_incomplete() {
+    let (secret, protocols) = (secret("a"), vec![b"granary-join/3".to_vec()]);
+    let configs = anonymous::with_protocols(protocols.clone(), protocols).unwrap();
+    let earlier = Lobby::open(((Ipv4Addr::LOCALHOST, 0).into(), None), configs, &secret, report(2)).unwrap();
+    let current = lobby(1, &secret);
+    let (survey, problems) = current.survey(&[address(&earlier).to_string()]).await;
+    assert!(!survey.is_complete && survey.answers.is_empty());
+    assert!(
+        problems.iter().any(|said| said.contains("stop all hosts")),
+        "{problems:?}"
+    );
+    let (survey, _) = earlier.survey(&[address(&current).to_string()]).await;
+    assert!(!survey.is_complete);
+}
+
+#[tokio::test]
 async fn hosts_meet_through_a_single_seed_and_release_their_sockets() {
     let secret = secret("a");
     let lobbies = [1, 2, 3].map(|n| lobby(n, &secret));

@@ -48,26 +48,6 @@ async fn a_frame_above_64_mib_arrives_and_blocks_nothing_smaller() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frame_too_large_for_an_older_release_is_dropped_alone() {
-    let authority = authority(1);
-    let identity = Identity::of(&authority, host(2), Origin::Founded).unwrap();
-    let (a, old) = (
-        side(1, &authority),
-        speaking(WireVersion::V5, "127.0.0.1:0", identity, None, 1, 0),
-    );
-    a.quic.learn(host(2), old.quic.advertised());
-    a.quic.send_bulk(host(2), vec![0; 65 << 20].into());
-    let dropped = async {
-        while a.quic.memory() != (0, 0, 1) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, dropped).await.expect("it is dropped");
-    a.quic.send_bulk(host(2), vec![0; 5 << 20].into());
-    received(&old, &[5 << 20]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn concurrent_requests_beyond_the_allowance_and_the_window_all_complete() {
     let authority = authority(1);
     let (a, b) = (side(1, &authority), side(2, &authority));

@@ -22,11 +22,11 @@ struct Triangle {
 }
 
 impl Triangle {
-    /// Starts with the link cut. `wire` is the version of b.
-    async fn cut(wire: WireVersion) -> Triangle {
+    /// Starts with the link cut.
+    async fn cut() -> Triangle {
         let authority = authority(1);
         let identity = Identity::of(&authority, B, Origin::Founded).unwrap();
-        let b = speaking(wire, "127.0.0.1:0", identity, None, 1, 0);
+        let b = begun(identity, None, 1, 0);
         let (a, c) = (side(1, &authority), side(9, &authority));
         for (from, to) in [(&a, &b), (&b, &a), (&b, &c)] {
             from.quic.learn(to.quic.me(), to.quic.advertised());
@@ -44,7 +44,7 @@ impl Triangle {
     }
 
     async fn relayed() -> Triangle {
-        let hosts = Triangle::cut(WireVersion::default()).await;
+        let hosts = Triangle::cut().await;
         hosts.until_shown(&hosts.a, &[broken(Some(B))]).await;
         hosts
     }
@@ -173,7 +173,7 @@ async fn a_copy_is_refused_while_the_original_is_connected_through_a_relay() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_the_relay_accepts_is_still_refused_by_the_target() {
-    let hosts = Triangle::cut(WireVersion::default()).await;
+    let hosts = Triangle::cut().await;
     let original = started(1, &hosts.authority, 2, 0);
     original.quic.learn(C, hosts.c.quic.advertised());
     reaches(&original, C).await;
@@ -187,7 +187,7 @@ async fn a_copy_that_the_relay_accepts_is_still_refused_by_the_target() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_relay_opens_no_further_circuit() {
-    let hosts = Triangle::cut(WireVersion::default()).await;
+    let hosts = Triangle::cut().await;
     let all = hosts
         .b
         .quic
@@ -199,13 +199,4 @@ async fn a_full_relay_opens_no_further_circuit() {
     assert_eq!(hosts.b.quic.relay_counts().forwarded_bytes, 0);
     drop(all);
     hosts.until_shown(&hosts.a, &[broken(Some(B))]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_older_release_is_not_asked_to_relay_and_the_link_shows_as_unreachable() {
-    let hosts = Triangle::cut(WireVersion::V5).await;
-    hosts.until_shown(&hosts.a, &[broken(None)]).await;
-    assert_eq!(hosts.a.quic.relay_counts().unreachable_peers, 1);
-    assert!(hosts.b.heard.said.lock().unwrap().is_empty());
-    assert_eq!((hosts.b.quic.refusals(), hosts.b.quic.broken_links()), (0, Vec::new()));
 }

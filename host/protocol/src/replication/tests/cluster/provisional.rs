@@ -2,15 +2,12 @@
 
 use super::*;
 use crate::configuration::config::ConfigNumber;
+use crate::replication::mutation::Mutation;
 
 /// Only host 1 has commit 2, and host 3 holds the grain at commit 1.
-fn outranked(seed: u64, level: FormatLevel) -> Cluster {
-    let mut cluster = Cluster::new(seed);
+fn outranked(seed: u64, rules: Rules) -> Cluster {
+    let mut cluster = Cluster::with_replica_rules(seed, rules);
     cluster.is_bad = false;
-    cluster
-        .hosts
-        .values_mut()
-        .for_each(|it| it.replicas.set_format_level(level));
     cluster.activate(1, false);
     cluster.until(1, is_active);
     cluster.proposer(host(1), proposer::Input::Propose(proposal(1, 0, 1)));
@@ -61,10 +58,10 @@ impl Cluster {
 
 #[test]
 fn a_copied_commit_that_was_read_is_not_undone() {
-    // The older level has no marks, and shows that the scenario needs them.
-    for (level, survivor) in [(FormatLevel::NEWEST, hash(2)), (FormatLevel::EFFECTS, hash(3))] {
+    // The mutation shows that the scenario needs the marks.
+    for (rules, survivor) in [(Rules::default(), hash(2)), (Rules::but(Mutation::NoMarks), hash(3))] {
         for seed in 0..SEEDS {
-            let mut cluster = outranked(seed, level);
+            let mut cluster = outranked(seed, rules);
             cluster.cut = [host(1), host(2)].into();
             cluster.proposer(host(3), proposer::Input::Propose(proposal(2, 1, 3)));
             cluster.run(200);
@@ -81,7 +78,7 @@ fn a_copied_commit_that_was_read_is_not_undone() {
 #[test]
 fn a_holder_whose_state_the_copies_have_replaced_makes_way_for_one_that_ends_the_marks() {
     for seed in 0..SEEDS {
-        let mut cluster = outranked(seed, FormatLevel::NEWEST);
+        let mut cluster = outranked(seed, Rules::default());
         cluster.move_without_host_3(&[1, 2, 4]);
         assert_eq!(cluster.provisional(), [1, 2, 4]);
         // It has no replica any more.
@@ -95,22 +92,8 @@ fn a_holder_whose_state_the_copies_have_replaced_makes_way_for_one_that_ends_the
 }
 
 #[test]
-fn a_new_host_takes_nothing_over_before_it_knows_the_format_level() {
-    let mut cluster = outranked(0, FormatLevel::NEWEST);
-    let replicas = &mut cluster.hosts.get_mut(&host(4)).unwrap().replicas;
-    replicas.set_format_level(FormatLevel::UNKNOWN);
-    cluster.move_without_host_3(&[1, 2, 4]);
-    let (replicas, mut out) = (&mut cluster.hosts.get_mut(&host(4)).unwrap().replicas, Vec::new());
-    replicas.set_format_level(FormatLevel::NEWEST);
-    replicas.resume(cluster.now, &mut out);
-    cluster.replica_outputs(host(4), out);
-    cluster.run(1000);
-    assert_eq!(cluster.provisional(), [1, 2, 4]);
-}
-
-#[test]
 fn a_single_replica_writes_a_provisional_commit_back() {
-    let mut cluster = outranked(0, FormatLevel::NEWEST);
+    let mut cluster = outranked(0, Rules::default());
     cluster.move_without_host_3(&[4]);
     assert_eq!(cluster.visit(4), hash(2));
     let replica = cluster.hosts[&host(4)].replicas.replica(Slot::of(GRAIN)).unwrap();
