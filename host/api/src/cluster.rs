@@ -15,15 +15,14 @@ responses! {
         pub dirty_tracking: String,
         pub dirty_tracking_reason: Option<String>,
         pub memory: Memory,
-        /// Null on a host of an earlier release.
-        pub disk: Option<Disk>,
+        pub disk: Disk,
         /// What this host is waiting for, if it is stalled.
         pub stalled: Option<String>,
         /// Whether this host has cut itself off, so that its view of the others means nothing.
         pub withdrawn: bool,
-        pub clock: Option<Clock>,
+        pub clock: Clock,
         /// Secrets that the host has no key for.
-        pub secrets_without_key: Option<usize>,
+        pub secrets_without_key: usize,
         /// The paths of the mounts at which different requests can get the same key.
         pub ambiguous_mounts: Vec<String>,
         pub paused: Option<Paused>,
@@ -99,11 +98,11 @@ responses! {
     pub struct Cluster {
         pub id: String,
         pub configuration: u64,
-        pub format_level: Option<u8>,
-        pub format_level_supported: Option<u8>,
+        pub format_level: u8,
+        pub format_level_supported: u8,
         pub slots_served: usize,
         pub slots_arriving: usize,
-        pub slots_degraded: Option<usize>,
+        pub slots_degraded: usize,
         pub slots_without_quorum: usize,
         /// Running hosts that have a conflicting configuration, and so form a second cluster.
         pub conflicting_hosts: Vec<String>,
@@ -148,7 +147,7 @@ responses! {
         /// What the member is waiting for, if it is stalled.
         pub stalled: Option<String>,
         /// Whether all grains would still take writes if this member alone were stopped now.
-        pub safe_to_stop: Option<bool>,
+        pub safe_to_stop: bool,
         pub low_disk: bool,
         pub compiling: bool,
         pub in_configuration: bool,

@@ -11,7 +11,6 @@ reports! {
         /// In the order of the request.
         pub types: Vec<Type>,
         /// The applications among them.
-        #[serde(default)]
         pub apps: Vec<AppChange>,
     }
 

@@ -18,7 +18,6 @@ reports! {
     pub struct Resolved {
         pub count: u64,
         /// Those that a retry has left because they are partly applied, or a drop because they are paused tasks.
-        #[serde(default)]
         pub skipped: u64,
     }
 

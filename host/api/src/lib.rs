@@ -1,8 +1,7 @@
 //! The JSON bodies of the HTTP API, shared by the routes and the command line. `docs/reference/http.md` specifies them.
 //!
-//! The command line also talks to hosts of other releases. So a response may lack fields or have unknown ones, and
-//! words such as states and codes are strings, not enums. A field that older hosts omit is an `Option` wherever its
-//! default value would mislead. A page is generic over its items, so that a client can keep unknown fields.
+//! The command line may talk to a host of a later release. So a response may have unknown fields, and words such as states
+//! and codes are strings, not enums. A page is generic over its items, so that a client can keep unknown fields.
 //!
 //! **Not here:** query strings, headers, and the lines and events that hosts assemble from guests' JSON as text.
 

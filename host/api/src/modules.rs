@@ -1,15 +1,14 @@
 //! `/v1/modules`: deployed types, their upgrades, and dry runs of a deploy.
 
+use granary_schema::description::Rules;
+
 reports! {
     /// `GET /v1/modules/{type}`. The parameters are the lists in the guest's description.
     pub struct ModuleDetails<Methods: Default, Topics> {
         #[serde(flatten)]
         pub module: Module<Methods>,
-        #[serde(default)]
         pub doc: String,
-        #[serde(default)]
         pub version: u32,
-        #[serde(default)]
         pub topics: Topics,
         /// The description's `row`, if it has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -32,13 +31,10 @@ reports! {
         /// Null if the module's SDK does not report dropped fields.
         pub drops: Option<Vec<DroppedField>>,
         /// What the type's callers would lose.
-        #[serde(default)]
         pub breaking: Vec<BreakingChange>,
         /// The pending work that would no longer fit.
-        #[serde(default)]
         pub pending: Vec<PendingWork>,
         /// Why some pending work was not counted.
-        #[serde(default)]
         pub pending_skipped: Vec<String>,
         /// Set if waiting tasks would keep some of the tried grains on their revision for now.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -74,8 +70,8 @@ responses! {
         pub deployed_at_ms: u64,
         pub durability: String,
         pub placement: String,
-        /// 0 from a host that knows no editions.
-        pub edition: u32,
+        #[serde(rename = "edition")]
+        pub rules: Rules,
         pub methods: Methods,
         /// Absent after a deploy or a rollback, and null if a host did not respond.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -104,7 +100,6 @@ responses! {
         pub left: u64,
         pub stuck: u64,
         /// Grains that waiting tasks keep on their revision for now.
- #[serde(default)]
         pub held_back: u64,
     }
 
@@ -115,7 +110,6 @@ responses! {
         pub counts: UpgradeCounts,
         pub failures: Vec<UpgradeFailure>,
         /// The first grains that are held back.
-        #[serde(default)]
         pub held: Vec<UpgradeFailure>,
     }
 

@@ -23,7 +23,6 @@ reports! {
         pub rows: u64,
         pub outdated: u64,
         /// Whether hosts are still reading the stored grains, so that both counts may be too low.
-        #[serde(default)]
         pub counting: bool,
         pub indexes: Vec<IndexStatus>,
     }

@@ -6,7 +6,6 @@ reports! {
     pub struct ImportReport {
         pub imported: u64,
         pub skipped: u64,
-        #[serde(default)]
         pub tasks_killed: u64,
         pub failures: Vec<ImportFailure>,
         /// In a dry run of a type with unique indexes, one for each line that would be written.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use granary_api::blobs::{Blob, BlobPage, BlobUsage, DeletedBlobs, StoreStatus, SweepOutcome, SweepReport};
 use granary_host::clock;
-use ureq::http::{Method, StatusCode};
+use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::blob_copy::BlobCopy;
@@ -154,14 +154,10 @@ pub(crate) fn usage_text(usage: &BlobUsage) -> String {
     text
 }
 
-/// `None` if the cluster uses no blobs, or the host is of a release without them.
+/// `None` if the cluster uses no blobs.
 pub(crate) fn used_store(client: &Client) -> Result<Option<Document<StoreStatus>>, Failure> {
-    let answer = client.answer(Method::GET, "/v1/cluster/blobs", Vec::new())?;
-    match answer.status {
-        StatusCode::OK => Ok(Some(answer.read::<Document<StoreStatus>>()?).filter(|it| it.in_use)),
-        StatusCode::NOT_FOUND => Ok(None),
-        _ => Err(answer.refusal()),
-    }
+    let store: Document<StoreStatus> = client.get("/v1/cluster/blobs")?;
+    Ok(Some(store).filter(|it| it.in_use))
 }
 
 /// The store, and below it whatever is wrong.

@@ -13,7 +13,7 @@ use crate::output::{Format, counted};
 use crate::progress::Progress;
 use crate::row_upgrades::{BLOCKED_TIMEOUT, RowUpgrades, STALL_TIMEOUT, Stage, stuck_and_held_back};
 use crate::workers::{retrying, when_ready};
-use crate::{Failure, Target, escape, units};
+use crate::{Failure, Target, escape, table, units};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -87,7 +87,7 @@ impl Indexes {
     }
 }
 
-/// The line for a deploy that leaves indexes incomplete. `None` also for a type without a row, or an older host.
+/// The line for a deploy that leaves indexes incomplete. `None` also for a type without a row.
 pub(crate) fn note_after_deploy(client: &Client, kind: &str) -> Option<String> {
     let status: Status = fetch(client, kind).ok()?.read().ok()?;
     // The indexes of a new type are incomplete only for the moment that hosts take to create them.
@@ -182,16 +182,18 @@ fn report(status: &Status) -> Vec<String> {
         counted(status.rows, "row")
     );
     head.extend((status.outdated > 0).then(|| format!(", {} from earlier revisions", status.outdated)));
-    let signature = |index: &IndexStatus| escape::line(&format!("{}({})", index.name, index.fields.join(", ")));
-    let widths = status.indexes.iter().map(|index| signature(index).chars().count());
-    let (width, mut lines) = (widths.max().unwrap_or(0), vec![head]);
-    for index in &status.indexes {
+    let row = |index: &IndexStatus| {
         let kind = if index.unique { "unique" } else { "index" };
         let state = match index.complete {
             true => "complete".to_owned(),
             false => format!("incomplete, {}", state(index)),
         };
-        lines.push(format!("{kind:<6} {:<width$}  {state}", signature(index)));
+        [format!("{kind:<6} {}({})", index.name, index.fields.join(", ")), state]
+    };
+    let rows = table::left(&Vec::from_iter(status.indexes.iter().map(row)));
+    let mut lines = vec![head];
+    for (index, row) in status.indexes.iter().zip(rows) {
+        lines.push(row);
         lines.extend(index.missing.iter().map(|missing| format!("  {}", reason(missing))));
         lines.extend(index.duplicates.iter().map(duplicate));
         if status.outdated > 0 && !index.duplicates.is_empty() {
@@ -216,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_report_says_what_each_index_lacks() {
-        let text = r#"{"type": "customer", "revision": 3, "rows": 10000, "outdated": 1, "indexes": [
+        let text = r#"{"type": "customer", "revision": 3, "rows": 10000, "outdated": 1, "counting": false, "indexes": [
             {"name": "byAge", "fields": ["age"], "unique": false, "complete": false, "progress": 0.9999,
              "missing": [{"reason": "grains", "detail": "1 grain is outdated", "keys": ["c\n9"]}], "duplicates": []},
             {"name": "byEmail", "fields": ["email"], "unique": true, "complete": false, "progress": 1.0,

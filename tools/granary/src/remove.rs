@@ -114,7 +114,7 @@ impl Recover {
             wait,
         )?;
         out!("recovered: all slots have a quorum, and the lost hosts are refused from now on");
-        if let Some(count @ 1..) = view.disk.as_ref().map(|disk| disk.damaged_grains as u64) {
+        if let count @ 1.. = view.disk.damaged_grains as u64 {
             out!(
                 "this host has {}, which `granary status` lists: restore or delete them here",
                 counted(count, "damaged grain")

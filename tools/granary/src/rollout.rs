@@ -10,7 +10,7 @@ use ureq::http::Method;
 use crate::client::Client;
 use crate::output::out;
 use crate::progress::Progress;
-use crate::restart::absolute;
+use crate::restart::{absolute, refuse_earlier_release};
 use crate::{Failure, Target, units};
 
 /// Pause between two looks at a host that restarts.
@@ -37,6 +37,7 @@ impl Rollout {
         let binary = absolute(self.binary)?;
         let wait = units::duration_of("--wait", &self.wait).map_err(Failure::Usage)?;
         let client = Client::new(&self.target);
+        refuse_earlier_release(&client)?;
         let progress = Progress::new("checking cluster health");
         let view = until(wait, |_| is_whole(&client));
         drop(progress);
@@ -145,8 +146,8 @@ fn lacks(view: &HostStatus) -> Option<String> {
     if let Some(Member { host, .. }) = members(view).find(|member| !is_there(member)) {
         return Some(format!("host {host} is unavailable; see `granary status`"));
     }
-    let lacking = cluster.slots_degraded.filter(|slots| *slots > 0)?;
-    Some(format!("{lacking} slots are under-replicated"))
+    let lacking = cluster.slots_degraded;
+    (lacking > 0).then(|| format!("{lacking} slots are under-replicated"))
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ mod apps;
 use std::time::Duration;
 
 use clap::Args;
+use granary_api::apps::AppList;
 use granary_api::cluster::{BrokenLink, Clock, Database, Disk, HostStatus, Member, MemberStatus, Paused};
 use granary_api::effects::StuckWork;
 use granary_api::modules::{Module, ModuleList};
-use ureq::http::{Method, StatusCode};
 
 use crate::client::Client;
 use crate::document::Document;
@@ -28,18 +28,15 @@ impl Status {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.target);
         let mut list: Document<ModuleList> = client.get("/v1/modules")?;
-        let work = stuck_work(&client);
+        // The rest of the status matters most when this fails.
+        let work = client.get::<Document<StuckWork>>("/v1/deliveries");
         // It would fail in the same way.
         let stalled = work.is_ok().then(|| tasks::stalled(&client));
-        let (store, apps) = (blobs::used_store(&client), apps::list(&client));
+        let (store, apps) = (blobs::used_store(&client), client.get::<AppList>("/v1/apps"));
         // Last, because the others wait for a silent host, which is a suspect by the time they give up.
         let mut view: Document<HostStatus> = client.get("/v1/cluster")?;
         if self.format.is_json() {
-            view.json["deliveries"] = work
-                .as_ref()
-                .ok()
-                .and_then(|work| Some(work.as_ref()?.json.clone()))
-                .into();
+            view.json["deliveries"] = work.as_ref().ok().map(|work| work.json.clone()).into();
             view.json["stalled_tasks"] = stalled.and_then(Result::ok).map(|it| serde_json::json!(it)).into();
             if let Ok(Some(store)) = store {
                 view.json["blobs"] = store.json;
@@ -52,12 +49,12 @@ impl Status {
         let parts = [
             [
                 host(&view),
-                view.disk.iter().flat_map(disk).collect(),
+                disk(&view.disk),
                 view.stalled
                     .iter()
                     .map(|what| format!("stalled this host's {what} has hung or is very slow"))
                     .collect(),
-                view.clock.iter().filter_map(clock).collect(),
+                clock(&view.clock).into_iter().collect(),
                 secrets(&view).into_iter().collect(),
                 view.ambiguous_mounts.iter().map(|path| ambiguous_mount(path)).collect(),
                 apps::lines(apps),
@@ -71,7 +68,7 @@ impl Status {
                 Err(failure) => vec![format!("cannot check the blob store: {failure}")],
             },
             match work {
-                Ok(work) => work.map(|work| deliveries::lines(&work)).unwrap_or_default(),
+                Ok(work) => deliveries::lines(&work),
                 Err(failure) => {
                     let cause = failure.to_string().replace(": check `granary status`", "");
                     vec![format!("cannot check for dead letters and backlogs: {cause}")]
@@ -94,16 +91,6 @@ impl Status {
 fn ambiguous_mount(path: &str) -> String {
     let path = crate::escape::line(path);
     format!("warning: different paths of the mount {path} can reach the same grain: see `granary mount`")
-}
-
-/// `None` if the host is of a release that does not report it. The rest of the status matters most when this fails.
-fn stuck_work(client: &Client) -> Result<Option<Document<StuckWork>>, Failure> {
-    let answer = client.answer(Method::GET, "/v1/deliveries", Vec::new())?;
-    match answer.status {
-        StatusCode::OK => answer.read().map(Some),
-        StatusCode::NOT_FOUND => Ok(None),
-        _ => Err(answer.refusal()),
-    }
 }
 
 /// The lines about the host that answers.
@@ -152,10 +139,10 @@ fn disk(disk: &Disk) -> Vec<String> {
 }
 
 fn secrets(view: &HostStatus) -> Option<String> {
-    let count = view.secrets_without_key.filter(|count| *count > 0)?;
-    Some(format!(
-        "secrets {count} cannot be decrypted, so requests that need them fail: check --secret-key-file"
-    ))
+    let count = view.secrets_without_key;
+    (count > 0).then(|| {
+        format!("secrets {count} cannot be decrypted, so requests that need them fail: check --secret-key-file")
+    })
 }
 
 /// A line only if something is wrong.
@@ -203,25 +190,24 @@ fn cluster(view: &HostStatus) -> Vec<String> {
     rows.extend(view.members.iter().map(|of| member(of, of.host == view.host)));
     let mut lines = table(&rows);
     let is_suspect = |status: &MemberStatus| status.state == "suspect" && status.slots > 0;
-    let copies = match cluster.slots_degraded.filter(|_| view.database.is_none()) {
-        None => String::new(),
-        Some(0) if view.members.iter().filter_map(|it| it.status.as_ref()).any(is_suspect) => {
+    let copies = match cluster.slots_degraded {
+        _ if view.database.is_some() => String::new(),
+        0 if view.members.iter().filter_map(|it| it.status.as_ref()).any(is_suspect) => {
             "; a host with replicas is not responding".to_owned()
         }
-        Some(0) if cluster.replicas == Some(1) => "; each slot has a single replica".to_owned(),
-        Some(0) if cluster.replicas == Some(2) => "; all slots are fully replicated, but on only two hosts".to_owned(),
-        Some(0) => "; all slots are fully replicated".to_owned(),
-        Some(1) => "; 1 slot is under-replicated".to_owned(),
-        Some(lacking) => format!("; {lacking} slots are under-replicated"),
+        0 if cluster.replicas == Some(1) => "; each slot has a single replica".to_owned(),
+        0 if cluster.replicas == Some(2) => "; all slots are fully replicated, but on only two hosts".to_owned(),
+        0 => "; all slots are fully replicated".to_owned(),
+        1 => "; 1 slot is under-replicated".to_owned(),
+        lacking => format!("; {lacking} slots are under-replicated"),
     };
     lines.push(format!("configuration {}{copies}", cluster.configuration));
-    match [cluster.format_level, cluster.format_level_supported] {
-        [Some(level), Some(supported)] if level < supported => lines.push(format!(
-            "format level {level}; it rises to {supported} once every member is upgraded and running"
-        )),
-        [Some(level), _] => lines.push(format!("format level {level}")),
-        _ => {}
-    }
+    lines.push(match (cluster.format_level, cluster.format_level_supported) {
+        (level, supported) if level < supported => {
+            format!("format level {level}; it rises to {supported} once every member is upgraded and running")
+        }
+        (level, _) => format!("format level {level}"),
+    });
     lines.extend(view.members.iter().filter_map(stall));
     lines.extend(safe_to_stop(&view.members));
     if let count @ 1.. = cluster.slots_without_quorum {
@@ -263,13 +249,13 @@ fn stall(member: &Member) -> Option<String> {
     })
 }
 
-/// Which hosts the cluster can do without, if it has several. An earlier release does not say.
+/// Which hosts the cluster can do without, if it has several.
 fn safe_to_stop(members: &[Member]) -> Option<String> {
     let statuses = members.iter().filter_map(|it| Some((&it.host, it.status.as_ref()?)));
     let (mut safe, mut count) = (Vec::new(), 0);
     for (host, status) in statuses.filter(|(_, status)| status.in_configuration) {
         count += 1;
-        safe.extend(status.safe_to_stop?.then_some(host.as_str()));
+        safe.extend(status.safe_to_stop.then_some(host.as_str()));
     }
     (count > 1).then(|| match safe.len() {
         0 => "safe to stop: no host".to_owned(),
@@ -358,16 +344,7 @@ fn member(member: &Member, answers: bool) -> [String; HEAD.len()] {
 
 /// A table with words to the left, figures to the right.
 fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
-    const WORDS: usize = 5;
-    let widths: [usize; N] = std::array::from_fn(|at| rows.iter().map(|row| row[at].len()).max().unwrap_or(0));
-    let line = |row: &[String; N]| {
-        let cells = row.iter().zip(widths).enumerate().map(|(at, (cell, width))| match at {
-            at if at < WORDS => format!("{cell:<width$}"),
-            _ => format!("{cell:>width$}"),
-        });
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
+    crate::table::with_figures(rows, 5)
 }
 
 fn module(module: &Module) -> String {
@@ -412,7 +389,7 @@ mod tests {
         view["members"][2]["stalled"] = json!("commit log");
         let lines = cluster(&parsed(view));
         assert!(lines[3].contains("alive, stalled"), "{lines:?}");
-        assert_eq!(lines[5..], ["the commit log of cc is stalled", "safe to stop: only cc"]);
+        assert_eq!(lines[6..], ["the commit log of cc is stalled", "safe to stop: only cc"]);
     }
 
     #[test]
@@ -430,7 +407,7 @@ mod tests {
         let last = |replicas: u8, state: &str| {
             let members = json!([{ "host": "bb", "state": state, "in_configuration": true, "slots": 1 }]);
             let view = json!({ "cluster": { "slots_degraded": 0, "replicas": replicas }, "members": members });
-            cluster(&parsed(view)).pop().unwrap()
+            cluster(&parsed(view)).swap_remove(2)
         };
         assert!(last(1, "alive").ends_with("each slot has a single replica"));
         assert!(last(2, "alive").ends_with("on only two hosts"));
@@ -452,7 +429,7 @@ mod tests {
     fn a_cluster_is_a_table_of_its_hosts() {
         let view = json!({
             "host": "aa",
-            "cluster": { "configuration": 7, "slots_degraded": 12 },
+            "cluster": { "configuration": 7, "slots_degraded": 12, "format_level": 5, "format_level_supported": 6 },
             "members": [
                 { "host": "aa", "address": "10.0.0.1:7778", "version": "0.1.0", "state": "alive", "in_configuration": true, "slots": 4096, "zone": "north", "weight": 100,
                   "activations": 12, "cpu_permille": 135, "memory_permille": 80, "queue_wait_ms": 3 },
@@ -466,6 +443,8 @@ mod tests {
             "  bb    -              -        down            -          50   4096       -     -       -     -",
             "  cc    10.0.0.3:7778  -        alive, joining  -           -      0       -     -       -     -",
             "configuration 7; 12 slots are under-replicated",
+            "format level 5; it rises to 6 once every member is upgraded and running",
+            "safe to stop: no host",
         ];
         assert_eq!(cluster(&parsed(view)), says);
         assert!(cluster(&parsed(json!({ "host": "aa", "members": [{ "host": "aa" }] }))).is_empty());

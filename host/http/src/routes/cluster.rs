@@ -47,11 +47,11 @@ pub(crate) async fn view(State(api): Shared, RawQuery(query): RawQuery) -> Respo
         dirty_tracking: facts.dirty_tracking.into(),
         dirty_tracking_reason: facts.dirty_tracking_reason.clone(),
         memory: api.services.inspect.memory(),
-        disk: Some(disk(&api.services)),
+        disk: disk(&api.services),
         stalled: api.services.cluster.stall().map(|cause| cause.as_str().into()),
         withdrawn: api.services.cluster.joined().is_some_and(|it| it.is_withdrawn()),
-        clock: Some(clock(&api.services)),
-        secrets_without_key: Some(api.services.configs.secrets_without_key()),
+        clock: clock(&api.services),
+        secrets_without_key: api.services.configs.secrets_without_key(),
         ambiguous_mounts: super::mounts::ambiguous(&api).await,
         ..HostStatus::default()
     };
@@ -122,11 +122,11 @@ fn cluster(view: &ClusterView) -> body::Cluster {
     body::Cluster {
         id: view.cluster.to_string(),
         configuration: view.configuration,
-        format_level: Some(view.format_level.0),
-        format_level_supported: Some(FormatLevel::NEWEST.0),
+        format_level: view.format_level.0,
+        format_level_supported: FormatLevel::NEWEST.0,
         slots_served: view.serving,
         slots_arriving: view.installing,
-        slots_degraded: Some(view.degraded),
+        slots_degraded: view.degraded,
         slots_without_quorum: view.without_quorum,
         conflicting_hosts: view.conflicting.iter().map(ToString::to_string).collect(),
         skewed_hosts: view.skewed.iter().map(ToString::to_string).collect(),
@@ -172,7 +172,7 @@ fn member(host: &HostView, health: Health) -> body::MemberStatus {
     body::MemberStatus {
         state: state.into(),
         stalled: host.stall.map(|cause| cause.as_str().into()),
-        safe_to_stop: Some(host.is_safe_to_stop),
+        safe_to_stop: host.is_safe_to_stop,
         low_disk: health.low_disk,
         compiling: health.compiling,
         in_configuration: host.is_member,

@@ -1,22 +1,10 @@
 //! The applications in `granary status`.
 
 use granary_api::apps::{App, AppList};
-use ureq::http::{Method, StatusCode};
 
-use crate::client::Client;
 use crate::grant::missing_lines;
 use crate::output::counted;
 use crate::{Failure, escape, units};
-
-/// None from a host of an earlier release.
-pub(super) fn list(client: &Client) -> Result<AppList, Failure> {
-    let answer = client.answer(Method::GET, "/v1/apps", Vec::new())?;
-    match answer.status {
-        StatusCode::OK => answer.read(),
-        StatusCode::NOT_FOUND => Ok(AppList::default()),
-        _ => Err(answer.refusal()),
-    }
-}
 
 /// Each application with what it lacks. The rest of the status matters most when the list has failed.
 pub(super) fn lines(listed: Result<AppList, Failure>) -> Vec<String> {
