@@ -14,8 +14,6 @@ use crate::{Failure, script, toml_error};
 
 /// The file's name, in the guest's folder.
 pub(crate) const NAME: &str = "grain.toml";
-/// The newest edition of the TypeScript SDK.
-const EDITION: u32 = 3;
 
 /// What the file says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +31,6 @@ pub(crate) enum GrainToml {
 pub(crate) struct Script {
     /// The file that exports the grain types.
     pub(crate) path: PathBuf,
-    pub(crate) edition: Option<u32>,
     pub(crate) locales: Vec<String>,
     /// Part of every secret's placeholder, so that the application's users cannot type one.
     pub(crate) salt: Option<String>,
@@ -45,6 +42,7 @@ struct Keys {
     build: Option<String>,
     module: Option<PathBuf>,
     script: Option<PathBuf>,
+    /// Projects of 0.5.0 have `edition = 3`, which selected the rules that all builds have now.
     edition: Option<u32>,
     locales: Option<Vec<String>>,
     salt: Option<String>,
@@ -76,31 +74,26 @@ impl GrainToml {
         let Some(keys) = parse::<Keys>(folder)? else {
             return Ok(None);
         };
-        let is_for_script = keys.edition.is_some() || keys.locales.is_some() || keys.salt.is_some();
+        if let Some(edition) = keys.edition.filter(|&edition| edition != 3) {
+            return Err(wrong(&format!(
+                "`edition = {edition}` is not supported: port the project as CHANGELOG.md says under 0.6.0, and remove the key"
+            )));
+        }
+        let is_for_script = keys.locales.is_some() || keys.salt.is_some();
         let is_of_crate = (keys.app.is_some() || keys.needs.is_some()) && folder.join("Cargo.toml").exists();
         match (keys.build, keys.module, keys.script) {
             (None, None, None) if is_of_crate && !is_for_script => Ok(None),
-            (Some(_), Some(_), None) if keys.edition.is_some() => Err(wrong(
-                &"`edition` applies only to `script`: a module from `build` has its edition in its description",
-            )),
             (Some(_), Some(_), None) if keys.locales.is_some() => Err(wrong(&"`locales` applies only to `script`")),
             (Some(_), Some(_), None) if keys.salt.is_some() => Err(wrong(&"`salt` applies only to `script`")),
             _ if keys.salt.as_deref().is_some_and(|salt| !is_salt(salt)) => Err(wrong(
                 &"`salt` must have 16 to 64 ASCII letters and digits, such as the output of `openssl rand -hex 12`",
             )),
             (Some(build), Some(module), None) => Ok(Some(GrainToml::Command { build, module })),
-            (None, None, Some(script)) => match keys.edition {
-                Some(edition) if !(1..=EDITION).contains(&edition) => {
-                    let message = format!("unknown edition {edition}: this release supports 1 to {EDITION}");
-                    Err(wrong(&message))
-                }
-                edition => Ok(Some(GrainToml::Script(Script {
-                    path: script,
-                    edition,
-                    locales: keys.locales.unwrap_or_default(),
-                    salt: keys.salt,
-                }))),
-            },
+            (None, None, Some(path)) => Ok(Some(GrainToml::Script(Script {
+                path,
+                locales: keys.locales.unwrap_or_default(),
+                salt: keys.salt,
+            }))),
             _ => Err(wrong(&"expected either `script`, or both `build` and `module`")),
         }
     }
@@ -180,15 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn a_script_may_select_an_edition() {
-        for (line, edition) in [("", None), ("edition = 1", Some(1)), ("edition = 3", Some(3))] {
-            let settings = GrainToml::read(folder(&format!("script = 'a.ts'\n{line}")).path()).unwrap();
-            let expected = GrainToml::Script(Script {
-                path: PathBuf::from("a.ts"),
-                edition,
-                ..Script::default()
-            });
-            assert_eq!(settings, Some(expected));
+    fn edition_3_changes_nothing_and_other_editions_point_to_the_changelog() {
+        let read = |line: &str| GrainToml::read(folder(&format!("script = 'a.ts'\n{line}")).path());
+        assert_eq!(read("edition = 3").unwrap(), read("").unwrap());
+        for line in ["edition = 1", "edition = 2", "edition = 4"] {
+            let failure = read(line).unwrap_err().to_string();
+            assert!(failure.contains(line) && failure.contains("CHANGELOG.md"), "{failure}");
         }
     }
 
@@ -209,18 +199,6 @@ mod tests {
         ));
         for line in ["salt = ''", "salt = 'short'", "salt = '0123456789abcdef.*'"] {
             assert!(read(line).unwrap_err().to_string().contains("16 to 64"), "{line}");
-        }
-    }
-
-    #[test]
-    fn an_unknown_or_misplaced_edition_is_refused() {
-        for (text, says) in [
-            ("script = 'a.ts'\nedition = 0", "unknown edition 0"),
-            ("script = 'a.ts'\nedition = 4", "unknown edition 4"),
-            ("build = 'make'\nmodule = 'a.wasm'\nedition = 2", "only to `script`"),
-        ] {
-            let failure = GrainToml::read(folder(text).path()).unwrap_err().to_string();
-            assert!(failure.contains(says), "{failure}");
         }
     }
 

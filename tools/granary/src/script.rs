@@ -36,7 +36,6 @@ pub(crate) fn machine_code_cache(data: &Path) -> Option<PathBuf> {
 pub(crate) fn build(folder: &Path, settings: &Script) -> Result<Vec<PathBuf>, Failure> {
     let Script {
         path: script,
-        edition,
         locales,
         salt,
     } = settings;
@@ -49,9 +48,6 @@ pub(crate) fn build(folder: &Path, settings: &Script) -> Result<Vec<PathBuf>, Fa
     let mut node = Command::new("node");
     node.arg(sdk.join("build.mjs")).arg(script);
     node.args(PACKAGED.map(|directory| binary.with_file_name(directory)));
-    // An empty value makes the build warn, and overrides one that this process has inherited.
-    let edition = edition.map(|edition| edition.to_string());
-    node.env("GRANARY_EDITION", edition.unwrap_or_default());
     // For the keys and hashes of top-level code. The binary's own path may be another's by now, under `granary dev`.
     node.env("GRANARY", format!("/proc/{}/exe", std::process::id()));
     node.env("GRANARY_LOCALES", serde_json::json!(locales).to_string());
