@@ -1,5 +1,5 @@
 // What `granary build` runs in a project's directory: `node build.mjs SCRIPT [DIRECTORY_WITH_ENGINE ...]`.
-// `GRANARY_EDITION` has the edition from grain.toml, `GRANARY_SALT` its salt, and `GRANARY_LOCALES` its locales as JSON.
+// `GRANARY_SALT` has the salt from grain.toml, and `GRANARY_LOCALES` its locales as JSON.
 // Prints the path of each type's module.
 
 import { fileURLToPath, pathToFileURL } from 'node:url';

@@ -1,4 +1,4 @@
-// Refuses code that would not get the rule of edition 3 that it asks for. The host sees only the method that it calls.
+// Refuses code that would not get the atomicity that it asks for. The host sees only the method that it calls.
 
 import {
   isCallExpression,
@@ -19,18 +19,13 @@ export function hasDecorator(origins: Origins, member: TsSymbol, name: string): 
 }
 
 /** What is wrong with a member of a class whose callable methods are `methods`. */
-export function flawOfAtomicity(
-  origins: Origins,
-  member: TsSymbol,
-  methods: readonly TsSymbol[],
-  edition: number,
-): string | undefined {
+export function flawOfAtomicity(origins: Origins, member: TsSymbol, methods: readonly TsSymbol[]): string | undefined {
   const code = declarationOf(member);
   const has = (name: string, method = member) => hasDecorator(origins, method, name);
   const marks = ['nonAtomic', 'serializable'];
   const misplaced = !methods.includes(member) && marks.find((mark) => has(mark));
   if (misplaced) return `\`@${misplaced}\` has no effect: put it on the public method that callers use`;
-  if (!code || edition < 3) return undefined;
+  if (!code) return undefined;
 
   for (const mark of marks.filter((mark) => !has(mark))) {
     const call = findOwnCall([code], methods, (method) => has(mark, method));

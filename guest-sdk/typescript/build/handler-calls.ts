@@ -13,18 +13,16 @@ import { declarationOf } from './schemas.ts';
 import { descendants, type Origins, positionOf } from './sources.ts';
 import { addressingFunction } from './statements.ts';
 
-export function checkHandlerCalls(origins: Origins, files: SourceFile[], edition: number): void {
+export function checkHandlerCalls(origins: Origins, files: SourceFile[]): void {
   for (const { expression: callee, arguments: args } of files
     .flatMap((file) => descendants(file))
     .filter(isCallExpression)) {
     if (!isPropertyAccessExpression(callee) || args.length !== 1) continue;
     if (!isHandlerOf(origins, callee.expression, callee.name.text)) continue;
-    const flaw =
+    throw new Error(
       `${positionOf(callee)}: \`${callee.name.text}\` is an HTTP handler, which a grain cannot call: pass the request ` +
-      'on with `ctx.forward` in a stateless type, or move the shared code into an ordinary method';
-    if (edition >= 3) throw new Error(flaw);
-    // An older project may have such a call in code that never runs, and still builds.
-    console.error(`warning: ${flaw}`);
+        'on with `ctx.forward` in a stateless type, or move the shared code into an ordinary method',
+    );
   }
 }
 

@@ -6,9 +6,9 @@ import { API } from 'typescript/sync';
 import type { Signatures } from '../src/schema.ts';
 import { withAbsoluteLines } from '../src/testing/lines.ts';
 import { type Bundle, bundler } from './bundle.ts';
-import { readEdition } from './edition.ts';
 import { type Locales, readLocales } from './locales.ts';
 import { type ModulePlan, planModules } from './plans.ts';
+import { RemovedApiError } from './removed-api.ts';
 import { readSignatures } from './signatures.ts';
 import { compile, snapshot } from './snapshot.ts';
 import { writeTsconfig } from './tsconfig.ts';
@@ -19,19 +19,19 @@ const MODULE_BYTES = 16 << 20;
 
 export async function build(script: string, sdk: string, enginePath: string): Promise<string[]> {
   if (!fs.existsSync(script)) throw new Error(`${script} does not exist: check \`script\` in grain.toml`);
-  const edition = readEdition();
   const locales = readLocales();
   writeTsconfig(script, sdk);
   const engine = fs.readFileSync(enginePath);
   const compiling = WebAssembly.compile(engine);
-  const bundles = await read(script, sdk, edition, locales);
+  const bundles = await read(script, sdk, locales);
   const code = await compiling;
-  const built = bundles.map(({ setup, text, usesBlobs, positions: { table, sources, firstLines } }) => {
+  const built = bundles.map(({ setup, text, usesBlobs, positions: { table, sources, origins, firstLines } }) => {
     const signatures: Signatures = { ...setup.grain, firstLines };
+    const json = JSON.stringify({ ...setup, sources, origins, usesBlobs });
     try {
       return {
         signatures,
-        ...snapshot(engine, code, compile(code, text), JSON.stringify({ ...setup, sources, usesBlobs }), table),
+        ...snapshot(engine, code, compile(code, text), json, table),
       };
     } catch (error) {
       throw error instanceof Error ? new Error(withAbsoluteLines(error.message, firstLines)) : error;
@@ -55,16 +55,16 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   return names.map((name) => path.join(MODULES, `${name}.wasm`));
 }
 
-async function read(script: string, sdk: string, edition: number, locales?: Locales): Promise<(Bundle & ModulePlan)[]> {
+async function read(script: string, sdk: string, locales?: Locales): Promise<(Bundle & ModulePlan)[]> {
   const typescript = new API({ cwd: process.cwd() });
   try {
     const bundle = await bundler(typescript, script, sdk, locales);
     let plans: ModulePlan[];
     try {
-      plans = planModules(readSignatures(typescript, script, sdk, edition, !!locales), edition);
+      plans = planModules(readSignatures(typescript, script, sdk, !!locales));
     } catch (error) {
       // If the bundler fails too, its message is the better one: it names the alternative to a Node.js module.
-      await bundle({ exports: [] });
+      if (!(error instanceof RemovedApiError)) await bundle({ exports: [] });
       throw error;
     }
     for (const warning of new Set(plans.flatMap(({ warnings }) => warnings))) console.error(`warning: ${warning}`);

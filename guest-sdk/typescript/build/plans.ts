@@ -16,12 +16,12 @@ import { findSerializable, findUncarried } from './uncarried.ts';
 import { findResetVariables } from './variables.ts';
 
 export interface ModulePlan {
-  setup: Omit<Setup, 'sources' | 'usesBlobs'>;
+  setup: Omit<Setup, 'sources' | 'origins' | 'usesBlobs'>;
   selection: Selection;
   warnings: string[];
 }
 
-export function planModules(declarations: Declarations, edition: number): ModulePlan[] {
+export function planModules(declarations: Declarations): ModulePlan[] {
   const { program, origins, files, grains, hidden } = declarations;
   const { checker } = origins;
   const { strict = true, strictPropertyInitialization = strict, checkJs = false } = program.getCompilerOptions();
@@ -48,11 +48,11 @@ export function planModules(declarations: Declarations, edition: number): Module
       Object.entries(declarations.classFields).filter(([key]) => !stubs.includes(key)),
     );
     const edited = files.flatMap((file): [string, string][] => {
-      const edits = [...(isolated.edits.get(file) ?? []), ...(hidden?.edits.get(file) ?? [])];
+      const edits = [...(isolated.edits.get(file) ?? []), ...(hidden.edits.get(file) ?? [])];
       return edits.length > 0 ? [[fs.realpathSync(file.fileName), applyEdits(file.text, edits)]] : [];
     });
     return {
-      setup: { edition, grain: signatures, state, callees, classFields, packageClasses: hidden?.packageClasses },
+      setup: { grain: signatures, state, callees, classFields, packageClasses: hidden.packageClasses },
       selection: {
         exports: callees.flatMap((callee) => ('exported' in callee ? callee.exported : [])),
         replaced: new Map(edited),
@@ -60,8 +60,7 @@ export function planModules(declarations: Declarations, edition: number): Module
           blobUses,
           [...isolated.stubs.keys()].map(({ node }) => node),
         ),
-        // A program of edition 1 may read the lines of its stack traces.
-        anchors: edition > 1 ? anchorsOf(isolated) : undefined,
+        anchors: anchorsOf(isolated),
       },
       warnings: [...findUncarried(grain, reader, serializable), ...resets],
     };

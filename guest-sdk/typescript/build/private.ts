@@ -1,4 +1,4 @@
-// Finds the `private` and `protected` fields that src/private.ts omits from outputs in edition 2, and adds the code
+// Finds the `private` and `protected` fields that src/private.ts omits from outputs, and adds the code
 // that registers them to the sources. An instance is then recognized at run time, whatever its declared type.
 
 import { isClassDeclaration, isClassExpression, type Node, type SourceFile } from 'typescript/ast';

@@ -51,7 +51,7 @@ export function isPublic(member: TsSymbol): boolean {
 export class Schemas {
   #checker: Checker;
   #use: 'input' | 'output';
-  /** Unset in edition 1. */
+  /** Unset for a value that is no output of a method, such as a lookup's argument. */
   #hidden: HiddenFields | undefined;
   /** The types that are being derived, outermost first. */
   #open: Type[] = [];
@@ -155,7 +155,6 @@ export class Schemas {
     const arg = (index: number) => this.#derive(args[index] ?? this.#checker.getAnyType());
     if (type.isTupleType()) return this.#tuple(type, type.getTarget().elementFlags, arg);
     if (this.#checker.isArrayType(type)) return { type: 'array', items: arg(0) };
-    if (symbol?.name === 'FetchResult' && type.getProperty('header')) return {};
     // The project may have its own `Map` or `Error`.
     if (!symbol?.declarations.some(({ path }) => STANDARD_LIBRARY.test(path))) return undefined;
     const name = symbol.name.replace('Readonly', '');

@@ -23,6 +23,7 @@ import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
 import { checkHandlerCalls } from './handler-calls.ts';
 import { HiddenFields } from './private.ts';
+import { refuseRemovedApi } from './removed-api.ts';
 import { checkLookups, flawOfRowMethod, rowDecoratorOf } from './rows.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
 import { flawOfHook, hooksOf, statesOfHook } from './socket-hooks.ts';
@@ -39,7 +40,7 @@ export interface Declarations {
   files: SourceFile[];
   grains: Map<GrainClass, Signatures>;
   classFields: Setup['classFields'];
-  hidden?: HiddenFields;
+  hidden: HiddenFields;
 }
 
 /** What the schemas of a project are derived from. */
@@ -47,15 +48,17 @@ interface Types {
   origins: Origins;
   checker: Checker;
   thrown: ThrownErrors;
-  hidden?: HiddenFields;
+  hidden: HiddenFields;
 }
 
-export function readSignatures(api: API, script: string, sdk: string, edition: number, hasIntl: boolean): Declarations {
+export function readSignatures(api: API, script: string, sdk: string, hasIntl: boolean): Declarations {
   const config = path.resolve(TSCONFIG);
   const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
   if (!project) throw new Error('cannot read tsconfig.json');
   const { program, checker } = project;
   const own = program.getSourceFileNames().filter(isOwnFile);
+  const files = own.flatMap((file) => program.getSourceFile(file) ?? []);
+  for (const file of files) refuseRemovedApi(checker, file);
   // A type that does not resolve would accept any argument.
   const errors = [
     ...program.getConfigFileParsingDiagnostics(),
@@ -67,10 +70,10 @@ export function readSignatures(api: API, script: string, sdk: string, edition: n
     throw new Error(`${script} does not type-check:\n${lines.join('\n')}`);
   }
 
-  const files = own.flatMap((file) => program.getSourceFile(file) ?? []);
-  reportAbsentGlobals(findAbsentGlobals(checker, files, hasIntl), program.getCompilerOptions().types);
+  const absent = findAbsentGlobals(checker, files, hasIntl);
+  if (absent.length > 0) throw new Error(absent.join('\n'));
   for (const file of files) checkStatements(checker, file);
-  const hidden = edition > 1 ? readHiddenFields(program, checker) : undefined;
+  const hidden = readHiddenFields(program, checker);
   const origins = new Origins(checker, sdk);
   const types = { origins, checker, thrown: new ThrownErrors(checker, files), hidden };
   const found = findGrainClasses(origins, script);
@@ -78,23 +81,13 @@ export function readSignatures(api: API, script: string, sdk: string, edition: n
     throw new Error(`${script} exports no grain type: export a class with \`@grain\`, or as the default export`);
   }
   const grains = new Map(
-    found.map((grain) => [grain, { exported: grain.exported, ...readClass(types, grain.symbol, edition) }]),
+    found.map((grain) => [grain, { exported: grain.exported, ...readClass(types, grain.symbol) }]),
   );
   checkLookups(origins, files, grains);
-  checkHandlerCalls(origins, files, edition);
+  checkHandlerCalls(origins, files);
   const scripts = program.getSourceFileNames().filter((file) => origins.ofFile(file) === 'script');
   const code = scripts.flatMap((file) => program.getSourceFile(file) ?? []).filter((file) => !file.isDeclarationFile);
   return { program, origins, files: code, grains, classFields: readClassFields(checker, files), hidden };
-}
-
-/** A project that has not selected the grain's types may use such a global in code that never runs, and still builds. */
-function reportAbsentGlobals(uses: string[], types: readonly string[] = []): void {
-  if (uses.length === 0) return;
-  if (types.includes('grain')) throw new Error(uses.join('\n'));
-  for (const use of uses) console.error(`warning: ${use}`);
-  console.error(
-    'note: to make these errors, copy `lib`, `types` and `typeRoots` from the tsconfig.json of a new project',
-  );
 }
 
 function readHiddenFields(program: Program, checker: Checker): HiddenFields {
@@ -109,7 +102,7 @@ function isOwnFile(file: string): boolean {
   return isScriptFile(file) && file.startsWith(process.cwd());
 }
 
-function readClass(types: Types, symbol: TsSymbol, edition: number): Omit<Signatures, 'exported'> {
+function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'> {
   const { checker } = types;
   const instance = checker.getDeclaredTypeOfSymbol(symbol);
   const members = instance.getProperties();
@@ -124,7 +117,7 @@ function readClass(types: Types, symbol: TsSymbol, edition: number): Omit<Signat
   const hidden = unreachable.find((member) => rowDecoratorOf(types.origins, member));
   if (hidden) throw problem(hidden, '`@row` needs a public method of the instance');
   for (const member of [...members, ...statics]) {
-    const flaw = flawOfAtomicity(types.origins, member, callable, edition);
+    const flaw = flawOfAtomicity(types.origins, member, callable);
     if (flaw) throw problem(member, flaw);
   }
   const rowMethod = readRowMethod(types, members);

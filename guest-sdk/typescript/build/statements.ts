@@ -18,7 +18,7 @@ import {
 import type { Checker } from 'typescript/sync';
 import { declarationOf } from './schemas.ts';
 
-const NEED_A_METHOD = ['grain', 'send', 'schedule', 'fetch', 'forward'];
+const NEED_A_METHOD = ['grain', 'send', 'schedule', 'forward'];
 /** The functions of `ctx` that return rows. */
 export const LOOKUPS = ['find', 'findOne', 'findAll'];
 const TAKE_A_CLASS = [...NEED_A_METHOD, ...LOOKUPS, 'count', 'claim'];
@@ -78,8 +78,11 @@ function unfinishedCall(checker: Checker, node: Node): string | undefined {
 export function addressingFunction(checker: Checker, node: Node): string | undefined {
   if (!isCallExpression(node) || !isPropertyAccessExpression(node.expression)) return undefined;
   const { expression: receiver, name } = node.expression;
-  if (!TAKE_A_CLASS.includes(name.text)) return undefined;
-  // By its type, since `ctx` may be imported under another name, and the project may have a `ctx` of its own.
-  const type = checker.getTypeAtLocation(receiver);
-  return type.getProperty('cancelSchedule') && type.getProperty('deleteSelf') ? name.text : undefined;
+  return TAKE_A_CLASS.includes(name.text) && isContext(checker, receiver) ? name.text : undefined;
+}
+
+/** Goes by the type, since `ctx` may be imported under another name, and the project may have a `ctx` of its own. */
+export function isContext(checker: Checker, node: Node): boolean {
+  const type = checker.getTypeAtLocation(node);
+  return type.getProperty('cancelSchedule') !== undefined && type.getProperty('deleteSelf') !== undefined;
 }

@@ -19,6 +19,8 @@ import { descendants, modifiersOf, type Origins, positionOf } from './sources.ts
 
 const WAITS = ['sleep', 'signal', 'until', 'request', 'url', 'shield', 'waitUntil'];
 const GLOBAL_WAITS = ['fetch', 'setInterval', 'setTimeout'];
+/** The files that declare those: the grain's own, or the browser's or Node.js's if a project selects them. */
+const PLATFORM_TYPES = /\/types\/grain\/|\/lib\.[\w.]+\.d\.ts$|\/@types\/node\//;
 /** Their code may run in a task that the method only hands it to. */
 const FUNCTIONS = [
   SyntaxKind.ArrowFunction,
@@ -49,9 +51,8 @@ function nameOfWait(origins: Origins, callee: Node): string | undefined {
     return WAITS.includes(text) && origins.sdkFunction(callee) === text ? `ctx.${text}` : undefined;
   }
   if (!isIdentifier(callee) || !GLOBAL_WAITS.includes(callee.text)) return undefined;
-  // A project with other platforms' types may have such a call in code that never runs, and still builds.
   const declarations = origins.resolve(callee)?.declarations ?? [];
-  return declarations.some(({ path }) => path.includes('/types/grain/')) ? callee.text : undefined;
+  return declarations.some(({ path }) => PLATFORM_TYPES.test(path)) ? callee.text : undefined;
 }
 
 function callsOf(origins: Origins, members: readonly TsSymbol[], wait: string): CallExpression[] {

@@ -39,7 +39,7 @@ typedef struct {
     JSContext *ctx;
     JSValueConst hooks;
     JSValue uncarried, mismatch;
-    bool converts, may_share, has_thrown;
+    bool may_share, has_thrown;
     Vector frames;
     Table verdicts;
     uint32_t steps, epoch;
@@ -93,7 +93,7 @@ static JSValue convert_primitive(Checker *c, JSValueConst value, const Type *typ
 static bool visit_primitive(Checker *c, JSValueConst value, const Type *type, Mode mode) {
     if (granary_accepts(c->ctx, type, value)) return true;
     JSValue held = JS_DupValue(c->ctx, value);
-    JSValue converted = c->converts && mode != EXACT_TRIAL ? convert_primitive(c, held, type) : JS_UNINITIALIZED;
+    JSValue converted = mode != EXACT_TRIAL ? convert_primitive(c, held, type) : JS_UNINITIALIZED;
     bool fits = !JS_IsUninitialized(converted);
     if (fits && mode == FINAL) fits = replace(c, depth(c), converted);
     else JS_FreeValue(c->ctx, converted);
@@ -170,7 +170,7 @@ static bool attempt(Checker *c, Frame *frame, const Shape *shape, Mode mode) {
     discard_conversion(c, frame);
     frame->chosen = shape;
     frame->attempt_mode = mode;
-    if (c->converts && granary_is_json_form(c->ctx, shape, object_of(frame))) {
+    if (granary_is_json_form(c->ctx, shape, object_of(frame))) {
         if (mode == EXACT_TRIAL) return false;
         // A plain object can fit a class that has only public fields. Replacing it would separate it from its other
         // references, which may have other types.
@@ -304,7 +304,6 @@ static bool step(Checker *c, bool succeeded) {
 
 JSValue granary_check_state(JSContext *ctx, JSValueConst root, JSValueConst hooks) {
     Checker c = {ctx, hooks, JS_GetPropertyStr(ctx, hooks, "uncarried"), JS_UNDEFINED};
-    c.converts = JS_ToBool(ctx, JS_GetPropertyStr(ctx, hooks, "converts"));
     c.may_share = JS_ToBool(ctx, JS_GetPropertyStr(ctx, hooks, "mayShare"));
     for (bool succeeded = visit(&c, root, granary_type(GRAIN_TYPE), FINAL); depth(&c) > 0;) {
         succeeded = step(&c, succeeded);

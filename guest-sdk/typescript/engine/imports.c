@@ -47,16 +47,6 @@ typedef struct {
 } Outcome;
 
 typedef struct {
-    bool is_refused;
-    union {
-        uint64_t id;
-        struct {
-            Bytes code, message;
-        };
-    };
-} FetchOutcome;
-
-typedef struct {
     Reply *at;
     size_t length;
 } Replies;
@@ -76,7 +66,6 @@ IMPORT("effects", "schedule") void host_schedule(TEXT, int, uint64_t, TEXT, TEXT
 IMPORT("effects", "cancel") void host_cancel(TEXT, Outcome *);
 IMPORT("effects", "schedules") void host_schedules(Bytes *);
 IMPORT("effects", "delete-self") void host_delete_self(Outcome *);
-IMPORT("http", "fetch") void host_fetch(TEXT, TEXT, TEXT, TEXT, FetchOutcome *);
 IMPORT("http", "cancel") void host_cancel_fetch(uint64_t, Outcome *);
 IMPORT("config", "get") void host_config(TEXT, Option *);
 IMPORT("events", "publish") void host_publish(TEXT, TEXT, Outcome *);
@@ -187,15 +176,6 @@ NATIVE(delete_self) {
     Outcome returned;
     host_delete_self(&returned);
     return outcome(ctx, &returned);
-}
-
-NATIVE(fetch) {
-    Bytes head = text(ctx, argv[0]), callback = text(ctx, argv[2]), args = text(ctx, argv[3]);
-    Bytes body = bytes(ctx, argv[1]);
-    FetchOutcome returned;
-    host_fetch(SPREAD(head), SPREAD(body), SPREAD(callback), SPREAD(args), &returned);
-    if (returned.is_refused) return failure(ctx, returned.code, returned.message, JS_UNDEFINED);
-    return JS_NewBigUint64(ctx, returned.id);
 }
 
 NATIVE(cancel_fetch) {
@@ -315,7 +295,9 @@ NATIVE(is_foreign) { return JS_NewInt32(ctx, granary_in_foreign_code); }
 
 NATIVE(set_foreign) { return granary_in_foreign_code = JS_VALUE_GET_INT(argv[0]), JS_UNDEFINED; }
 
-NATIVE(require_binding) { return granary_requires_binding = true, JS_UNDEFINED; }
+NATIVE(origin_of) { return JS_NewInt32(ctx, granary_origin(argv[0])); }
+
+NATIVE(set_origins) { return granary_set_origins(ctx, argv[0]), JS_UNDEFINED; }
 
 NATIVE(set_in_method) { return granary_in_method = JS_ToBool(ctx, argv[0]), JS_UNDEFINED; }
 
@@ -323,17 +305,13 @@ NATIVE(watch_garbage) { return granary_watch_garbage(ctx), JS_UNDEFINED; }
 
 NATIVE(job_owners) { return granary_job_owners(ctx); }
 
-NATIVE(dependents) { return granary_dependents(ctx, argv[0], JS_ToBool(ctx, argv[1]), JS_ToBool(ctx, argv[2])); }
+NATIVE(dependents) { return granary_dependents(ctx, argv[0], JS_ToBool(ctx, argv[1])); }
 
 NATIVE(continuations) { return granary_continuations(ctx, argv[0]); }
 
-NATIVE(runs_code_of) { return JS_NewBool(ctx, granary_runs_code_of(ctx, argv[0], integer(ctx, argv[1]))); }
-
-NATIVE(reassign) { return granary_reassign(argv[0], integer(ctx, argv[1]), integer(ctx, argv[2])), JS_UNDEFINED; }
-
-NATIVE(resolvers) { return granary_resolvers(ctx, argv[0], argv[1], integer(ctx, argv[2]), JS_ToBool(ctx, argv[3])); }
-
-NATIVE(drop_jobs) { return granary_drop_jobs(ctx, integer(ctx, argv[0]), argv[1]), JS_UNDEFINED; }
+NATIVE(drop_jobs) {
+    return granary_drop_jobs(ctx, integer(ctx, argv[0]), argv[1], JS_ToBool(ctx, argv[2])) ? JS_UNDEFINED : JS_EXCEPTION;
+}
 
 NATIVE(kind_of) {
     if (JS_IsProxy(argv[0])) return JS_NewString(ctx, "Proxy");
@@ -374,7 +352,6 @@ static const struct {
     {"cancelSchedule", 1, cancel_schedule},
     {"schedules", 0, schedules},
     {"deleteSelf", 0, delete_self},
-    {"fetch", 4, fetch},
     {"cancelFetch", 1, cancel_fetch},
     {"config", 1, config},
     {"publish", 3, publish},
@@ -398,18 +375,16 @@ static const struct {
     {"setOwner", 1, set_owner},
     {"mark", 0, mark},
     {"setMark", 1, set_mark},
-    {"requireBinding", 0, require_binding},
+    {"originOf", 1, origin_of},
+    {"setOrigins", 1, set_origins},
     {"setInMethod", 1, set_in_method},
     {"foreign", 0, is_foreign},
     {"setForeign", 1, set_foreign},
     {"watchGarbage", 0, watch_garbage},
     {"jobOwners", 0, job_owners},
-    {"dropJobs", 2, drop_jobs},
-    {"dependents", 3, dependents},
+    {"dropJobs", 3, drop_jobs},
+    {"dependents", 2, dependents},
     {"continuations", 1, continuations},
-    {"runsCodeOf", 2, runs_code_of},
-    {"reassign", 3, reassign},
-    {"resolvers", 4, resolvers},
     {"kindOf", 1, kind_of},
     {"fieldInitializer", 1, field_initializer},
     {"saveState", 2, save_state},

@@ -105,7 +105,7 @@ export const blobs = {
     return callHost('blobs.delete-all', own(prefix));
   },
 
-  /** Returns a secret path on the host, which takes one `PUT` with the file as its body. Needs edition 3. */
+  /** Returns a secret path on the host, which takes one `PUT` with the file as its body. */
   uploadUrl(name: string, options: UploadOptions): string {
     requireOptions(options, 'uploadUrl', ['maxBytes', 'method', 'type', 'expiresIn']);
     const { maxBytes, method, type: contentType, expiresIn } = options;

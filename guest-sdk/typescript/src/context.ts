@@ -4,7 +4,6 @@ import { blobs } from './blobs.ts';
 import { type Class, className } from './classes.ts';
 import { grainOptions, running, typeName } from './decorators.ts';
 import { type Duration, retryMs } from './durations.ts';
-import { project } from './edition.ts';
 import { accepted, CancelledError } from './errors.ts';
 import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
 import { forwardingResponse } from './forward.ts';
@@ -28,8 +27,7 @@ import { host } from './runtime/host.ts';
 import { callHost } from './runtime/host-functions.ts';
 import { waitUntil } from './runtime/late-work.ts';
 import { claimValues, countRows, findPage } from './runtime/rows.ts';
-import { currentTask, isInRow, isLeftoverCode, requireTask, runAs, step } from './runtime/tasks.ts';
-import { isRunningForOther } from './runtime/waiters.ts';
+import { currentTask, isInRow, isLeftoverCode, refuseIfUnbound, requireTask, runAs, step } from './runtime/tasks.ts';
 import { awaitCall, awaitCondition, awaitPost, awaitResponse, awaitSignal, awaitTime } from './runtime/waits.ts';
 import {
   type AcceptOptions,
@@ -58,17 +56,16 @@ export type Caller =
   | { kind: 'service'; name: string | null }
   | { kind: 'grain'; type: string; key: string }
   | { kind: 'schedule'; name: string }
+  /** The host, as when it delivers the response to a request that a module of 0.5.0 has left pending. */
   | { kind: 'callback' }
-  | GranaryCallers[keyof GranaryCallers];
+  /** Somebody without a user's token, who has sent a request to an HTTP handler. */
+  | { kind: 'anonymous' };
 
 declare global {
-  /** Further kinds come with `"types": ["grain"]`, so that an older project's exhaustive `switch` still compiles. */
-  interface GranaryCallers {}
-
   // Here and not in types/grain, because a project's tests check its sources against the standard library.
   interface RequestInit {
     /**
-     * For `fetch` in edition 3: repeats the request under the same `Idempotency-Key` after a network error or a status of 408,
+     * For `fetch`: repeats the request under the same `Idempotency-Key` after a network error or a status of 408,
      * 429 or 5xx, for at most `'12h'`. With 0, a missing origin or secret fails at once instead of waiting for an operator.
      */
     retryFor?: Duration;
@@ -102,7 +99,7 @@ export interface RunningTask {
 
 export interface RetryOptions {
   /**
-   * In a task of edition 3: when to stop repeating, such as `'1h'` or 0. The code then gets the last failure. By default a call
+   * In a task: when to stop repeating, such as `'1h'` or 0. The code then gets the last failure. By default a call
    * is repeated until an operator has repaired it, and a request only while its origin or secret is missing. With this, a
    * request is also repeated after a network error and a status of 408, 429 or 5xx, for at most twelve hours.
    */
@@ -151,9 +148,6 @@ type Sender<T> = { [K in MethodNames<T>]: (...args: Args<T[K]>) => void };
 type Handlers<T> = {
   [K in MethodNames<T> as T[K] extends (request: Request) => Response | Promise<Response> ? K : never]: () => Response;
 };
-type Callbacks<T> = {
-  [K in MethodNames<T>]: (...args: Args<T[K]> extends [...infer A, FetchResult] ? A : never) => bigint;
-};
 
 /** An object on which any method can be called. */
 export function forwarding<T>(forward: (method: string, args: unknown[]) => unknown): T {
@@ -167,7 +161,7 @@ export function forwarding<T>(forward: (method: string, args: unknown[]) => unkn
 function methodsOf<T>(type: Class<unknown> | string, forward: (method: string, args: string) => unknown): T {
   return forwarding((method, args) => {
     const names = () => parameterNames.get(`${typeName(type as Class)}/${method}`);
-    return forward(method, writeArguments(args, method, project.edition, names));
+    return forward(method, writeArguments(args, method, names));
   });
 }
 
@@ -212,7 +206,7 @@ function deadlineOf({ timeoutMs }: WaitOptions): number | undefined {
 function restartOf({ restartWith }: RestartOptions): string | undefined {
   if (restartWith === undefined) return undefined;
   if (!Array.isArray(restartWith)) throw new TypeError("`restartWith` must be an array of the method's arguments");
-  const json = writeArguments(restartWith, 'restartWith', project.edition, () => undefined);
+  const json = writeArguments(restartWith, 'restartWith', () => undefined);
   // Otherwise the mistake would show only at the next deploy.
   const method = currentTask()?.method;
   const args = method && decodeArguments(method, json);
@@ -243,14 +237,14 @@ function currentCaller(): Called {
   if (isLeftoverCode()) {
     throw new TypeError('this code has outlived its task: read `ctx.caller` or `ctx.user` earlier');
   }
-  if (!host.foreign() && task?.caller !== undefined && task !== step.task) return parseCaller(task.caller);
-  if (host.foreign() || isRunningForOther()) {
+  if (host.foreign()) {
     throw new TypeError(
-      "another task or method has created this code, or it runs in another task's step, so its caller is unknown: " +
-        'queue a job from a task and wrap it in `ctx.bind`, and create a function that tasks share in top-level code',
+      'another task or method has created this code, so its caller is unknown: queue a job from a task and wrap it in ' +
+        '`ctx.bind`, and create a function or a client that tasks share in top-level code',
     );
   }
-  return parseCaller(host.caller());
+  // A queue may have started a bound job in another task's step.
+  return parseCaller(task?.caller !== undefined && task !== step.task ? task.caller : host.caller());
 }
 
 function originOf(url: string): string {
@@ -288,7 +282,6 @@ export const ctx = {
    * It throws in a task, which could store the ID after `@onDisconnect` has run.
    */
   get connection(): string | undefined {
-    if (project.edition < 3) throw new TypeError('`ctx.connection` needs `edition = 3` in grain.toml');
     if (currentTask()) {
       throw new TypeError('a task can outlive its connection: store `ctx.connection` in a method that is not a task');
     }
@@ -442,19 +435,6 @@ export const ctx = {
     return listed.map(({ next_ms, every_ms, ...rest }) => ({ ...rest, next: new Date(next_ms), every: every_ms }));
   },
 
-  /** Makes an HTTP request once this turn is durable. The `@callback` method gets the result in a later turn. */
-  fetch<T>(type: Class<T>, url: string | { href: string }, options: FetchOptions = {}): Callbacks<T> {
-    requireOwnClass(type, "a request's callback must be one of the grain's own methods");
-    if ('retryFor' in options) throw new TypeError('`retryFor` works only in a task, with `fetch` or `ctx.request`');
-    const request = encodeRequest(`${url}`, options);
-    return methodsOf(type, (method, args) => accepted(host.fetch(...request, method, args)));
-  },
-
-  /** Cancels a request, so that its callback never runs, and returns whether it was pending. */
-  cancelFetch(id: bigint): boolean {
-    return accepted(host.cancelFetch(BigInt(id)));
-  },
-
   /** The grain's files. */
   blobs,
 
@@ -467,6 +447,7 @@ export const ctx = {
   get task(): RunningTask | undefined {
     const task = currentTask();
     if (!task) return undefined;
+    refuseIfUnbound('`ctx.task`');
     return {
       id: task.id,
       get isCancelled() {
@@ -526,7 +507,10 @@ export const ctx = {
     return { waitUntil, passThroughOnException() {}, props: {} };
   },
 
-  /** In a task, returns a function that runs `run` as part of this task, with its caller, whichever task calls it. */
+  /**
+   * In a task, returns a function that runs `run` as part of this task, with its caller, waits and cancellation, whichever task
+   * calls it. Wrap each job for a shared queue: without this, a function of one task throws at its first wait in another.
+   */
   bind<This, Args extends unknown[], Result>(
     run: (this: This, ...args: Args) => Result,
   ): (this: This, ...args: Args) => Result {

@@ -14,11 +14,11 @@ export interface GrainOptions<T = never> {
   placement?: 'primary' | 'prefer-local' | 'random' | 'balanced';
   /** How long a retry gets the stored reply, from `1s` to `30d`. */
   idempotencyWindow?: string;
-  /** How long a message, schedule or callback is retried after a transient failure; `1h` by default. Needs edition 2. */
+  /** How long a message or schedule is retried after a transient failure; `1h` by default. */
   retryFor?: string;
-  /** Each grain runs one task, with those that it starts in itself. In edition 2 it is deleted when that task's result expires. */
+  /** Each grain runs one task, with those that it starts in itself. */
   workflow?: boolean;
-  /** How long a workflow of edition 3 stays after its end, from `1s` to `30d`. By default it is never deleted. */
+  /** How long a workflow stays after its end, from `1s` to `30d`. By default it is never deleted. */
   deleteAfter?: string;
   /** How long a task's result is kept, from `1s` to `30d`; `24h` by default. */
   taskRetention?: string;
@@ -42,7 +42,7 @@ export interface UserRule {
   key?: string;
   /** The name of a read method that must return `true`. */
   hook?: string;
-  /** Also admits visitors, who have an identity from the host but have not signed in. Needs edition 2. */
+  /** Also admits visitors, who have an identity from the host but have not signed in. */
   visitors?: boolean;
 }
 
@@ -83,7 +83,6 @@ export interface MethodOptions {
   presence?: 'join' | 'leave' | 'disconnect';
   socket?: 'message' | 'close';
   formerly?: string[];
-  isCallback?: boolean;
   task?: true;
   group?: string | undefined;
   limit?: number | undefined;
@@ -157,7 +156,7 @@ type RowDecorator<Result> = (
 /**
  * Marks the read method that returns the grain's row: an object, or `null` or `undefined` for none. The host calls it at
  * the end of every turn that commits, so it must be synchronous and depend only on the state. Name it `row`, and
- * `ctx.find` knows the type of the rows. Needs edition 2.
+ * `ctx.find` knows the type of the rows.
  *
  * ```ts
  * @row({ indexes: { byOwner: ['owner', 'opened'], byEmail: { fields: ['email'], unique: true } } })
@@ -174,7 +173,7 @@ export const row = optional<RowOptions>((options) => ({ kind: 'read', row: optio
 /** Opens the method to end users: to all, or to those who meet a rule. */
 export const users = optional<UserRule>((rule) => ({ users: rule }));
 
-/** The names that the method had before. Calls, messages, schedules and callbacks that use one still reach it. */
+/** The names that the method had before. Calls, messages and schedules that use one still reach it. */
 export function formerly(name: string, ...others: string[]): Decorator {
   return setting({ formerly: [name, ...others] });
 }
@@ -200,8 +199,8 @@ export const signal = setting({ signal: true });
 export const http = setting({ http: true });
 
 /**
- * The method keeps the rules of edition 2: each of its calls commits alone, a `GrainError` commits its changes, and it
- * sees transient failures. It cannot be called within a transaction. Needs edition 3.
+ * The method runs without a transaction: each of its calls commits alone, a `GrainError` commits its changes, and it
+ * sees transient failures. It cannot be called within a transaction.
  */
 export const nonAtomic = setting({ non_atomic: true });
 
@@ -210,9 +209,9 @@ export const nonAtomic = setting({ non_atomic: true });
  * project's own files need this only to keep their old name after a rename.
  */
 export function serializable<T extends object, Saved>(type: Class<T>, name: string, codec?: Codec<T, Saved>): void;
-/** The method also holds the grains that it only reads, and so sees them all at one moment. Needs edition 3. */
+/** The method also holds the grains that it only reads, and so sees them all at one moment. */
 export function serializable(method: object, context: ClassMethodDecoratorContext): void;
-/** The method also holds the grains that it only reads, and so sees them all at one moment. Needs edition 3. */
+/** The method also holds the grains that it only reads, and so sees them all at one moment. */
 export function serializable(prototype: object, method: string, descriptor: PropertyDescriptor): void;
 export function serializable(target: object, name: unknown, last?: object): void {
   if (name === undefined) {
@@ -227,9 +226,6 @@ export function serializable(target: object, name: unknown, last?: object): void
 /** Only grains and schedules may call the method. */
 export const internal = setting({ visibility: 'internal' });
 
-/** The method receives the result of `ctx.fetch` as its last parameter. */
-export const callback = setting({ visibility: 'internal', isCallback: true });
-
 /** The host calls the method with a user's ID when their first stream to the grain opens. */
 export const onJoin = setting({ visibility: 'internal', presence: 'join' });
 
@@ -238,14 +234,13 @@ export const onLeave = setting({ visibility: 'internal', presence: 'leave' });
 
 /**
  * The host calls the method with a `ctx.connection` that has called the grain, once, when that connection has ended. It does so
- * after a crash too. Needs edition 3.
+ * after a crash too.
  */
 export const onDisconnect = setting({ visibility: 'internal', presence: 'disconnect' });
 
 /**
- * The method gets `(socket: Socket, data: string | Uint8Array)` for each message of an accepted WebSocket. A `GrainError`
- * commits the turn and closes the socket with 1008. A trap, and any error of an atomic hook, undoes the turn and closes
- * it with 1011.
+ * The method gets `(socket: Socket, data: string | Uint8Array)` for each message of an accepted WebSocket. An error undoes
+ * the turn and closes the socket with 1011. With `@nonAtomic`, a `GrainError` commits the turn and closes it with 1008.
  */
 export const onMessage = setting({ visibility: 'internal', socket: 'message' });
 

@@ -1,6 +1,4 @@
-// The exceptions that end a turn without a trap. The turn commits, except in edition 2 if `activate` throws, or if a
-// failed call or effect causes the error of a message, schedule or callback, or of a turn below one. In edition 3 the
-// host undoes the turn, unless the method is a task or `@nonAtomic`.
+// The exceptions that end a turn without a trap. The host undoes the turn, unless the method is a task or `@nonAtomic`.
 
 import { type Class, className } from './classes.ts';
 import { withoutPrivate } from './private.ts';
@@ -16,9 +14,8 @@ export const ROLLED_BACK = 'the callee was rolled back: ';
 /**
  * An application error. The caller gets `guest_error` with a value: the message, or for a subclass its name and fields.
  *
- * In edition 3 it undoes the method, unless that is a task or `@nonAtomic`. Otherwise the turn's changes are committed.
- * From edition 2 on, a `CallError` or an `EffectError` as its `cause` passes that failure on, which rolls back a message,
- * schedule or callback.
+ * It undoes the method, unless that is a task or `@nonAtomic`, whose changes are committed. A `CallError` or an
+ * `EffectError` as its `cause` passes that failure on, which rolls back a non-atomic message or schedule too.
  */
 export class GrainError extends Error {
   /** The HTTP status, from 400 to 599. */

@@ -1,4 +1,4 @@
-// The request and the result of `ctx.fetch`.
+// The request and the result of `ctx.request`.
 
 import { fromBase64 } from './json.ts';
 import { writeBody } from './output.ts';
@@ -19,8 +19,6 @@ export interface FetchOptions {
   timeoutMs?: number;
   /** Disables retries, for a server that ignores `Idempotency-Key`. */
   atMostOnce?: boolean;
-  /** A topic to which the response is published while it arrives. */
-  streamTo?: { readonly name: string };
 }
 
 type Outcome = {
@@ -93,7 +91,6 @@ export function encodeRequest(url: string, options: FetchOptions): [head: string
     ),
     timeout_ms: options.timeoutMs,
     at_most_once: options.atMostOnce,
-    stream_to: options.streamTo?.name,
   };
   // HTTP carries UTF-8, which has no lone surrogates.
   const json = JSON.stringify(head, (_, value) => (typeof value === 'string' ? value.toWellFormed() : value));

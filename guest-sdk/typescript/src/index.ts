@@ -18,7 +18,6 @@ export {
 } from './context.ts';
 export {
   type Action,
-  callback,
   formerly,
   type GrainOptions,
   grain,

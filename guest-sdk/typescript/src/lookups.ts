@@ -59,7 +59,7 @@ export interface Found<Row> {
 }
 
 export interface Page<Row> {
-  /** In an index over a list, a grain appears at its first element that matches; in edition 2, at each of them. */
+  /** In an index over a list, a grain appears at its first element that matches. */
   rows: Found<Row>[];
   /** `null` after the last page. A page may be short, or empty, and still have a cursor. */
   cursor: string | null;

@@ -1,6 +1,5 @@
 // Writes what a grain gives to others: results, errors, events, arguments and the bodies of requests.
 
-import { project } from './edition.ts';
 import { stringifier, stringify, stringifyArguments } from './json.ts';
 import { withoutPrivate } from './private.ts';
 import { host } from './runtime/host.ts';
@@ -11,27 +10,22 @@ const stringifyPublic = stringifier(withoutPrivate);
 const replaceInstance = (_: string, instance: object) => withoutPrivate(instance);
 
 /**
- * In edition 2, omits private fields, and throws for a number that JSON cannot represent. `what` and `name` describe
+ * Omits private fields, and throws for a number that JSON cannot represent. `what` and `name` describe
  * the value in that error. A value that `isPlain` needs nothing but `JSON.stringify`, which is much faster.
  */
 export function writeOutput(value: unknown, isPlain: boolean, what: string, name: string): string {
   if (typeof value === 'string') return JSON.stringify(value);
-  if (project.edition < 2 || value === undefined) return (isPlain ? JSON.stringify(value) : stringify(value)) ?? 'null';
+  if (value === undefined) return 'null';
   const json = (isPlain ? host.stringifyInstances(value, replaceInstance) : stringifyPublic(value)) ?? 'null';
   // Such a number has become `null`, so most values need no search.
   if (json.includes('null')) requireFinite(value, `${what} of \`${name}\``, withoutPrivate);
   return json;
 }
 
-/** In edition 2, throws for a number that JSON cannot represent. `names` gives the parameters, if they are known. */
-export function writeArguments(
-  args: unknown[],
-  method: string,
-  edition: number,
-  names: () => string[] | undefined,
-): string {
+/** Throws for a number that JSON cannot represent. `names` gives the parameters, if they are known. */
+export function writeArguments(args: unknown[], method: string, names: () => string[] | undefined): string {
   const json = stringifyArguments(args);
-  if (edition < 2 || !json.includes('null')) return json;
+  if (!json.includes('null')) return json;
   for (const [index, arg] of args.entries()) {
     const name = names()?.[index];
     requireFinite(arg, `${name ? `the argument \`${name}\`` : `argument ${index + 1}`} of \`${method}\``);
@@ -39,10 +33,10 @@ export function writeArguments(
   return json;
 }
 
-/** Likewise, for the option `json` of `ctx.fetch`. */
+/** Likewise, for the option `json` of `ctx.request`. */
 export function writeBody(value: unknown): string {
   const json = stringify(value);
-  if (project.edition > 1 && json.includes('null')) requireFinite(value, 'the option `json` of `ctx.fetch`');
+  if (json.includes('null')) requireFinite(value, 'the option `json` of `ctx.request`');
   return json;
 }
 

@@ -1,4 +1,4 @@
-// Omits `private` and `protected` fields from outputs in edition 2. At run time they are ordinary properties, so the
+// Omits `private` and `protected` fields from outputs. At run time they are ordinary properties, so the
 // build lists them.
 
 import type { Class } from './classes.ts';

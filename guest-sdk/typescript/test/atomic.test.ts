@@ -1,4 +1,4 @@
-// Edition 3, in which a method is all or nothing.
+// Atomic methods, which are all or nothing.
 
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
@@ -8,7 +8,7 @@ import { World } from '../src/testing/world.ts';
 import { Account, Journal } from './guests/atomic.ts';
 import { build, source } from './project.ts';
 
-const modules = build({ 'atomic.ts': source('test/guests/atomic.ts') }, '3');
+const modules = build({ 'atomic.ts': source('test/guests/atomic.ts') });
 const UNDONE = { code: 'guest_error', committed: 'no' };
 
 /** `a` has 10, and `closed` refuses everything. */
@@ -24,12 +24,13 @@ function post(body: unknown): Request {
   return new Request('https://a.test/', { method: 'POST', body: JSON.stringify(body), headers: { id: 'one' } });
 }
 
-test('the description has the edition and the marks', () => {
+test('the description has the constant that hosts require, and the marks', () => {
   const module = new WebAssembly.Module(fs.readFileSync(`${modules}/account.wasm`));
-  const { edition, methods } = new World().instantiate(module).describe();
+  const description = new World().instantiate(module).describe();
+  const { methods } = description;
   const marked = (mark: string) => methods.filter((it) => Reflect.get(it, mark) === true).map(({ name }) => name);
   assert.deepEqual(
-    [edition, marked('non_atomic'), marked('serializable')],
+    [Reflect.get(description, 'edition'), marked('non_atomic'), marked('serializable')],
     [3, ['addAnyway', 'transferInSteps'], ['total']],
   );
   // A call of `serializable` in a class would keep that class in the modules of other types. The decorator does not.
@@ -37,28 +38,22 @@ test('the description has the edition and the marks', () => {
 });
 
 test('the build refuses a misplaced mark, and a read that visibly changes the state', () => {
-  for (const [edition, options, members, message] of [
-    ['2', '', '@nonAtomic a() {}', /`A.a` cannot have `@nonAtomic`: that needs `edition = 3`/],
-    ['3', '', '@nonAtomic @task async a() {}', /`@nonAtomic`: it is a task/],
-    ['3', '', '@serializable @row row() { return { n: 1 }; }', /`@serializable`: it is the row method/],
-    ['3', '', '@serializable @nonAtomic a() {}', /`@serializable`: it has `@nonAtomic`/],
-    ['3', 'stateless: true', '@serializable a() {}', /`@serializable`: a stateless type/],
-    ['3', '', 'a() {} @nonAtomic private b() {}', /a.ts:2: in `b`, `@nonAtomic` has no effect/],
-    ['3', '', '@serializable a() {} #b() { this.a(); }', /`@serializable` has no effect on the call through `this`/],
-    ['3', '', 'a() {} b() { try { this.a(); } catch {} }', /in `b`, the error of the call through `this` .* is caught/],
-    ['3', '', 'async a() {} async b() { await this.a().catch(() => {}); }', /is caught/],
-    [
-      '3',
-      '',
-      'async a() { try { await Promise.all([]); } catch {} }',
-      /in `a`, the error of `Promise.all` .* is caught/,
-    ],
-    ['3', '', 'async a() { await Promise.all([]).catch(() => {}); }', /`Promise.all` .* is caught/],
-    ['3', '', 'n = [1]; @read a() {\nreturn this.n.reverse(); }', /in `a`, a `@read` .* as a.ts:3 does/],
+  for (const [options, members, message] of [
+    ['', '@nonAtomic @task async a() {}', /`@nonAtomic`: it is a task/],
+    ['', '@serializable @row row() { return { n: 1 }; }', /`@serializable`: it is the row method/],
+    ['', '@serializable @nonAtomic a() {}', /`@serializable`: it has `@nonAtomic`/],
+    ['stateless: true', '@serializable a() {}', /`@serializable`: a stateless type/],
+    ['', 'a() {} @nonAtomic private b() {}', /a.ts:2: in `b`, `@nonAtomic` has no effect/],
+    ['', '@serializable a() {} #b() { this.a(); }', /`@serializable` has no effect on the call through `this`/],
+    ['', 'a() {} b() { try { this.a(); } catch {} }', /in `b`, the error of the call through `this` .* is caught/],
+    ['', 'async a() {} async b() { await this.a().catch(() => {}); }', /is caught/],
+    ['', 'async a() { try { await Promise.all([]); } catch {} }', /in `a`, the error of `Promise.all` .* is caught/],
+    ['', 'async a() { await Promise.all([]).catch(() => {}); }', /`Promise.all` .* is caught/],
+    ['', 'n = [1]; @read a() {\nreturn this.n.reverse(); }', /in `a`, a `@read` .* as a.ts:3 does/],
   ] as const) {
     const code = `import { grain, nonAtomic, read, row, serializable, task } from 'granary-sdk';
       @grain({ ${options} }) export class A { ${members} }`;
-    assert.throws(() => build({ 'a.ts': code }, edition), message);
+    assert.throws(() => build({ 'a.ts': code }), message);
   }
 });
 

@@ -9,7 +9,7 @@ import { World } from '../src/testing/world.ts';
 import type { Files } from './guests/files.ts';
 import { build, source } from './project.ts';
 
-const modules = build({ 'files.ts': source('test/guests/files.ts') }, '3');
+const modules = build({ 'files.ts': source('test/guests/files.ts') });
 
 function start() {
   const host = new TestHost(modules);
@@ -139,9 +139,8 @@ test('a handler returns a blob in a sandbox, unless it opts out', async () => {
 });
 
 test('only the types whose own code has blobs or a log say so', () => {
-  const directory = build(
-    {
-      'main.ts': `
+  const directory = build({
+    'main.ts': `
         import { ctx as context, grain, Log } from 'granary-sdk';
         import { save } from './helpers.ts';
         @grain export class Direct { run() { context.blobs.delete('a'); } }
@@ -151,11 +150,9 @@ test('only the types whose own code has blobs or a log say so', () => {
         @grain export class Logging { log?: Log<string>; run() {} }
         @grain export class Calling { blobs = ['ctx.blobs']; run() { this.blobs.pop(); return context.grain(Direct, 'a').run(); } }
         @grain({ stateless: true }) export class Stateless { run() { save(); } }`,
-      'helpers.ts': `import { ctx } from 'granary-sdk';
+    'helpers.ts': `import { ctx } from 'granary-sdk';
         export function save() { ctx.blobs.put('a', 'b'); }`,
-    },
-    '3',
-  );
+  });
   const world = new World();
   const types = fs.readdirSync(directory).filter((file) => file.endsWith('.wasm'));
   const names = types.map((file) => world.deploy(path.join(directory, file), () => undefined as never));

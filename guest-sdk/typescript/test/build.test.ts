@@ -86,3 +86,17 @@ test('a script that cannot work is refused with the cause', () => {
     assert.throws(() => build({ 'a.ts': code }), message);
   }
 });
+
+test('the build refuses the callbacks of requests, and says how to port them', () => {
+  for (const [name, imported, body] of [
+    ['@callback', 'callback as answer', ''],
+    ['ctx.fetch', 'ctx as c', "c.fetch(A, 'https://a.test/').a();"],
+    ['ctx.cancelFetch', 'ctx', 'ctx.cancelFetch(1n);'],
+    ['streamTo', 'ctx', "const options = { streamTo: { name: 'a' } }; ctx.request('https://a.test/', options);"],
+  ]) {
+    // In JavaScript, the compiler would report none of them.
+    const script = `import { ${imported} } from 'granary-sdk'; export default class A { a() { ${body} } }`;
+    const says = new RegExp(`a.js:1: \`${name}\` has been removed: .*\`@task\`.*CHANGELOG.md`);
+    assert.throws(() => build({ 'a.js': script }), says);
+  }
+});

@@ -30,7 +30,7 @@ test('the description follows from types, comments and decorators', () => {
   });
   assert.equal(method('increment').doc, 'Counts in a closure.');
   assert.equal(method('hidden'), undefined);
-  assert.equal(method('paid').visibility, 'internal');
+  assert.equal(method('tick').visibility, 'internal');
   const [tree, , rich, note] = method('echo').params;
   assert.deepEqual(tree.schema.$defs.Tree.properties.label, { type: 'string', description: 'Shown to users.' });
   assert.deepEqual([tree.required, rich.required, note.required], [true, false, false]);
@@ -71,7 +71,7 @@ test('arguments and results keep their types', async () => {
   for (const [args, message] of wrong) await assert.rejects(echo(...args), { code: 'bad_arguments', message });
 });
 
-test('an application error commits, and an exception undoes the turn and names its lines', async () => {
+test('an application error and an exception undo the turn, and an exception names its lines', async () => {
   const host = new TestHost(modules);
   const grain = host.grain(HTTPProbe, 'a');
   await assert.rejects(grain.sell(), { code: 'guest_error', status: 409, error: { SoldOut: { left: 3 } } });
@@ -80,8 +80,8 @@ test('an application error commits, and an exception undoes the turn and names i
     code: 'trap',
     message: new RegExp(`^Uncaught TypeError: boom, at ${frames}$`),
   });
-  assert.deepEqual([await grain.get(), await host.grain(HTTPProbe, 'witness').get()], [1, 0]);
-  assert.equal(await grain.buy('b'), '3 yes');
+  assert.deepEqual([await grain.get(), await host.grain(HTTPProbe, 'witness').get()], [0, 0]);
+  assert.equal(await grain.buy('b'), '3 no');
   assert.equal(await grain.buy('a'), 'undefined no');
 });
 
@@ -112,12 +112,9 @@ test('a key or a name that is not a string throws', async () => {
   assert.throws(() => host.join(HTTPProbe, 'a', missing), /ID must be a string/);
 });
 
-test("schedules and callbacks are the grain's own methods", async () => {
+test("schedules are the grain's own methods", async () => {
   await assert.rejects(probe().evaluate('ctx.schedule(class Show {}, "x", { after: 1 }).tick()'), {
     message: /can only schedule its own methods, and this is `HTTPProbe`, not `Show`/,
-  });
-  await assert.rejects(probe().evaluate('ctx.fetch(class Show {}, "https://pay.example").paid("x")'), {
-    message: /callback must be one of the grain's own methods/,
   });
   const inherited = 'Object.setPrototypeOf(self.constructor.prototype, Base.prototype)';
   await probe().evaluate(`class Base {} ${inherited}; ctx.schedule(Base, "x", { after: 1 }).tick()`);
@@ -135,21 +132,14 @@ test('requests, schedules, events, users and deletion', async () => {
   const host = new TestHost(modules);
   const grain = host.grain(HTTPProbe, 'a');
   host.configure(HTTPProbe, { url: 'https://pay.example' });
-  const cancelled = await grain.pay();
-  assert.equal(await grain.evaluate(`return ctx.cancelFetch(${cancelled}n)`), true);
-  await grain.pay();
-  await grain.pay();
+  const tasks = [await host.start(HTTPProbe, 'a').pay('token'), await host.start(HTTPProbe, 'a').pay('token')];
   const [first, second] = host.requests();
   const headers = { authorization: 'Bearer <secret token>', 'content-type': 'application/json' };
   assert.deepEqual([first?.method, first?.url, first?.headers], ['POST', 'https://pay.example/charges', headers]);
   assert.equal(first?.body, '{"cents":5}');
   first?.respond({ json: { id: 'ü' } });
   second?.fail('timeout');
-  const seen = [
-    ['order', { id: 'ü' }, 'callback'],
-    ['order', 'timeout', 'callback'],
-  ];
-  assert.deepEqual(await grain.evaluate('return self.seen'), seen);
+  assert.deepEqual(await Promise.all(tasks.map((task) => task.result())), [{ id: 'ü' }, 'timeout']);
 
   assert.deepEqual(await grain.remind(), ['daily', 'soon']);
   host.advance(5000);
@@ -169,7 +159,7 @@ test('requests, schedules, events, users and deletion', async () => {
 test('what a grain cannot have names its alternative', async () => {
   for (const [code, message] of [
     ['setTimeout(() => {})', /ctx.schedule/],
-    ['fetch("/")', /ctx.fetch/],
+    ['fetch("/")', /`@task`.*`ctx.send`/],
     ['process.env.HOME', /ctx.config/],
     ['Buffer.from("")', /Uint8Array/],
   ] as const) {

@@ -7,9 +7,8 @@ import { TestHost } from 'granary-sdk/testing';
 import { World } from '../src/testing/world.ts';
 import { build, buildWithOutput } from './project.ts';
 
-const job = build(
-  {
-    'job.ts': `import { CallError, callback, ctx, EffectError, FetchResult, GrainError, grain } from 'granary-sdk';
+const job = build({
+  'job.ts': `import { CallError, ctx, EffectError, FetchResult, GrainError, grain, task } from 'granary-sdk';
       class Declined extends GrainError { constructor(readonly cents: number) { super('declined', { status: 402 }); } }
       @grain({ drops: ['note', 'rows.note', 'unused'] })
       export class Job {
@@ -29,18 +28,16 @@ const job = build(
         async collect(): Promise<void> {
           await ctx.grain(Job, 'other').fail().catch((error) => this.kept.push(error));
           this.kept.push(new GrainError('plain'), new Declined(7), new EffectError('outbox_full', 'full'));
-          ctx.fetch(Job, 'https://example.org').got();
+          ctx.send(Job, ctx.key).request();
         }
-        @callback got(result: FetchResult): void { this.result = result; }
+        @task async request(): Promise<void> { this.result = await ctx.request('https://example.org'); }
         show(): unknown {
           const shown = this.kept.map((error) => [error.name, error.message, error.stack, { ...error },
             error instanceof CallError && [error.committed, error.as(Declined)]]);
           return [shown, this.result instanceof FetchResult && [this.result.text(), this.result.header('a')]];
         }
       }`,
-  },
-  '2',
-);
+});
 interface Job {
   collect(): void;
   decode(text: string): void;
@@ -113,7 +110,7 @@ test('a codec that is added later restores the instances that grains already hol
         lock(): void { this.vault = new Vault(1); }
         total(): unknown { return [[...this.takings].map((money) => money.cents()), this.takings.has(this.last!)]; }
       }`;
-    return buildWithOutput({ 'till.ts': script, ...PACKAGE }, '2');
+    return buildWithOutput({ 'till.ts': script, ...PACKAGE });
   };
   const first = revision('');
   assert.match(first.output, /till.ts:5: the field `takings` can hold an instance of `Money`.*give its class a codec/);
@@ -155,7 +152,7 @@ test('the build warns about each field that could not be carried, and about no o
       size(): number { return this.#cache.has(this) ? 1 : 0; }
     }
     @grain({ stateless: true }) export class Pure { encoder = new TextEncoder(); a() {} }`;
-  const { output } = buildWithOutput({ 'a.ts': script }, '2');
+  const { output } = buildWithOutput({ 'a.ts': script });
   const warned = [...output.matchAll(/^warning: a.ts:(\d+): the field `(.*?)` can hold (.*?), which/gm)];
   assert.deepEqual(warned.map((match) => match.slice(1).join(' ')).sort(), [
     '10 encoder an instance of `TextEncoder`',

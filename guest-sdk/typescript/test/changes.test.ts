@@ -178,7 +178,7 @@ function revision(types: Type[]): Instance {
   const classes: string[] = [];
   const fields = types.map((type, index) => `f${index}?: [${source(type, classes)}];`);
   const script = `${classes.join('\n')}\nexport default class State {\n${fields.join('\n')}\nrun() {} }`;
-  const module = fs.readFileSync(`${build({ 'state.ts': script }, '2')}/state.wasm`);
+  const module = fs.readFileSync(`${build({ 'state.ts': script })}/state.wasm`);
   return new World().instantiate(new WebAssembly.Module(module));
 }
 

@@ -11,7 +11,7 @@ interface Table {
   sitLater(): string;
 }
 
-const script = (hook: string) => `
+const SCRIPT = `
   import { ctx, grain, onDisconnect, read, task, users } from 'granary-sdk';
   @grain export class Table {
     players: string[] = [];
@@ -21,11 +21,11 @@ const script = (hook: string) => `
     }
     @task @users async sitLater(): Promise<string> { try { return String(ctx.connection); } catch (e) { return String(e); } }
     @read @users user(): unknown { return ctx.user; }
-    ${hook} left(connection: string): void { this.players = this.players.filter((it) => it !== connection); }
+    @onDisconnect left(connection: string): void { this.players = this.players.filter((it) => it !== connection); }
   }`;
 
 test('two connections of a user are two players, until one ends', async () => {
-  const host = new TestHost(build({ 'table.ts': script('@onDisconnect') }, '3'));
+  const host = new TestHost(build({ 'table.ts': SCRIPT }));
   const on = (connection: string) => host.grain<Table>('table', 'a', { user: 'ann', connection });
   await on('1').sit();
   assert.deepEqual(await on('2').sit(), ['1', '2']);
@@ -33,10 +33,4 @@ test('two connections of a user are two players, until one ends', async () => {
   assert.match(await on('2').sitLater(), /a task can outlive its connection/);
   host.disconnect('table', 'a', '1');
   assert.deepEqual(await host.grain<Table>('table', 'a', { user: 'ann' }).sit(), ['2']);
-});
-
-test('connections need edition 3', async () => {
-  assert.throws(() => build({ 'table.ts': script('@onDisconnect') }, '2'), /needs `edition = 3`/);
-  const host = new TestHost(build({ 'table.ts': script('') }, '2'));
-  await assert.rejects(host.grain<Table>('table', 'a', { user: 'ann', connection: '1' }).sit(), /needs `edition = 3`/);
 });

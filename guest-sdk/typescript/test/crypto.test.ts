@@ -14,7 +14,7 @@ const files = {
   'scripted.ts': source('test/guests/scripted.ts'),
   'signer.ts': source('test/guests/signer.ts'),
 };
-const { modules, output } = buildWithOutput(files, '2');
+const { modules, output } = buildWithOutput(files);
 const host = new TestHost(modules);
 const inGrain = async (code: string) =>
   JSON.parse((await host.grain<Scripted>('scripted', 'a').run(program(code))) as string);
@@ -129,7 +129,7 @@ test('the build reports such a read in top-level code, and grains do not', async
   const script = `import { secret } from 'granary-sdk';
     const sum = [...secret('key')].reduce((sum, it) => sum + it.charCodeAt(0), 0);
     export default class A { get() { return sum; } }`;
-  const built = buildWithOutput({ 'a.js': script }, '2');
+  const built = buildWithOutput({ 'a.js': script });
   assert.match(built.output, /placeholder of the secret `key`/);
   const other = new TestHost(built.modules);
   await other.grain<{ get(): number }>('a', 'a').get();

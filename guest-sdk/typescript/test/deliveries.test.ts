@@ -1,4 +1,4 @@
-// Failed messages, schedules and callbacks in edition 2.
+// Failed messages and schedules whose methods are not atomic. atomic.test.ts has those of atomic methods.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -6,7 +6,7 @@ import { TestHost } from 'granary-sdk/testing';
 import type { Gate, Ledger, Till } from './guests/payments.ts';
 import { build, source } from './project.ts';
 
-const modules = build({ 'payments.ts': source('test/guests/payments.ts') }, '2');
+const modules = build({ 'payments.ts': source('test/guests/payments.ts') });
 
 function start(expectsFailures = true) {
   const host = new TestHost(modules);
@@ -69,7 +69,7 @@ test('a retry that makes another call is stopped', async () => {
   assert.deepEqual([await till.steps(), (await ledger.all()).length], [[], 1]);
 });
 
-test('schedules and callbacks are retried, unless they are cancelled', async () => {
+test('schedules are retried, unless they are cancelled', async () => {
   const { host, till, gate, ledger, failures } = start();
   await till.repeat();
   host.advance(1000);
@@ -78,14 +78,11 @@ test('schedules and callbacks are retried, unless they are cancelled', async () 
   assert.deepEqual(failures(), ['dead_letter partly_applied 1']);
 
   await till.repeat();
-  await till.request();
-  host.requests()[0]?.respond({});
-  assert.deepEqual(host.requests(), []);
   host.advance(3000);
   await gate.open();
   host.advance(3200);
-  // The callback, the retried run, and the two runs after it.
-  assert.deepEqual([(await till.steps()).length, (await ledger.all()).length], [4, 3 + 4 * 3]);
+  // The retried run, and the two runs after it.
+  assert.deepEqual([(await till.steps()).length, (await ledger.all()).length], [3, 3 + 3 * 3]);
 });
 
 test('a failed `activate` changes nothing, and its message is retried', async () => {

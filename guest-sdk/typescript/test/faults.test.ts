@@ -1,4 +1,4 @@
-// Fault injection in the test host.
+// Fault injection in the test host. The till's method is not atomic, so its calls show how far each attempt got.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -6,12 +6,10 @@ import { type InjectedFault, TestHost } from 'granary-sdk/testing';
 import type { Gate, Ledger, Till } from './guests/payments.ts';
 import { build, source } from './project.ts';
 
-const payments = source('test/guests/payments.ts');
-const second = build({ 'payments.ts': payments }, '2');
-const first = build({ 'payments.ts': payments.replace("({ retryFor: '1m' })", '') }, '1');
+const modules = build({ 'payments.ts': source('test/guests/payments.ts') });
 const FAULTS: InjectedFault[] = ['overloaded', 'trap', 'reply_lost', { crashAfterCalls: 0 }, { crashAfterCalls: 2 }];
 
-async function start(modules = second) {
+async function start() {
   const host = new TestHost(modules);
   await host.grain<Gate>('gate', 'main').open();
   return {
@@ -48,15 +46,13 @@ test('a final code makes a dead letter, and an unexpected failure fails the test
   assert.throws(() => host.failNext('gate', 'main', { crashAfterCalls: -1 }), RangeError);
 });
 
-test("a fault in a message's recipient is retried at once and not reported, in both editions", async () => {
-  for (const modules of [first, second]) {
-    for (const fault of FAULTS) {
-      const { host, till, ledger, failures } = await start(modules);
-      host.failNext('till', 'b', fault);
-      await till.queue('b', ['pay']);
-      assert.deepEqual(await host.grain<Till>('till', 'b').steps(), ['pay']);
-      assert.deepEqual([(await ledger.all()).length, failures()], [3, []]);
-    }
+test("a fault in a message's recipient is retried at once and not reported", async () => {
+  for (const fault of FAULTS) {
+    const { host, till, ledger, failures } = await start();
+    host.failNext('till', 'b', fault);
+    await till.queue('b', ['pay']);
+    assert.deepEqual(await host.grain<Till>('till', 'b').steps(), ['pay']);
+    assert.deepEqual([(await ledger.all()).length, failures()], [3, []]);
   }
 });
 

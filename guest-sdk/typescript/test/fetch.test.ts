@@ -6,7 +6,7 @@ import { type PendingRequest, TestHost } from 'granary-sdk/testing';
 import type { Scripted } from './guests/scripted.ts';
 import { build, source } from './project.ts';
 
-const modules = build({ 'scripted.ts': source('test/guests/scripted.ts') }, '2');
+const modules = build({ 'scripted.ts': source('test/guests/scripted.ts') });
 const URL = '"https://a.test/x"';
 const READ = 'for await (const text of response.body.pipeThrough(new TextDecoderStream())) note(text)';
 
@@ -440,7 +440,7 @@ test('network errors have the messages of Node.js, by which packages decide to r
 test("a project's class keeps a name that the SDK has too", async () => {
   const script = `import { grain } from 'granary-sdk'; class Event {}
     @grain export class Named { name(): string { return new Event().constructor.name; } }`;
-  const host = new TestHost(build({ 'named.ts': script }, '2'));
+  const host = new TestHost(build({ 'named.ts': script }));
   assert.equal(await host.grain<{ name(): string }>('named', 'a').name(), 'Event');
 });
 

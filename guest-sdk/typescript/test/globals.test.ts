@@ -71,7 +71,7 @@ test('a global exists however the source spells it', async () => {
   assert.equal(await grain.host('https://example.com/a'), 'example.com');
 });
 
-test('a new project refuses absent globals, and an older one builds with warnings', () => {
+test('the build refuses absent globals, even if the project selects the types of another platform', () => {
   const method = (body: string) => `export default class A {\n a(): void { ${body} } }`;
   const unknown = method("new WebSocket(''); setImmediate(() => {}); process.env; Buffer.from('');");
   assert.throws(
@@ -87,14 +87,19 @@ test('a new project refuses absent globals, and an older one builds with warning
   assert.throws(() => build({ 'a.ts': waiting, 'tsconfig.json': tsconfig }), /a.ts:2: `fetch` works only in a task/);
 
   const options = { ...JSON.parse(tsconfig).compilerOptions, lib: ['es2024', 'webworker'], types: ['node'] };
-  const older = JSON.stringify({ compilerOptions: { ...options, typeRoots: undefined } });
+  const foreign = JSON.stringify({ compilerOptions: { ...options, typeRoots: undefined } });
   const harmless = `function other(location: Request): unknown {
     return typeof navigator === 'object' ? navigator.language : { name: location }.name;
   }`;
-  const { output } = buildWithOutput({ 'a.ts': `${unknown}\n${harmless}`, 'tsconfig.json': older });
-  build({ 'a.ts': waiting, 'tsconfig.json': older });
-  const warned = [...output.matchAll(/^warning: a.ts:\d+: `(.*?)`/gm)].map((match) => match[1]);
-  assert.deepEqual(warned, ['WebSocket', 'setImmediate', 'process', 'Buffer']);
+  assert.throws(
+    () => build({ 'a.ts': `${unknown}\n${harmless}`, 'tsconfig.json': foreign }),
+    ({ message }: Error) => {
+      const refused = [...message.matchAll(/a.ts:\d+: `(.*?)`/g)].map((match) => match[1]);
+      assert.deepEqual(refused, ['WebSocket', 'setImmediate', 'process', 'Buffer']);
+      return true;
+    },
+  );
+  assert.throws(() => build({ 'a.ts': waiting, 'tsconfig.json': foreign }), /a.ts:2: `fetch` works only in a task/);
 });
 
 test('`structuredClone` transfers buffers as in Node.js', async () => {

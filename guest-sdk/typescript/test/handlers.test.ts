@@ -4,9 +4,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TestHost } from 'granary-sdk/testing';
 import type { Door, Site } from './guests/site.ts';
-import { build, buildWithOutput, source } from './project.ts';
+import { build, source } from './project.ts';
 
-const modules = build({ 'site.ts': source('test/guests/site.ts') }, '2');
+const modules = build({ 'site.ts': source('test/guests/site.ts') });
 const BYTES = Uint8Array.from({ length: 256 }, (_, byte) => byte);
 
 function put(path: string): Request {
@@ -58,9 +58,8 @@ test('a handler that cannot work does not build', () => {
   const script = (method: string) => ({
     'a.ts': `import { grain, http } from 'granary-sdk'; @grain export class A { @http ${method} }`,
   });
-  assert.throws(() => build(script('m(r: Request) { return r.url; }'), '2'), /takes a `Request` and returns/);
-  assert.throws(() => build(script('m(r: string) { return new Response(r); }'), '2'), /takes a `Request` and returns/);
-  assert.throws(() => build(script('m() { return new Response(); }')), /needs `edition = 2`/);
+  assert.throws(() => build(script('m(r: Request) { return r.url; }')), /takes a `Request` and returns/);
+  assert.throws(() => build(script('m(r: string) { return new Response(r); }')), /takes a `Request` and returns/);
 });
 
 test('a call of a handler does not build, and neither does `ctx.waitUntil` outside a task', () => {
@@ -70,8 +69,7 @@ test('a call of a handler does not build, and neither does `ctx.waitUntil` outsi
   });
   const call = "await ctx.grain(A, 'b').show(request)";
   const says = /`show` is an HTTP handler.*`ctx.forward`/;
-  assert.throws(() => build(script(call), '3'), says);
-  assert.throws(() => build(script("const other = ctx.send(A, 'b'); other.show(request)"), '3'), says);
-  assert.match(buildWithOutput(script(call), '2').output, says);
-  assert.throws(() => build(script('ctx.waitUntil(request.text())'), '3'), /only in a task.*`ctx.send`/);
+  assert.throws(() => build(script(call)), says);
+  assert.throws(() => build(script("const other = ctx.send(A, 'b'); other.show(request)")), says);
+  assert.throws(() => build(script('ctx.waitUntil(request.text())')), /only in a task.*`ctx.send`/);
 });

@@ -6,7 +6,7 @@ import { TestHost } from 'granary-sdk/testing';
 import type { Desk, Read, Shape } from './guests/desk.ts';
 import { build, source } from './project.ts';
 
-const modules = build({ 'desk.ts': source('test/guests/desk.ts') }, '2');
+const modules = build({ 'desk.ts': source('test/guests/desk.ts') });
 const USERS = ['ann', 'bob', 'cy'];
 
 for (const shape of ['near', 'deep', 'drained', 'chained'] satisfies Shape[]) {

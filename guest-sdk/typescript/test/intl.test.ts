@@ -16,7 +16,7 @@ const LOCALES = ['de-DE', 'cs', 'fr-CA', 'ko', 'th'];
 const FORMATTED = ['de', 'en-US', 'cs-CZ', 'ko'];
 const SCRIPT = 'export default class A { run(code: string): unknown { return new Function(code)(); } }';
 const tsconfig = source('templates/project/tsconfig.json');
-const modules = build({ 'a.ts': SCRIPT, 'tsconfig.json': tsconfig }, '2', LOCALES);
+const modules = build({ 'a.ts': SCRIPT, 'tsconfig.json': tsconfig }, LOCALES);
 const grain = new TestHost(modules).grain<{ run(code: string): unknown }>('a', 'a');
 
 /** Evaluates `expression` with every combination of the variables' values. */
@@ -198,11 +198,11 @@ test('what would be wrong is refused', async () => {
 
 test('the build refuses unknown locales and absent members, and names the setting', () => {
   const using = (code: string) => ({ 'a.ts': `${SCRIPT}\nvoid [${code}];`, 'tsconfig.json': tsconfig });
-  assert.throws(() => build(using(''), '2', ['de', 'xx']), /no data for the locale `xx`: check `locales`/);
-  assert.throws(() => build(using(''), '2', ['en_US']), /invalid locale `en_US` in grain.toml/);
-  assert.throws(() => build(using('Intl.Collator'), '2'), /a.ts:2: `Intl` is not available.*`locales = /);
+  assert.throws(() => build(using(''), ['de', 'xx']), /no data for the locale `xx`: check `locales`/);
+  assert.throws(() => build(using(''), ['en_US']), /invalid locale `en_US` in grain.toml/);
+  assert.throws(() => build(using('Intl.Collator')), /a.ts:2: `Intl` is not available.*`locales = /);
   assert.throws(
-    () => build(using('Intl.Collator, Intl.Segmenter'), '2', ['en']),
+    () => build(using('Intl.Collator, Intl.Segmenter'), ['en']),
     /error: a.ts:2: `Intl.Segmenter` is not available in a grain\n$/,
   );
   const { devDependencies } = JSON.parse(source('package.json'));

@@ -10,7 +10,7 @@ interface Box {
   run(code: string): unknown;
 }
 
-const modules = build({ 'files.ts': source('test/guests/files.ts') }, '3');
+const modules = build({ 'files.ts': source('test/guests/files.ts') });
 
 const script = (fields: string, options = '') => `
   import { grain, Log } from 'granary-sdk';
@@ -24,7 +24,7 @@ const script = (fields: string, options = '') => `
       return new AsyncFunction('self', 'Log', code)(this, Log);
     }
   }`;
-const box = (fields: string, options = '', edition = '3') => build({ 'box.ts': script(fields, options) }, edition);
+const box = (fields: string, options = '') => build({ 'box.ts': script(fields, options) });
 const withArray = box('items: Item[] = [];');
 const withLog = box('items = new Log<Item>(); spare?: Log<Item>;');
 const fill = (count: number) =>
@@ -172,7 +172,7 @@ test('pushes go on while the store is down, also beyond the allowance for puts',
 });
 
 test('a push beyond the quota fails and adds nothing, even if its turn commits', async () => {
-  const { host, run } = startBox(box('items = new Log<Item>();', '', '2'));
+  const { host, run } = startBox(box('items = new Log<Item>();'));
   host.configure('box', { blob_quota: '100KiB' });
   await assert.rejects(async () => run(fill(500)), { code: 'blob_quota' });
   const length = (await run('return self.items.length')) as number;
@@ -301,6 +301,6 @@ test('the build refuses a log in the wrong place, with the wrong entries, or cha
   for (const change of ['push(1)', 'set(0, 1)', 'dropBefore(1)', 'clear()']) {
     const code = `import { grain, Log, read } from 'granary-sdk';
       @grain export class Box { log = new Log<number>(); @read get() { this.#change(); } #change() { this.log.${change}; } }`;
-    assert.throws(() => build({ 'box.ts': code }, '3'), /a `@read` method must not change the state/);
+    assert.throws(() => build({ 'box.ts': code }), /a `@read` method must not change the state/);
   }
 });

@@ -6,7 +6,7 @@ import { TestHost } from 'granary-sdk/testing';
 import type { Player } from './guests/loops.ts';
 import { build, source } from './project.ts';
 
-const modules = build({ 'loops.ts': source('test/guests/loops.ts') }, '2');
+const modules = build({ 'loops.ts': source('test/guests/loops.ts') });
 
 function start(limit?: number) {
   const host = new TestHost(modules);

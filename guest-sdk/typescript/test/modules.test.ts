@@ -38,10 +38,10 @@ export class Cart {
   }
 }`;
 const shop = (script: string) =>
-  build(
-    { 'shop.ts': script, 'tax.ts': 'Object.assign(globalThis, { rate: 2 }); export const tax = (n: number) => 2 * n;' },
-    '2',
-  );
+  build({
+    'shop.ts': script,
+    'tax.ts': 'Object.assign(globalThis, { rate: 2 }); export const tax = (n: number) => 2 * n;',
+  });
 
 test('editing one type leaves the modules of the others as they are', async () => {
   const first = shop(SHOP);
@@ -91,14 +91,14 @@ test('a type whose code another one can run stays in that module', async () => {
     }`;
   const type = (name: string) =>
     `import { grain } from 'granary-sdk'; @grain export class ${name} { id() { return '${name}'; } }`;
-  const host = new TestHost(build({ 'a.ts': script, 'more.ts': type('Named'), 'other.ts': type('Aliased') }, '2'));
+  const host = new TestHost(build({ 'a.ts': script, 'more.ts': type('Named'), 'other.ts': type('Aliased') }));
   host.load('main', 'a', { held: { $class: 'Held' } });
   const found = await host.grain<{ all(method: string): unknown }>('main', 'a').all('now');
   assert.deepEqual(found, ['base', 'inner', ['noisy'], 'held', 'Named', 'Aliased', 3]);
 });
 
 const trip = (methods: string) => ({
-  'a.ts': `import { callback, ctx, type FetchResult, formerly, grain, internal } from 'granary-sdk';
+  'a.ts': `import { ctx, formerly, grain, internal } from 'granary-sdk';
     @grain export class Trip { private log: string[] = []; seen() { return this.log; } ${methods} }`,
 });
 
@@ -107,21 +107,17 @@ test('pending work reaches a method under its former names', async () => {
     start() {
       ctx.send(Trip, ctx.key, { after: 10 }).expire('message');
       ctx.schedule(Trip, 'timer', { after: 20 }).expire('schedule');
-      ctx.fetch(Trip, 'https://example.org').paid();
     }
-    expire(by: string) { void by; }
-    @callback paid(result: FetchResult) { void result; }`);
+    expire(by: string) { void by; }`);
   const renamed = trip(`
-    @formerly('expire', 'end') @internal @formerly('stop') cancel(by: string) { this.log.push(by); }
-    @callback @formerly('paid') charged(result: FetchResult) { this.log.push(result.text()); }`);
-  const host = new TestHost(build(first, '2'));
+    @formerly('expire', 'end') @internal @formerly('stop') cancel(by: string) { this.log.push(by); }`);
+  const host = new TestHost(build(first));
   const client = host.grain<{ start(): void; seen(): string[]; expire(by: string): void }>('trip', 'a');
   await client.start();
-  const second = build(renamed, '2');
+  const second = build(renamed);
   host.deploy(second);
   host.advance(20);
-  host.requests()[0]?.respond({ body: 'callback' });
-  assert.deepEqual(await client.seen(), ['message', 'schedule', 'callback']);
+  assert.deepEqual(await client.seen(), ['message', 'schedule']);
   await assert.rejects(client.expire(''), { code: 'internal_method' });
   const { methods } = instantiate(second, 'trip').describe();
   const described = methods.map((method) => 'formerly' in method && method.formerly);

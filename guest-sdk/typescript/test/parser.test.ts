@@ -7,7 +7,7 @@ import type { Parser } from './guests/parser.ts';
 import { accepted, edit } from './guests/rows.ts';
 import { build, source } from './project.ts';
 
-const modules = build({ 'parser.ts': source('test/guests/parser.ts'), 'rows.ts': source('test/guests/rows.ts') }, '2');
+const modules = build({ 'parser.ts': source('test/guests/parser.ts'), 'rows.ts': source('test/guests/rows.ts') });
 
 /** Repeated and duplicate keys, indices, escapes and wide text, with more shapes than the engine caches. */
 function document(seed: number): string {

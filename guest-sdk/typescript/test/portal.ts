@@ -14,14 +14,11 @@ const FILES = {
 /** Builds only the types that a test file needs, as in `{ lobby: 'Lobby, Gate' }`, with a new project's options. */
 export function buildTypes(types: Partial<Record<keyof typeof FILES, string>>): string {
   const files = Object.entries(types) as [keyof typeof FILES, string][];
-  return build(
-    {
-      'index.ts': files.map(([file, names]) => `export { ${names} } from './${file}.ts';`).join('\n'),
-      ...Object.fromEntries(files.map(([file]) => [`${file}.ts`, source(FILES[file])])),
-      'tsconfig.json': source('templates/project/tsconfig.json'),
-    },
-    '2',
-  );
+  return build({
+    'index.ts': files.map(([file, names]) => `export { ${names} } from './${file}.ts';`).join('\n'),
+    ...Object.fromEntries(files.map(([file]) => [`${file}.ts`, source(FILES[file])])),
+    'tsconfig.json': source('templates/project/tsconfig.json'),
+  });
 }
 
 export function start(modules: string) {

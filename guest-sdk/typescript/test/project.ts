@@ -25,13 +25,12 @@ const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'granary-sdk-
 process.on('exit', () => fs.rmSync(root, { recursive: true }));
 
 /** Returns the directory of the modules, or throws what the build printed. The first file is the script. */
-export function build(files: Record<string, string | Buffer>, edition = '1', locales: string[] = []): string {
-  return buildWithOutput(files, edition, locales).modules;
+export function build(files: Record<string, string | Buffer>, locales: string[] = []): string {
+  return buildWithOutput(files, locales).modules;
 }
 
 export function buildWithOutput(
   files: Record<string, string | Buffer>,
-  edition = '1',
   locales: string[] = [],
 ): { modules: string; output: string } {
   const cwd = fs.mkdtempSync(path.join(root, 'project-'));
@@ -48,10 +47,9 @@ export function buildWithOutput(
   const env = {
     GRANARY_SALT: '0123456789abcdef',
     ...process.env,
-    GRANARY_EDITION: edition,
     GRANARY_LOCALES: JSON.stringify(locales),
   };
-  const { status, stderr } = cached(SDK, cwd, [files, edition, locales, env.GRANARY_SALT], () => {
+  const { status, stderr } = cached(SDK, cwd, [files, locales, env.GRANARY_SALT], () => {
     const { status, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: 'utf8' });
     return { status, stderr };
   });

@@ -24,7 +24,7 @@ function moduleOf(modules: string, type: string): Buffer<ArrayBuffer> {
 test('the description has the indexes, and schemas that a host can index', () => {
   const users = { match: { name: 'sub' }, fields: ['at'] };
   const indexes = { plain: ['n', 'tags', 'kind'], mine: { fields: ['name', 'at'], unique: false, users } };
-  const modules = build(script(`@row(${JSON.stringify({ indexes })}) ${ROW}`), '2');
+  const modules = build(script(`@row(${JSON.stringify({ indexes })}) ${ROW}`));
   const { row, methods } = new World().instantiate(new WebAssembly.Module(moduleOf(modules, 'a'))).describe();
   assert.deepEqual(row, {
     method: 'row',
@@ -45,7 +45,7 @@ test('the description has the indexes, and schemas that a host can index', () =>
 });
 
 test('a row needs no indexes, and its method may have any name', () => {
-  const modules = build(script('@row summary() { return this.count ? { count: this.count } : null; }'), '2');
+  const modules = build(script('@row summary() { return this.count ? { count: this.count } : null; }'));
   const { row } = new World().instantiate(new WebAssembly.Module(moduleOf(modules, 'a'))).describe();
   assert.deepEqual(row, { method: 'summary', indexes: [] });
 });
@@ -54,7 +54,7 @@ test('a module that looks a type up does not change with its code', () => {
   const other = "@grain export class B { async get() { return (await ctx.findOne(A, 'byName', ''))?.row.at; } }";
   const [first, second] = ['1', '2'].map((n) => {
     const { 'a.ts': text } = script(`${INDEXES} add() { this.count += ${n}; }`);
-    return moduleOf(build({ 'a.ts': `${text}\n${other}` }, '2'), 'b');
+    return moduleOf(build({ 'a.ts': `${text}\n${other}` }), 'b');
   });
   assert.ok(first?.equals(second as Buffer));
 });
@@ -71,9 +71,8 @@ test('a method or a type that cannot have a row fails the build', () => {
     [script(`@row @task ${ROW}`), /it is a task/],
     [script(`@row ${ROW}`, '({ stateless: true })'), /the type is stateless/],
   ] as const) {
-    assert.throws(() => build(files, '2'), message);
+    assert.throws(() => build(files), message);
   }
-  assert.throws(() => build(script(`@row ${ROW}`)), /needs `edition = 2`/);
 });
 
 test('an invalid index fails the build', () => {
@@ -87,21 +86,21 @@ test('an invalid index fails the build', () => {
     ["i: { fields: ['at', 'name'], users: { match: { name: 'sub' }, fields: ['at'] } }", /first fields/],
     ["i: { fields: ['name', 'at'], users: { match: { name: 'sub' }, fields: [] } }", /must include `at`/],
   ] as const) {
-    assert.throws(() => build(script(`@row({ indexes: { ${indexes} } }) ${ROW}`), '2'), message);
+    assert.throws(() => build(script(`@row({ indexes: { ${indexes} } }) ${ROW}`)), message);
   }
   const untyped = (indexes: string) =>
     script(`@row({ indexes: { ${indexes} } }) row() { return { a: 1 }; }`, '', 'a.js');
-  assert.throws(() => build(untyped("i: ['b']"), '2'), /`fields` has `b`, but the row has only a/);
-  assert.throws(() => build(untyped("i: { fields: ['a'], uniqe: true }"), '2'), /`uniqe` is not among the options/);
+  assert.throws(() => build(untyped("i: ['b']")), /`fields` has `b`, but the row has only a/);
+  assert.throws(() => build(untyped("i: { fields: ['a'], uniqe: true }")), /`uniqe` is not among the options/);
 });
 
 test('testing the result of `findOne` without `await` fails the build', () => {
   const call = "ctx.findOne(A, 'byName', '')";
   for (const body of [`return ${call} !== null;`, `return !${call};`, `const found = ${call}; return !found;`]) {
-    assert.throws(() => build(script(`${INDEXES} get() { ${body} }`), '2'), /a\.ts:4: .* returns a promise/);
+    assert.throws(() => build(script(`${INDEXES} get() { ${body} }`)), /a\.ts:4: .* returns a promise/);
   }
   const awaited = `async get() { const found = ${call}; return !(await found) || (await ${call}) === null; }`;
-  assert.ok(fs.existsSync(build(script(`${INDEXES} ${awaited}`), '2')));
+  assert.ok(fs.existsSync(build(script(`${INDEXES} ${awaited}`))));
 });
 
 test('a lookup that cannot fit its index fails the build', () => {
@@ -114,12 +113,12 @@ test('a lookup that cannot fit its index fails the build', () => {
     ["findOne(A, 'byKind', 'a')", /is not unique/],
     ["claim(A, 'byName')", /a value for each of its fields: name/],
   ] as const) {
-    assert.throws(() => build(script(`${INDEXES} get() { ctx.${call}; }`), '2'), message);
+    assert.throws(() => build(script(`${INDEXES} get() { ctx.${call}; }`)), message);
   }
   const fitting = `async get(kind: string, lt: Date | undefined, name: string, any: any) {
     await ctx.find(A, 'byKind', { equals: [kind], lt });
     await ctx.find(A, 'byKind', { equals: [null, any] });
     await ctx.find(A, name, { equals: [1] });
   }`;
-  assert.ok(fs.existsSync(build(script(`${INDEXES} ${fitting}`), '2')));
+  assert.ok(fs.existsSync(build(script(`${INDEXES} ${fitting}`))));
 });

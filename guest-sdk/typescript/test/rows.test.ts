@@ -7,7 +7,7 @@ import { TestHost } from '../src/testing/host.ts';
 import type { Desk, Fields, Ticket } from './guests/tickets.ts';
 import { build, source } from './project.ts';
 
-const modules = build({ 'tickets.ts': source('test/guests/tickets.ts') }, '2');
+const modules = build({ 'tickets.ts': source('test/guests/tickets.ts') });
 const email = 'a@a.test';
 
 async function start(rows: Record<string, Partial<Fields>> = {}) {
@@ -301,12 +301,12 @@ test("after a new `version` of the row, a newcomer cannot take a value that anot
         set(email: string) { this.email = email; }
       }`,
   });
-  const host = new TestHost(build(script(1, 'this.email'), '3'));
+  const host = new TestHost(build(script(1, 'this.email')));
   const user = (key: string) => host.grain<{ set(email: string): void }>('user', key);
   await user('a').set('Ann@a.test');
   await user('b').set('ANN@a.test');
   await user('c').set('Cy@a.test');
-  host.deploy(build(script(2, 'this.email.toLowerCase()'), '3'));
+  host.deploy(build(script(2, 'this.email.toLowerCase()')));
 
   await assert.rejects(user('d').set('cy@a.test'), { code: 'duplicate' });
   const { rows, missing } = await host.find('user', 'byEmail', { equals: ['ann@a.test'] });
@@ -324,13 +324,13 @@ test('a deploy adds indexes, which have held-back grains and report existing dup
         @read async years() { return (await ctx.find(Person, 'byName')).rows.map(({ row }) => row.born.getFullYear()); }
       }`,
   });
-  const host = new TestHost(build(script("byName: ['name']"), '2'));
+  const host = new TestHost(build(script("byName: ['name']")));
   const person = (key: string) =>
     host.grain<Record<'set' | 'wait' | 'years', (name?: string) => unknown>>('person', key);
   for (const key of 'ab') await person(key).set('ann');
   await host.start<{ wait(): void }>('person', 'b').wait();
   const next = "byName: { fields: ['name'], unique: true }, byLength: ['length']";
-  host.deploy(build(script(next, 'length: this.name.length'), '2'));
+  host.deploy(build(script(next, 'length: this.name.length')));
 
   const lengths = async () => (await host.find('person', 'byLength')).rows.map(({ key }) => key);
   assert.deepEqual(await lengths(), ['a', 'b'], 'the task holds `b` back, but not its row');

@@ -10,7 +10,7 @@ import { build, source } from './project.ts';
 // These tests are about all seeds, and this variable would select one.
 delete process.env.GRANARY_SEED;
 
-const modules = build({ 'races.ts': source('test/guests/races.ts') }, '2');
+const modules = build({ 'races.ts': source('test/guests/races.ts') });
 const cell = (host: TestHost, key: string) => host.grain<Cell>('cell', key);
 const simulate = (seeds: number, run: (host: TestHost) => unknown) => TestHost.simulate(seeds, run, modules);
 

@@ -215,7 +215,7 @@ test("the description has the protocol's parameters, whichever a hook declares",
 });
 
 test('a hook that cannot work does not build', () => {
-  for (const [members, message, edition = '2'] of [
+  for (const [members, message] of [
     ['@onMessage m(s: Socket, data: string) {}', /takes `\(socket: Socket, data: string \| Uint8Array\)`/],
     ['@onClose m(id: string) {}', /an `@onClose` method takes/],
     ['@onMessage m() { return 1; }', /returns nothing/],
@@ -226,11 +226,10 @@ test('a hook that cannot work does not build', () => {
     ['@onMessage m(s: Socket<string>) {} @onClose n(s: Socket<number>) {}', /one type of state/],
     ['@onClose m(s: Socket<{ at: Date }>) {}', /must be plain JSON/],
     ['@onMessage @task m() {}', /it is a task/],
-    ['@onMessage m() {}', /needs `edition = 2`/, '1'],
-  ] as [string, RegExp, string?][]) {
+  ] as const) {
     const script = `import { grain, onClose, onMessage, Socket, task } from 'granary-sdk';
       @grain export class A { ${members} }`;
-    assert.throws(() => build({ 'a.ts': script }, edition), message);
+    assert.throws(() => build({ 'a.ts': script }), message);
   }
 });
 
@@ -263,7 +262,7 @@ test('a state needs a declared type, and another revision cannot misread it', as
         @onMessage hear(socket: ${hook}): void { socket.send(String(socket.state)); }
         @onClose leave(_socket: ${closeHook}): void {}
       }`;
-    return build({ 'a.ts': script, 'tsconfig.json': source('templates/project/tsconfig.json') }, '2');
+    return build({ 'a.ts': script, 'tsconfig.json': source('templates/project/tsconfig.json') });
   };
   const { host } = start(room('Socket', '1'));
   const connect = () => host.connect<{ join(request: Request): Response }>('room', 'a').join('https://a.test/');

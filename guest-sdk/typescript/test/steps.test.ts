@@ -11,7 +11,7 @@ import { World } from '../src/testing/world.ts';
 import type { EndedWait, Step } from '../src/wit/generated.ts';
 import { build, source } from './project.ts';
 
-const modules = build({ 'scripted.ts': source('test/guests/scripted.ts') }, '2');
+const modules = build({ 'scripted.ts': source('test/guests/scripted.ts') });
 const module = new WebAssembly.Module(fs.readFileSync(`${modules}/scripted.wasm`));
 
 /** A report, flattened for comparisons. */

@@ -12,19 +12,16 @@ import type { Job, Worker } from './guests/worker.ts';
 import { build, source } from './project.ts';
 
 const script = source('test/guests/worker.ts');
-const modules = build(
-  {
-    'worker.ts': `${script}export { Scripted } from './scripted.ts'; export { Flow } from './flow.ts';`,
-    'flow.ts': source('test/guests/flow.ts'),
-    'scripted.ts': source('test/guests/scripted.ts'),
-  },
-  '2',
-);
+const modules = build({
+  'worker.ts': `${script}export { Scripted } from './scripted.ts'; export { Flow } from './flow.ts';`,
+  'flow.ts': source('test/guests/flow.ts'),
+  'scripted.ts': source('test/guests/scripted.ts'),
+});
 const changed = script
   .replace('const VERSION = 1;', 'const VERSION = 2;')
   .replace('refuse()', 'decline()')
   .replace('failing()', 'novel()');
-const second = build({ 'worker.ts': changed }, '2');
+const second = build({ 'worker.ts': changed });
 
 function start(isCrashing = false) {
   const host = new TestHost(modules);
@@ -316,7 +313,7 @@ test('a workflow may await its own method, but not send or schedule it', async (
   assert.equal(await outer.result(), 11);
 });
 
-test('a workflow runs once, and its grain is deleted when the result expires', async () => {
+test('a workflow runs once, and its grain is deleted after `deleteAfter`', async () => {
   const { host } = start();
   const job = host.grain<Job>('job', '1');
   assert.equal(await job.run('a', 500), 1);
@@ -332,7 +329,7 @@ test('the description marks tasks and signals', () => {
     new World().instantiate(new WebAssembly.Module(fs.readFileSync(`${modules}/${type}.wasm`))).describe();
   const [worker, job] = [describe('worker'), describe('job')];
   assert.deepEqual(
-    [worker.task_drain, worker.workflow, job.workflow, job.task_retention],
+    [worker.task_drain, worker.workflow, job.workflow, job.delete_after],
     ['3s', undefined, true, '2s'],
   );
   const approve = worker.methods.find(({ signal }) => signal);
@@ -344,14 +341,10 @@ test('the description marks tasks and signals', () => {
 });
 
 test('the build refuses tasks and waits where they cannot work', () => {
-  const refuses = (options: string, method: string, message: RegExp, edition = '2') => {
+  const refuses = (options: string, method: string, message: RegExp) => {
     const imports = "import { ctx, grain, read, signal, task } from 'granary-sdk';";
-    assert.throws(
-      () => build({ 'a.ts': `${imports}\n@grain(${options}) export class A { ${method} }` }, edition),
-      message,
-    );
+    assert.throws(() => build({ 'a.ts': `${imports}\n@grain(${options}) export class A { ${method} }` }), message);
   };
-  refuses('{}', '@task run() {}', /`A.run` cannot be a task: that needs `edition = 2`/, '1');
   refuses('{ stateless: true }', '@task run() {}', /the type is stateless/);
   refuses('{ workflow: true }', 'run() {}', /`workflow` of `a` needs a public method with `@task`/);
   refuses('{}', '@read async run() { await ctx.sleep(1); }', /a.ts:2: `ctx.sleep` works only in a task: mark `run`/);
@@ -377,5 +370,5 @@ test('the build refuses tasks and waits where they cannot work', () => {
   const members = `@signal put(_values: T[]) {} @signal go(_task: string) {} ${until('[...this.queue].pop() && this.#copy.pop() && !this.#size()').replace('run', 'wait')}
     @task async run() { await ctx.signal<T[]>('put'); await ctx.signal<void>('go'); await ctx.signal<'y'>('go'); }`;
   const imports = "import { ctx, grain, signal, task } from 'granary-sdk';";
-  build({ 'a.ts': `${imports} class Base<T> { ${members} } @grain export class A extends Base<string> {}` }, '2');
+  build({ 'a.ts': `${imports} class Base<T> { ${members} } @grain export class A extends Base<string> {}` });
 });

@@ -35,7 +35,7 @@ test('lone surrogates survive calls, messages, events and upgrades', async () =>
   assert.deepEqual(host.logs, ['Well done\ufffd']);
   // The test host refuses invalid UTF-8, as a real one does.
   await assert.rejects(host.grain(Texts, 'a').refuse(half), { message: 'Well done\ufffd', error: half });
-  await host.grain(Texts, 'a').request(half);
+  await host.start(Texts, 'a').request(half);
   assert.equal(host.requests()[0]?.url, 'https://example.com/Well done\ufffd');
 });
 

@@ -47,7 +47,7 @@ const SCRIPT = `
     late!: Item; votes?: Record<Color, number>; cats?: Map<string, Cat>; picked?: Pick<Item, 'bonus'> & { id: string };
     run(code: string): unknown { return new Function('self', 'c', code)(this, { Square, Secret, Cat, Dog, Box, Tally, tags: this.#tags }); }
   }`;
-const modules = build({ 'store.ts': SCRIPT }, '2');
+const modules = build({ 'store.ts': SCRIPT });
 const host = new TestHost(modules);
 const run = (code: string, on = host) => on.grain<{ run(code: string): unknown }>('store', 'a').run(code);
 const item = { cents: 1, bonus: 2 };
@@ -184,18 +184,6 @@ test('a plain object that fits a class becomes an instance, unless that would en
   assert.deepEqual(found, [true, true]);
 });
 
-test('edition 1 warns and loads, and converts only in an import', async () => {
-  const old = new TestHost(build({ 'store.ts': SCRIPT }));
-  old.load('store', 'a', { items: { a: { cents: 1 } }, at: '2030-01-01T00:00:00Z' });
-  assert.match(old.logs.join(), /^`items\["a"\].bonus` must be a number, but is missing; edition 2 would refuse/);
-  assert.deepEqual(await run('return [self.items, typeof self.at]', old), [{ a: { cents: 1 } }, 'string']);
-  old.import('store', 'a', JSON_FORMS);
-  assert.deepEqual([await run(SHOW_FORMS, old), old.logs.length], [SHOWN, 1]);
-  old.import('store', 'a', '{"ratio":"100"}');
-  assert.deepEqual(old.logs.slice(1), ['`ratio` must be a number, but is a string; edition 2 would refuse this state']);
-  assert.equal(await run('return self.ratio', old), '100');
-});
-
 test('long chains are checked without recursion, also where each link needs a trial', async () => {
   const make = (last: string) => `
     self.chain = { next: null, data: { a: ${last} } };
@@ -239,7 +227,7 @@ test('the check follows `migrate`, which can supply an added field', async () =>
   const migrate =
     '(fields) => ({ wallets: fields.wallets.map((old: any) => old.cents ? { ...old, points: 0 } : old) })';
   const source = revision('cents: number; points: number', `{ version: 2, migrate: ${migrate} }`);
-  const next = new TestHost(build({ 'a.ts': source }, '2'));
+  const next = new TestHost(build({ 'a.ts': source }));
   next.load('customer', 'a', { wallets: [{ cents: 5 }] }, 1);
   assert.deepEqual(await next.grain<{ all(): unknown }>('customer', 'a').all(), [{ cents: 5, points: 0 }]);
   assert.throws(() => next.load('customer', 'a', { wallets: [{ cents: 0 }] }, 1), /`wallets\[0\].points` must be/);

@@ -5,7 +5,6 @@ import { test } from 'node:test';
 import type { Lobby } from './guests/lobby.ts';
 import type { Portal } from './guests/portal.ts';
 import { buildTypes, start } from './portal.ts';
-import { build } from './project.ts';
 
 const modules = buildTypes({ portal: 'Portal', lobby: 'Lobby' });
 const ISSUER = { 'issues-user-tokens': 'true' };
@@ -80,15 +79,5 @@ test('a cookie lasts as long as its token, and neither can be forged through its
     "sdk.signInCookie(new Request('http://a.test/'), 'a; Domain=b.test')": /takes a token/,
   })) {
     await assert.rejects(lobby.turn(code), { message });
-  }
-});
-
-test('visitors need edition 2', () => {
-  for (const member of [
-    '@users({ visitors: true }) m() {}',
-    'static m = topic({ users: { visitors: true } }); n() {}',
-  ]) {
-    const script = `import { grain, topic, users } from 'granary-sdk'; @grain export class A { ${member} }`;
-    assert.throws(() => build({ 'a.ts': script }), /`visitors` of `A.m` needs `edition = 2`/);
   }
 });

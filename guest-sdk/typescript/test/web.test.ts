@@ -6,7 +6,7 @@ import { TestHost } from 'granary-sdk/testing';
 import type { Scripted } from './guests/scripted.ts';
 import { build, seeded, source } from './project.ts';
 
-const grain = new TestHost(build({ 'scripted.ts': source('test/guests/scripted.ts') }, '2')).grain<Scripted>(
+const grain = new TestHost(build({ 'scripted.ts': source('test/guests/scripted.ts') })).grain<Scripted>(
   'scripted',
   'a',
 );

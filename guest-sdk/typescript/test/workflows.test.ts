@@ -1,4 +1,4 @@
-// Tasks of edition 3, which wait for whatever an operator can repair.
+// Tasks that wait for whatever an operator can repair.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,15 +8,11 @@ import type { Scripted } from './guests/scripted.ts';
 import { Machine, Order } from './guests/workflows.ts';
 import { build, source } from './project.ts';
 
-const modules = build(
-  {
-    'workflows.ts': `${source('test/guests/workflows.ts')}export { Scripted } from './scripted.ts'; export { Desk } from './desk.ts';`,
-    // Edition 3 refuses a read that could change the state.
-    'scripted.ts': source('test/guests/scripted.ts').replace('@read', ''),
-    'desk.ts': source('test/guests/desk.ts'),
-  },
-  '3',
-);
+const modules = build({
+  'workflows.ts': `${source('test/guests/workflows.ts')}export { Scripted } from './scripted.ts'; export { Desk } from './desk.ts';`,
+  'scripted.ts': source('test/guests/scripted.ts'),
+  'desk.ts': source('test/guests/desk.ts'),
+});
 
 const [HOUR, DAY] = [3_600_000, 86_400_000];
 const FRAGILE = 'if (!this.notes.includes("fixed")) throw new Error("a bug"); return note("charged")';

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use granary_core::for_each_function;
 use granary_core::guest::wit::{Functions, blobs};
-use granary_core::guest::{
-    Function, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, Refusal, TurnHost,
-};
+use granary_core::guest::{Function, GuestCall, GuestCallError, GuestEffect, GuestEvent, Refusal, TurnHost};
 use granary_core::system::{Repeat, Timing};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -35,12 +33,6 @@ pub(crate) enum Import {
     },
     Cancel(String),
     DeleteSelf,
-    Fetch {
-        head: String,
-        body: Binary,
-        callback: String,
-        args: String,
-    },
     CancelFetch(u64),
     Publish {
         topic: String,
@@ -97,17 +89,6 @@ impl Import {
             }
             Import::Cancel(name) => effect(GuestEffect::Cancel(name)).await,
             Import::DeleteSelf => effect(GuestEffect::DeleteSelf).await,
-            Import::Fetch {
-                head,
-                body,
-                callback,
-                args,
-            } => outcome(host.fetch(GuestFetch {
-                head: head.as_bytes(),
-                body: &body.0,
-                callback: &callback,
-                args: args.as_bytes(),
-            })),
             Import::CancelFetch(id) => outcome(host.cancel_fetch(id)),
             Import::Publish {
                 topic,

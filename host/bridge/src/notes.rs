@@ -28,10 +28,7 @@ impl Observer for Notes {
                 if let Work::Call { method, .. } = &request.work {
                     let (method, is_delivery) =
                         (running.contract.current_name(method), request.caller == Caller::Effect);
-                    let undoes = running.contract.undoes_failures();
-                    note(
-                        json!({ "is": "began", "method": method, "isDelivery": is_delivery, "undoesFailures": undoes }),
-                    );
+                    note(json!({ "is": "began", "method": method, "isDelivery": is_delivery }));
                 }
             }
             Event::Ended(TurnEnd::Undone(failure) | TurnEnd::Failed(failure)) => {

@@ -25,7 +25,6 @@ export class Converter {
   #names = new Map<Uncarried, string>();
 
   constructor(
-    readonly converts: boolean,
     /** Whether the state can refer to an object twice. A reference count also includes the check's own. */
     readonly mayShare: boolean,
     /** Whether a script saved the state's bigints. Otherwise they are long JSON numbers, which may be rounded. */
@@ -63,7 +62,7 @@ export class Converter {
   /** What a mismatched value is, if its kind alone does not show why it was not converted. */
   explain(value: unknown, index: number, isKey: boolean): string | undefined {
     const type = typeAt(index);
-    const shapes = this.converts ? type.shapes.map(shapeAt) : [];
+    const shapes = type.shapes.map(shapeAt);
     if (typeof value === 'string') {
       const flaw = flawOfText(value, shapes) ?? (isKey ? flawOfKey(value, type) : undefined);
       if (isKey) return `the string ${formatKey(value)}${flaw ? `, which ${flaw}` : ''}`;

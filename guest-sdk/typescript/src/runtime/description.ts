@@ -1,9 +1,7 @@
 // Combines what the build derived from a class's types with what its decorators recorded.
 
 import { type Class, className } from '../classes.ts';
-import { grainOptions, methodOptions, typeName, type UserRule } from '../decorators.ts';
-import { project } from '../edition.ts';
-import { FetchResult } from '../fetch.ts';
+import { grainOptions, methodOptions, typeName } from '../decorators.ts';
 import { type Decoder, hasBigint, isPlain, Mismatch, type Signatures } from '../schema.ts';
 import { Topic } from '../topic.ts';
 import { nativeDecoder } from './decoders.ts';
@@ -31,11 +29,6 @@ export function prepareMethods(type: Class, { methods }: Signatures): Map<string
       const decode = nativeDecoder(schema);
       return required ? decode : (json) => (json === undefined ? json : decode(json));
     });
-    if (methodOptions.get(type.prototype[name])?.isCallback) {
-      if (decoders.pop() === undefined)
-        throw new TypeError(`the callback \`${name}\` needs a parameter for the result`);
-      decoders.push((json) => new FetchResult(json as object));
-    }
     const parse = params.some(({ schema }) => hasBigint(schema)) ? host.parseExactly : JSON.parse;
     const names = params.map((param) => param.name);
     const { kind, row } = methodOptions.get(type.prototype[name]) ?? {};
@@ -64,9 +57,6 @@ export function decodeArguments({ name, params, decoders, parse }: Method, json:
 export function describe(type: Class, signatures: Signatures, usesBlobs: boolean): string {
   const { doc, methods, topics, socketState, rowMethod, logs: [log] = [] } = signatures;
   const options = grainOptions.get(type) ?? {};
-  if (options.retryFor !== undefined && project.edition < 2) {
-    throw new TypeError(`\`retryFor\` of \`${typeName(type)}\` needs \`edition = 2\` in grain.toml`);
-  }
   const mayHaveBlobs = !options.stateless && options.durability !== 'volatile';
   if (log && !mayHaveBlobs) {
     throw new TypeError(`\`${className(type)}.${log.field}\` cannot be a log: the type is stateless or volatile`);
@@ -75,7 +65,7 @@ export function describe(type: Class, signatures: Signatures, usesBlobs: boolean
     const topic: unknown = Reflect.get(type, name);
     if (!(topic instanceof Topic)) return [];
     topic.name = name;
-    return [{ name, event, users: describeRule(topic.users, type, name) }];
+    return [{ name, event, users: topic.users }];
   });
   const row = describeRow(type, methods, rowMethod);
   checkFormerNames(type, methods);
@@ -83,7 +73,6 @@ export function describe(type: Class, signatures: Signatures, usesBlobs: boolean
   checkMarks(type, methods);
   checkHandlers(type, methods);
   checkSocketHooks(type, methods);
-  checkDisconnectHook(type, methods);
   const description = {
     name: typeName(type),
     doc,
@@ -93,12 +82,12 @@ export function describe(type: Class, signatures: Signatures, usesBlobs: boolean
     stateless: options.stateless,
     version: options.version ?? 1,
     methods: methods.map((method) => {
-      const { isCallback, row, ...decorated } = methodOptions.get(type.prototype[method.name]) ?? {};
-      if (decorated.users) decorated.users = describeRule(decorated.users, type, method.name);
+      const { row, ...decorated } = methodOptions.get(type.prototype[method.name]) ?? {};
       return { ...method, kind: 'write', ...decorated };
     }),
     topics: declared.length > 0 ? declared : undefined,
-    edition: project.edition > 1 ? project.edition : undefined,
+    // Without this constant, a host would run the module under the rules of an earlier release.
+    edition: 3,
     retry_for: options.retryFor,
     workflow: options.workflow || undefined,
     task_retention: options.taskRetention,
@@ -112,14 +101,6 @@ export function describe(type: Class, signatures: Signatures, usesBlobs: boolean
   return JSON.stringify(description, (key, value) => (key === 'x-js' && typeof value === 'string' ? undefined : value));
 }
 
-function describeRule(rule: UserRule | undefined, type: Class, member: string): UserRule | undefined {
-  if (rule?.visitors && project.edition < 2) {
-    throw new TypeError(`\`visitors\` of \`${className(type)}.${member}\` needs \`edition = 2\` in grain.toml`);
-  }
-  // `false` is left out, so that hosts which do not know the field accept the rule.
-  return rule && { ...rule, visitors: rule.visitors ? true : undefined };
-}
-
 function checkTasks(type: Class, methods: Signatures['methods']): void {
   const options = grainOptions.get(type) ?? {};
   const decorated = methods.map(({ name }) => ({ name, ...methodOptions.get(type.prototype[name]) }));
@@ -128,7 +109,6 @@ function checkTasks(type: Class, methods: Signatures['methods']): void {
     const refuse = (why: string) => {
       throw new TypeError(`\`${className(type)}.${name}\` cannot be a ${task ? 'task' : 'signal'}: ${why}`);
     };
-    if (project.edition < 2) refuse('that needs `edition = 2` in grain.toml');
     if (options.stateless) refuse('the type is stateless');
     if (options.durability === 'volatile') refuse('the type is volatile');
     if (task && signal) refuse('it is a signal');
@@ -149,7 +129,6 @@ function checkMarks(type: Class, methods: Signatures['methods']): void {
       const mark = serializable ? '@serializable' : '@nonAtomic';
       throw new TypeError(`\`${className(type)}.${name}\` cannot have \`${mark}\`: ${why}`);
     };
-    if (project.edition < 3) refuse('that needs `edition = 3` in grain.toml');
     if (task) refuse('it is a task, whose steps and calls each commit on their own');
     if (row) refuse('it is the row method, which makes no calls and changes nothing');
     if (!serializable) continue;
@@ -161,11 +140,8 @@ function checkMarks(type: Class, methods: Signatures['methods']): void {
 function checkHandlers(type: Class, methods: Signatures['methods']): void {
   for (const { name } of methods) {
     const { http, signal, visibility } = methodOptions.get(type.prototype[name]) ?? {};
-    const why =
-      project.edition < 2
-        ? 'that needs `edition = 2` in grain.toml'
-        : (signal || visibility) && 'it is a signal or internal';
-    if (http && why) throw new TypeError(`\`${className(type)}.${name}\` cannot be an HTTP handler: ${why}`);
+    if (!http || !(signal || visibility)) continue;
+    throw new TypeError(`\`${className(type)}.${name}\` cannot be an HTTP handler: it is a signal or internal`);
   }
 }
 
@@ -173,31 +149,22 @@ function checkSocketHooks(type: Class, methods: Signatures['methods']): void {
   const options = grainOptions.get(type) ?? {};
   const owners = new Map<string, string>();
   for (const { name, params } of methods) {
-    const { socket, kind, task, signal, users, presence, isCallback } = methodOptions.get(type.prototype[name]) ?? {};
+    const { socket, kind, task, signal, users, presence } = methodOptions.get(type.prototype[name]) ?? {};
     if (!socket) continue;
     const hook = socket === 'message' ? '@onMessage' : '@onClose';
     const refuse = (why: string) => {
       throw new TypeError(`\`${className(type)}.${name}\` cannot have \`${hook}\`: ${why}`);
     };
-    if (project.edition < 2) refuse('that needs `edition = 2` in grain.toml');
     if (options.stateless) refuse('the type is stateless');
     if (options.durability === 'volatile') refuse('the type is volatile');
     if (kind === 'read') refuse('it is a read');
     if (task || signal) refuse('it is a task or a signal; use `ctx.send` to call one from the hook');
-    if (presence || isCallback) refuse('it is a presence hook or a callback');
+    if (presence) refuse('it is a presence hook');
     if (users) refuse('put `@users` on the handler that accepts the socket instead');
     if (owners.has(socket)) refuse(`\`${owners.get(socket)}\` already has it`);
     if (params[1]?.name !== socket) refuse('the build must see the decorator, so write it directly on the method');
     owners.set(socket, name);
   }
-}
-
-function checkDisconnectHook(type: Class, methods: Signatures['methods']): void {
-  const hook = methods.find(({ name }) => methodOptions.get(type.prototype[name])?.presence === 'disconnect');
-  if (!hook || project.edition >= 3) return;
-  throw new TypeError(
-    `\`${className(type)}.${hook.name}\` cannot have \`@onDisconnect\`: that needs \`edition = 3\` in grain.toml`,
-  );
 }
 
 function checkFormerNames(type: Class, methods: Signatures['methods']): void {

@@ -2,7 +2,6 @@
 
 import { type Class, nameClasses } from '../classes.ts';
 import { type GrainOptions, grainOptions, methodOptions, running, typeName } from '../decorators.ts';
-import { project } from '../edition.ts';
 import { CallError, causeCode, EffectError, errorValue, GrainError } from '../errors.ts';
 import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
@@ -12,17 +11,15 @@ import type { Schema, Signatures } from '../schema.ts';
 import { declareSocketState } from '../socket-state.ts';
 import type { StateTypes } from '../state-types.ts';
 import { prepareHandler } from '../web/handlers.ts';
-import { resetLocaleWarning } from '../web/locales.ts';
 import { abort, describeThrown } from './abort.ts';
 import { drain, parameterNames, resultDecoders } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, describe, type Method, prepareMethods } from './description.ts';
 import { ACTIVATION_FAILED, BAD_ARGUMENTS, CALL_FAILED, type Fault, GUEST_ERROR, UNKNOWN_METHOD } from './faults.ts';
-import { ownerOfJob } from './handover.ts';
 import { host } from './host.ts';
-import { catchUp } from './leftovers.ts';
 import { loadState } from './load.ts';
 import { attachLogs, checkLogs, construct, declareLogs } from './log-fields.ts';
+import { catchUp } from './orphan-timers.ts';
 import { Refusal } from './reader.ts';
 import { abortIfRejected, trackRejection } from './rejections.ts';
 import { declareRow, evaluateRow } from './rows.ts';
@@ -35,18 +32,19 @@ import { defineTypes } from './types.ts';
 import { findUnknownFields } from './unknown-fields.ts';
 
 export interface Setup {
-  edition: number;
   /** This module's type. */
   grain: Signatures;
   state: StateTypes;
   /** The script's types, with the methods that this module may call. */
   callees: Callee[];
   sources: string[];
+  /** The first line and the origin of each part of the bundle, in turn. */
+  origins: number[];
   /** Whether the bundle has code that names `ctx.blobs`. */
   usesBlobs: boolean;
   /** The declared fields of the project's classes, by `FILE:NAME`. */
   classFields: Record<string, string[]>;
-  packageClasses?: string;
+  packageClasses: string;
 }
 
 /** A type that the bundle exports, or one of which it has only a stub. */
@@ -70,9 +68,8 @@ let hasLogs = false;
 export function prepare(): void {
   host.classes = [];
   host.hideFields = hideFields;
-  const { edition, sources, packageClasses = '' }: Setup = JSON.parse(host.setup);
-  project.edition = edition;
-  if (edition >= 3) host.requireBinding();
+  const { sources, origins, packageClasses }: Setup = JSON.parse(host.setup);
+  host.setOrigins(origins);
   declarePackageClasses(packageClasses);
   translateStacks(sources);
 }
@@ -106,17 +103,15 @@ export function start(exported: Record<string, Class>): void {
   hasTasks = prepareTasks(type.prototype, grain, methods);
   drain();
   warnOfSecretReads();
-  host.handler = [() => description, call, save, load, check, trackRejection, ownerOfJob];
+  host.handler = [() => description, call, save, load, check, trackRejection];
 }
 
 function call(name: string, json: string): string | Fault {
-  resetLocaleWarning();
   const method = methods.get(name);
   // Parsers and routers leave cycles behind, which would take passwords and cookies into the commit.
   if (method?.respond) host.watchGarbage();
   const args = method ? decodeArguments(method, json) : [];
   if (typeof args === 'string') return [BAD_ARGUMENTS, args];
-  const marksFunctions = hasTasks && project.edition >= 3;
   try {
     instance ??= activate();
     if (!method && hasTasks && name === '#task') return stepOrPoll(instance);
@@ -124,16 +119,16 @@ function call(name: string, json: string): string | Fault {
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
     if (method.isRow) return evaluateRow(instance, method);
     if (hasTasks && !method.isRead) catchUp();
-    if (marksFunctions) host.setInMethod(true);
+    if (hasTasks) host.setInMethod(true);
     const returned = instance[name]?.(...args);
     if (method.respond) return settle(method.respond(returned, args[0])) as string;
     return writeOutput(settle(returned), method.hasPlainResult, 'the result', name);
   } catch (error) {
     const ended = fault(error, name);
-    if (!instance && project.edition > 1) ended[0] = ACTIVATION_FAILED;
+    if (!instance) ended[0] = ACTIVATION_FAILED;
     return ended;
   } finally {
-    if (marksFunctions) host.setInMethod(false);
+    if (hasTasks) host.setInMethod(false);
     if (hasLogs && instance) requireLogs(instance);
   }
 }
@@ -201,9 +196,8 @@ function fault(error: unknown, method: string): Fault {
   try {
     finish();
     if (error instanceof GrainError) {
-      const code = project.edition > 1 ? causeCode(error) : undefined;
       const value = writeOutput(errorValue(error), false, 'the error', method);
-      return [GUEST_ERROR, `${error.message}`, value, error.status | 0, code];
+      return [GUEST_ERROR, `${error.message}`, value, error.status | 0, causeCode(error)];
     }
     const value = error instanceof CallError && error.error !== undefined ? stringify(error.error) : undefined;
     return [CALL_FAILED, error.message, value, 0, error.code];

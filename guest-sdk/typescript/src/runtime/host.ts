@@ -38,8 +38,11 @@ export type JobWatcher = (
   derived: Promise<unknown> | null,
 ) => void;
 
-/** `isInEntry` is whether an object of the same creator holds it together with a function, as a queue's entry does. */
-export type Resolver = [promise: Promise<unknown>, creator: number, hops: number, isInEntry: boolean];
+// As in engine/jobs.h: where a function's source is from, and the flag of code that lacks `ctx.bind`.
+export const ORIGIN_PROJECT = 0;
+export const ORIGIN_SDK = 1;
+export const ORIGIN_PACKAGE = 2;
+export const UNBOUND = 2;
 
 /** The address of a plan in engine/decoder.c. */
 export type Plan = number & { readonly isPlan: true };
@@ -90,7 +93,6 @@ interface Host {
   cancelSchedule(name: string): boolean | Failure;
   schedules(): string;
   deleteSelf(): boolean | Failure;
-  fetch(head: string, body: Uint8Array, callback: string, args: string): bigint | Failure;
   cancelFetch(id: bigint): boolean | Failure;
   config(name: string): string | undefined;
   publish(topic: string, event: string, isEphemeral: boolean): boolean | Failure;
@@ -123,33 +125,24 @@ interface Host {
   /** Whether the running code has the mark that the jobs which it queues inherit. */
   mark(): boolean;
   setMark(isMarked: boolean): void;
-  /** Whether another task than the owner has created the running code: see engine/jobs.h. */
+  /** Flags that say whether another task than the owner has created the running code: see engine/jobs.h. */
   foreign(): number;
   setForeign(flags: number): void;
-  /** These two make more functions foreign in edition 3: see engine/jobs.h. */
-  requireBinding(): void;
+  originOf(code: object): number;
+  /** Takes `Setup.origins`. */
+  setOrigins(origins: number[]): void;
+  /** The functions that a plain method creates are foreign to every task. */
   setInMethod(isInMethod: boolean): void;
   /** Has the end of this turn free the cycles that it makes from now on. */
   watchGarbage(): void;
   /** The task of each queued job that has one. */
   jobOwners(): number[];
-  /** Removes the jobs that `jobOwners` has listed for a task, and rejects the promises that depend on them. */
-  dropJobs(task: number, reason: unknown): void;
+  /** Removes a killed task's jobs, and rejects the promises that depend on them. Shared ones stay, or run: see engine/jobs.h. */
+  dropJobs(task: number, reason: unknown, runsShared: boolean): void;
   /** The promises that the reactions to a pending one will settle, or `null` where that is unknown. */
-  dependents(promise: Promise<unknown>, withCatches: boolean, sharingFate?: boolean): (Promise<unknown> | null)[];
+  dependents(promise: Promise<unknown>, withCatches: boolean): (Promise<unknown> | null)[];
   /** A number for each `await` or callback at which a pending promise continues: see engine/jobs.h. */
   continuations(promise: Promise<unknown>): number[];
-  /** Gives one task's reactions to a pending promise to another. */
-  reassign(promise: Promise<unknown>, from: number, to: number): void;
-  /** What code can settle by hand: see engine/jobs.h. `others` counts the data and top-level functions that it has met. */
-  resolvers(
-    roots: object[] | null,
-    barriers: object[],
-    hops: number,
-    isLocal: boolean,
-  ): [others: number, ...Resolver[]];
-  /** Whether the task has created a function that the promise will call, or with `null` one that is running. */
-  runsCodeOf(promise: Promise<unknown> | null, task: number): boolean;
   /** The built-in class of an object, such as `Map`, whatever its prototype. */
   kindOf(object: object): string;
   fieldInitializer(type: Class): (() => void) | undefined;

@@ -4,8 +4,6 @@
 
 import { classByName, fieldsByPrototype, Uncarried } from '../classes.ts';
 import type { GrainOptions } from '../decorators.ts';
-import { project } from '../edition.ts';
-import { console } from '../web/console.ts';
 import { Converter } from './conversions.ts';
 import { compileDrops } from './drops.ts';
 import { host } from './host.ts';
@@ -35,9 +33,7 @@ export function loadState(
   host.hide(instance, hidden);
   restoreLogs(instance);
 
-  // A program of edition 1 may rely on a value that is not of its declared type, so its upgrades change none.
-  const converts = project.edition > 1 || host.requestId() === 'import';
-  const converter = new Converter(converts, hasSharedObjects || migrates, hasBigintTags, reader.partial);
+  const converter = new Converter(hasSharedObjects || migrates, hasBigintTags, reader.partial);
   const mismatch = host.checkState(instance, converter);
   // Only now, so that `migrate` could read such values, and then delete or replace them.
   if (hasUncarried) refuseUncarried(instance, converter);
@@ -46,8 +42,7 @@ export function loadState(
     const [steps, value, type] = mismatch;
     const explained = converter.explain(value, type, endsAtMapKey(steps));
     const problem = describeMismatch(formatPath(steps), value, type, explained);
-    if (project.edition > 1) throw new Refusal(`${problem}: correct the value, or ${CONVERT}`);
-    console.warn(`${problem}; edition 2 would refuse this state`);
+    throw new Refusal(`${problem}: correct the value, or ${CONVERT}`);
   }
   loadLogs(instance);
   return [...dropped];

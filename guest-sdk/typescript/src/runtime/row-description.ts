@@ -2,7 +2,6 @@
 
 import { type Class, className } from '../classes.ts';
 import { grainOptions, type IndexOptions, type IndexRule, methodOptions } from '../decorators.ts';
-import { project } from '../edition.ts';
 import { fieldTypeOf, type IndexDescription, propertiesOf, type RowDescription } from '../row-schema.ts';
 import type { Schema, Signatures } from '../schema.ts';
 
@@ -21,15 +20,12 @@ export function describeRow(type: Class, methods: Signatures['methods'], seen?: 
   const refuse: Refuse = (why) => {
     throw new TypeError(`\`${className(type)}.${method.name}\` cannot have \`@row\`: ${why}`);
   };
-  const { row, task, signal, http, presence, socket, isCallback } =
-    methodOptions.get(type.prototype[method.name]) ?? {};
+  const { row, task, signal, http, presence, socket } = methodOptions.get(type.prototype[method.name]) ?? {};
   const { stateless, durability } = grainOptions.get(type) ?? {};
   if (!row || method.name !== seen) refuse('the build must see the decorator, so write it directly on the method');
-  if (project.edition < 2) refuse('that needs `edition = 2` in grain.toml');
   if (stateless) refuse('the type is stateless');
   if (durability === 'volatile') refuse('the type is volatile');
-  if (task || signal || http || presence || socket || isCallback)
-    refuse('it is a task, signal, handler, hook or callback');
+  if (task || signal || http || presence || socket) refuse('it is a task, signal, handler or hook');
   if (!propertiesOf(method.result)) {
     refuse('its result must be one object type with named properties, or that or `null` or `undefined`');
   }

@@ -11,7 +11,7 @@ const OUTCOMES = {
   stalled: 'is stalled',
 };
 
-/** A message, schedule, callback or task that has failed at least once. */
+/** A message, schedule or task that has failed at least once. */
 export interface FailedDelivery {
   type: string;
   key: string;

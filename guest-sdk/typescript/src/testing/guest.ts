@@ -25,8 +25,6 @@ export interface Revision {
 /** What a guest needs of its host. */
 export interface Surroundings extends Settings {
   readonly now: number;
-  /** The ID of the request that `load` sees. */
-  readonly loadId: string;
   log(message: string, guest: Guest): void;
   /** Has the engine answer an import. Throws if the guest has to leave the stack. */
   askEngine(guest: Guest, request: unknown): unknown;
@@ -38,7 +36,6 @@ export type Returned = string | { report: Report } | Fault;
 interface Run {
   order: Order;
   now: number;
-  loadId: string;
   answers: unknown[];
   hasEnded: boolean;
 }
@@ -77,7 +74,7 @@ export class Guest {
 
   begin(order: Order): Returned {
     if (this.#runs.length >= RUN_LIMIT) this.startFrom(this.bytes.slice());
-    const run = { order, now: this.host.now, loadId: this.host.loadId, answers: [], hasEnded: false };
+    const run = { order, now: this.host.now, answers: [], hasEnded: false };
     const instance = this.#restore(this.#runs);
     this.#runs.push(run);
     return this.#run(instance, run);
@@ -136,11 +133,11 @@ export class Guest {
   }
 }
 
-function enter(instance: Instance, key: string, { order, loadId }: Run): Returned {
+function enter(instance: Instance, key: string, { order }: Run): Returned {
   if (order.is === 'call') return instance.handle('call', key, 'test', order.method, order.args);
   if (order.is === 'step') return instance.step(key, order.step);
   if (order.is === 'save') return instance.handle('save');
-  const loaded = instance.handle('load', key, loadId, order.version, order.state);
-  const checked = typeof loaded === 'string' ? instance.handle('check', key, loadId) : loaded;
+  const loaded = instance.handle('load', key, 'test', order.version, order.state);
+  const checked = typeof loaded === 'string' ? instance.handle('check', key, 'test') : loaded;
   return typeof checked === 'string' ? '' : checked;
 }

@@ -287,19 +287,19 @@ export class TestHost {
   }
 
   /**
-   * Lets tasks, and messages, schedules and callbacks of edition 2, fail from now on. Without this, the call or the `advance` that
-   * runs a failing one throws.
+   * Lets tasks, messages and schedules fail from now on. Without this, the call or the `advance` that runs a failing one
+   * throws.
    */
   expectFailures(): void {
     this.#world.failures.areExpected = true;
   }
 
-  /** Takes the tasks, and the messages, schedules and callbacks of edition 2, that have failed since the last call. */
+  /** Takes the tasks, messages and schedules that have failed since the last call. */
   takeFailures(): FailedDelivery[] {
     return this.#world.failures.take();
   }
 
-  /** Makes the next call or delivery to a grain fail. Before edition 3, the grains that it calls keep their changes. */
+  /** Makes the next call or delivery to a grain fail. The grains that a non-atomic method calls keep their changes. */
   failNext(type: GrainType, key: string, fault: InjectedFault): void {
     if (typeof fault !== 'string') requireCount(fault.crashAfterCalls, '`crashAfterCalls`');
     this.#world.command({ failNext: [this.#find(type, key), encodeFault(fault)] });
@@ -307,7 +307,7 @@ export class TestHost {
 
   /**
    * Sets how many turns messages and schedules may take to cause each other, without time passing, before they count
-   * as an endless loop. The default is 10,000, or 100,000 in edition 1.
+   * as an endless loop. The default is 10,000.
    */
   limitLoops(turns: number): void {
     this.#world.turns.loops.limit = requireCount(turns, 'the limit');
@@ -370,12 +370,13 @@ export class TestHost {
 
   /** Replaces a grain's state by one that a revision with this state version saved. Throws if the upgrade fails. */
   load(type: GrainType, key: string, state: string | object, version?: number): void {
-    this.#load(this.#find(type, key), 'test', state, version);
+    if (version !== undefined) requireCount(version, "the state's version");
+    this.#world.load(this.#find(type, key), typeof state === 'string' ? state : stringify(state), version);
   }
 
-  /** Like `load`, but as `granary import` does it: in edition 1 too, values in their JSON form are converted. */
+  /** Imports a grain's state as `granary import` does, which converts and checks it like `load`. */
   import(type: GrainType, key: string, state: string | object, version?: number): void {
-    this.#load(this.#find(type, key), 'import', state, version);
+    this.load(type, key, state, version);
   }
 
   /** Deploys the modules of a directory, and upgrades the grains that no task pins. Throws if one fails. */
@@ -402,11 +403,6 @@ export class TestHost {
 
   #method(type: GrainType<unknown>, name: string): ReturnType<World['method']>['method'] {
     return this.#world.method(typeName(type as GrainType), name).method;
-  }
-
-  #load(grain: GrainName, requestId: string, state: string | object, version: number | undefined): void {
-    if (version !== undefined) requireCount(version, "the state's version");
-    this.#world.load(grain, requestId, typeof state === 'string' ? state : stringify(state), version);
   }
 
   #isHandler(type: GrainType<unknown>, method: string): boolean {
@@ -478,7 +474,7 @@ export class TestHost {
     if (connection !== undefined && !user) throw new TypeError('only end users have connections: also give `user`');
     const signature = revision.signatures.methods.find((other) => other.name === method);
     const names = () => signature?.params.map((param) => param.name);
-    const args = writeArguments(values, method, revision.description.edition ?? 1, names);
+    const args = writeArguments(values, method, names);
     const take = (result: string | Failure) => {
       const task = isTask && typeof result === 'string' ? this.#world.tasks.started(result) : undefined;
       if (task) task.hasHandle = true;

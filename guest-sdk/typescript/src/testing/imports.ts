@@ -120,7 +120,7 @@ export function answerImport(name: string, values: number[], instance: Instance,
       instance.setList(out, turn.ask('schedules') as string);
       break;
     default:
-      writeOutcome(instance, out, name === 'http.fetch' ? 8 : 4, turn.ask(effect(name, args)) as boolean | Failure);
+      writeOutcome(instance, out, turn.ask(effect(name, args)) as boolean | Failure);
   }
 }
 
@@ -150,14 +150,13 @@ function effect(name: string, args: Arguments): unknown {
       return { cancel: args.text() };
     case 'effects.delete-self':
       return 'delete_self';
-    case 'http.fetch': {
-      const [head, body] = [args.text(), Buffer.from(args.bytes()).toString('base64')];
-      return { fetch: { head, body, callback: args.text(), args: args.text() } };
-    }
     case 'http.cancel':
       return { cancel_fetch: args.number() };
-    default:
+    case 'events.publish':
+    case 'events.publish-ephemeral':
       return { publish: { topic: args.text(), json: args.text(), is_ephemeral: name === 'events.publish-ephemeral' } };
+    default:
+      throw new Error(`the test host has no import \`${name}\`: build the module with this release's SDK`);
   }
 }
 
@@ -170,12 +169,11 @@ function writeReply(instance: Instance, at: number, reply: string | Failure): vo
   instance.setList(at + 24, reply.error ?? '');
 }
 
-function writeOutcome(instance: Instance, at: number, payload: number, outcome: boolean | number | Failure): void {
+function writeOutcome(instance: Instance, at: number, outcome: boolean | Failure): void {
   instance.bytes[at] = Number(typeof outcome === 'object');
-  if (typeof outcome === 'boolean') instance.bytes[at + payload] = Number(outcome);
-  else if (typeof outcome === 'number') instance.view.setBigUint64(at + payload, BigInt(outcome), true);
+  if (typeof outcome === 'boolean') instance.bytes[at + 4] = Number(outcome);
   else {
-    instance.setList(at + payload, outcome.code);
-    instance.setList(at + payload + 8, outcome.message);
+    instance.setList(at + 4, outcome.code);
+    instance.setList(at + 12, outcome.message);
   }
 }

@@ -19,7 +19,6 @@ export interface Environment {
 export interface Description {
   name: string;
   version: number;
-  edition?: number;
   stateless?: boolean;
   workflow?: boolean;
   task_retention?: string;

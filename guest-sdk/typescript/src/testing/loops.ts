@@ -3,7 +3,7 @@
 import { type Call, nameOf } from './messages.ts';
 
 const LIMIT = 10_000;
-/** Tests of edition 1 may rely on exchanges of this length. It also bounds all deliveries of one `advance`. */
+/** Bounds all deliveries of one `advance`, which ends a loop that lets time pass. */
 const DELIVERY_LIMIT = 100_000;
 /** The longest cycle that is recognized as one. The length of its chain still ends a longer one. */
 const LONGEST_CYCLE = 100;
@@ -42,7 +42,7 @@ export class Loops {
   }
 
   /** Counts a delivery or a step of `task`. Returns the error if it continues a loop. */
-  count(call: Omit<Call, 'args'>, task: string | undefined, now: number, edition: number): string | undefined {
+  count(call: Omit<Call, 'args'>, task: string | undefined, now: number): string | undefined {
     if (now !== this.#now) this.#returns.clear();
     this.#now = now;
     const name = nameOf(call);
@@ -51,7 +51,7 @@ export class Loops {
     const link = { name, at: now, length: (cause?.length ?? 0) + 1, cause };
     const returns = (this.#returns.get(name) ?? 0) + Number(cycleLength(link) > 0);
     if (returns > 0) this.#returns.set(name, returns);
-    const limit = this.limit ?? (edition > 1 ? LIMIT : DELIVERY_LIMIT);
+    const limit = this.limit ?? LIMIT;
     if (Math.max(link.length, returns) > limit) return stopped(`form a loop of over ${limit} turns`, link);
     const most = Math.max(DELIVERY_LIMIT, this.limit ?? 0);
     if (++this.#deliveries > most) return stopped(`are still due after ${most} turns`, link);

@@ -53,7 +53,7 @@ export interface Stall extends Failure {
 
 /** Something that has happened to a grain. */
 export type Note = { grain: GrainName } & (
-  | { is: 'began'; method: string; isDelivery: boolean; undoesFailures: boolean }
+  | { is: 'began'; method: string; isDelivery: boolean }
   | { is: 'undone' | 'unheard' | 'deliveryUndone'; failure: Failure }
   | { is: 'injected' | 'crashed' }
   // Its fail-over has moved the clock.

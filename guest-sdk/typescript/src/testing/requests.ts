@@ -19,7 +19,7 @@ export interface BodyWriter {
   fail(code?: string): void;
 }
 
-/** An HTTP request that a grain has made. Answering it runs the callback, or continues the task. */
+/** An HTTP request that a grain has made. Answering it continues its task. */
 export interface PendingRequest {
   method: string;
   url: string;
@@ -40,11 +40,8 @@ interface Listed {
   name: string;
   /** Unlike the name, it is the same in all attempts. */
   idempotencyKey: string;
-  /** As `TYPE/KEY`. */
-  grain: string;
   /** What its guest knows it by. */
   number: number;
-  isOfTask: boolean;
   head: string;
   body: string;
 }
@@ -73,15 +70,11 @@ export class Requests {
 
   constructor(readonly world: World) {}
 
-  /** The callbacks' requests come first, grain by grain, and then those of tasks. */
   pending(): PendingRequest[] {
     const listed = this.#listed().filter(({ name }) => !this.#streams.has(name));
-    const places = new Map(this.world.turns.grains().map((grain, place) => [grain, place]));
-    const placeOf = ({ isOfTask, grain }: Listed) => (isOfTask ? places.size : (places.get(grain) ?? 0));
-    listed.sort((a, b) => placeOf(a) - placeOf(b));
     return listed.flatMap((request) => {
       const head: RequestHead = JSON.parse(request.head);
-      const count = this.areRepeated && request.isOfTask && !head.at_most_once ? 2 : 1;
+      const count = this.areRepeated && !head.at_most_once ? 2 : 1;
       return Array.from({ length: count }, () => this.#present(request, head));
     });
   }
@@ -122,8 +115,7 @@ export class Requests {
         end({ Ok: partOf({ ...response, headers: { ...type, ...response.headers } }, body) });
       },
       stream: (response = {}) => {
-        if (!request.isOfTask || !head.stream)
-          throw new Error('only the standard `fetch` takes a streamed response: use `respond`');
+        if (!head.stream) throw new Error('only the standard `fetch` takes a streamed response: use `respond`');
         return this.#open(request, response);
       },
       fail: (code) => end({ Err: { code, message: code } }),

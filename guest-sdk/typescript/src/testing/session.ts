@@ -66,9 +66,6 @@ export class Session {
       get now() {
         return host.now;
       },
-      get loadId() {
-        return host.loadId;
-      },
       secrets: host.secrets,
       random: (length) => host.random(length),
       log: (message, guest) => host.log(message, guest),

@@ -94,8 +94,6 @@ export class Tasks {
 
   #reportStall(task: Task, stall: Stall): void {
     if (stall.isEndless) this.#endless.set(task, stall);
-    // Before edition 3 a task only stalls while its callee takes no calls, and existing tests do not expect a failure then.
-    if ((this.world.current(task.call.type).description.edition ?? 1) < 3) return;
     this.world.failures.report(task.call, stall, 'stalled', { source: `${task.id} stalled`, attempts: stall.attempts });
   }
 

@@ -1,6 +1,5 @@
 // Follows the grains' turns, to tell the test of loops and of deliveries that fail.
 
-import { ownError } from './failures.ts';
 import type { Guest } from './guest.ts';
 import type { Fault } from './instance.ts';
 import { Loops } from './loops.ts';
@@ -13,8 +12,6 @@ interface Turn {
   method: string;
   /** Whether it is a delivery that has yet to be counted. */
   isDelivery: boolean;
-  /** Whether its type is of edition 2 or later. */
-  undoesFailures: boolean;
   /** Whether the test has made it trap. */
   isInjected?: boolean;
   /** The code of the failed call or effect that its method has passed on. */
@@ -33,18 +30,13 @@ export class Turns {
 
   constructor(readonly world: World) {}
 
-  /** The grains that have had a turn, as `TYPE/KEY`, in the order of their first. */
-  grains(): string[] {
-    return [...this.#latest.keys()];
-  }
-
   /** Why a grain's latest turn was undone. */
   failureOf(grain: GrainName): Failure | undefined {
     return this.#latest.get(grain.join('/'))?.failure;
   }
 
   note(note: Note): void {
-    const { failures, logs } = this.world;
+    const { failures } = this.world;
     const [type, key] = note.grain;
     if (note.is === 'began') this.#latest.set(`${type}/${key}`, { ...note });
     if (note.is === 'crashing') this.crashing.add(`${type}/${key}`);
@@ -57,16 +49,14 @@ export class Turns {
     if (note.is === 'undone') turn.failure = note.failure;
     if (['retry', 'deadLetter', 'crashed'].includes(note.is)) turn.isFollowedUp = true;
     if (note.is === 'deliveryUndone') this.#reportIfSkipped(call, note.failure, turn);
-    if (note.is !== 'unheard') return;
-    if (turn.undoesFailures) failures.report(call, withCause(note.failure, turn), 'own_error');
-    else logs.push(ownError(call, note.failure));
+    if (note.is === 'unheard') failures.report(call, withCause(note.failure, turn), 'own_error');
   }
 
   /** The error of a repeating schedule leaves nothing in the commit that comes next. */
   #reportIfSkipped(call: Omit<Call, 'args'>, failure: Failure, turn: Turn): void {
-    const { revision, method } = this.world.method(call.type, call.method);
+    const { method } = this.world.method(call.type, call.method);
     // Tasks and sockets report their own failures.
-    if ((revision.description.edition ?? 1) < 3 || !method || method.task || method.socket) return;
+    if (!method || method.task || method.socket) return;
     this.world.later.push(() => {
       if (!turn.isFollowedUp) this.world.failures.report(call, withCause(failure, turn), 'undone');
     });
@@ -81,10 +71,7 @@ export class Turns {
       delivery,
     } = note;
     const isFinal = note.is === 'deadLetter';
-    // A test of edition 1 cannot expect a failure.
-    if ((this.world.current(type).description.edition ?? 1) === 1)
-      failures.fail(`${type}/${key} ${method}: ${note.failure.message}`);
-    else if (isFinal || !turn?.isInjected) {
+    if (isFinal || !turn?.isInjected) {
       const outcome = isFinal ? 'dead_letter' : 'retried';
       failures.report({ type, key, method }, withCause(note.failure, turn), outcome, {
         source: delivery ?? undefined,
@@ -101,7 +88,7 @@ export class Turns {
     turn.isDelivery = false;
     const task = order.is === 'step' ? (order.step.task ?? undefined) : undefined;
     const call = { type: description.name, key, method: turn.method };
-    const error = this.loops.count(call, task, this.world.now - this.world.delay, description.edition ?? 1);
+    const error = this.loops.count(call, task, this.world.now - this.world.delay);
     if (!error) return undefined;
     this.world.failures.fail(error);
     return order.is === 'step' ? { trap: error } : { value: 'null' };

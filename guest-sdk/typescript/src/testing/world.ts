@@ -24,7 +24,6 @@ export class World implements Listener {
   now = Date.UTC(2030, 0, 1);
   /** How many milliseconds of that time fail-overs have taken. */
   delay = 0;
-  loadId = 'test';
   readonly modules: Revision[] = [];
   readonly configuration = new Map<string, Record<string, string>>();
   readonly secrets = new Map<string, Record<string, string | Uint8Array>>();
@@ -122,13 +121,8 @@ export class World implements Listener {
   }
 
   /** Gives a grain the current revision and this state. Throws if that is refused. */
-  load(grain: GrainName, requestId: string, state: string, version = this.current(grain[0]).description.version): void {
-    this.loadId = requestId;
-    try {
-      this.command({ replace: [grain, version, state] });
-    } finally {
-      this.loadId = 'test';
-    }
+  load(grain: GrainName, state: string, version = this.current(grain[0]).description.version): void {
+    this.command({ replace: [grain, version, state] });
   }
 
   /** An instance that belongs to no grain. */

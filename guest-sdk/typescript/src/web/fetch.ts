@@ -52,7 +52,7 @@ export function fetch(input: unknown, init?: Init): Promise<Response> {
 }
 
 async function fetchInTask(input: unknown, init?: Init): Promise<Response> {
-  requireTask('`fetch`', '`ctx.fetch` with a `@callback` method');
+  requireTask('`fetch`', '`ctx.send` to start a task that makes the request');
   const request = new Request(input, init);
   const [signal, content, wasShielded] = [sourceSignal(request), contentIn(request), isShielded()];
   const retryFor = retryMs(init?.retryFor);

@@ -1,22 +1,11 @@
-// The engine has no locale data, and its `toLocale...` methods ignore their arguments. Edition 2 refuses the arguments
-// that would change the result, and edition 1 warns of them. In a project that names its locales, intl/methods.ts then
-// replaces all but the case mappings.
-
-import { project } from '../edition.ts';
-import { host, LOG_WARN } from '../runtime/host.ts';
+// The engine has no locale data, and its `toLocale...` methods ignore their arguments. This refuses the arguments that
+// would change the result. In a project that names its locales, intl/methods.ts then replaces all but the case mappings.
 
 /** The languages whose case mappings differ from Unicode's default. */
 const SPECIAL_CASING = ['az', 'aze', 'el', 'ell', 'hy', 'hye', 'lt', 'lit', 'tr', 'tur'];
 
 /** Whether the engine's result is right for these arguments. */
 type Honours = (locales: unknown, options: unknown) => boolean;
-
-let hasWarned = false;
-
-/** Allows another warning. */
-export function resetLocaleWarning(): void {
-  if (hasWarned) hasWarned = false;
-}
 
 function isDefault(locales: unknown): boolean {
   return locales === undefined || (Array.isArray(locales) && locales.length === 0);
@@ -39,13 +28,11 @@ const defaultCasing: Honours = (locales) => {
   return /^[a-z]{2,3}$/.test(language) && !SPECIAL_CASING.includes(language);
 };
 
-function refuse(name: string): void {
+function refuse(name: string): never {
   const advice = name.endsWith('Case')
     ? 'a grain has only the default case mappings of Unicode'
     : 'this project has no locale data, so set `locales` in grain.toml';
-  if (project.edition > 1) throw new RangeError(`\`${name}\` cannot honour this locale or these options: ${advice}`);
-  if (!hasWarned) host.log(LOG_WARN, `\`${name}\` ignores its locale and options, and throws in edition 2: ${advice}`);
-  hasWarned = true;
+  throw new RangeError(`\`${name}\` cannot honour this locale or these options: ${advice}`);
 }
 
 /** `position` is that of the parameter `locales`, which `options` follows. */

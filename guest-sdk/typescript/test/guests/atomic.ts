@@ -1,10 +1,8 @@
-// Grains of edition 3, written the obvious way: they change their state first, and fail afterwards.
+// Grains that are written the obvious way: they change their state first, and fail afterwards.
 
 import {
   CallError,
-  callback,
   ctx,
-  type FetchResult,
   GrainError,
   grain,
   http,
@@ -61,12 +59,14 @@ export class Account {
     Account.changes.publish(cents);
     ctx.send(Account, 'bank').add(1);
     ctx.schedule(Account, 'bonus', { after: 1000 }).add(100);
-    ctx.fetch(Account, 'https://mail.test/').mailed();
+    ctx.send(Account, ctx.key).mail();
     this.add(cents);
   }
 
-  @callback
-  mailed(_result: FetchResult): void {}
+  @task
+  async mail(): Promise<void> {
+    await ctx.request('https://mail.test/');
+  }
 
   @nonAtomic
   addAnyway(cents: number): void {

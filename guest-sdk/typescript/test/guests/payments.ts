@@ -1,6 +1,6 @@
-// Deliveries that fail. A gate traps while it is closed, which is a transient failure for its callers.
+// Non-atomic deliveries that fail. A gate traps while it is closed, which is a transient failure for its callers.
 
-import { type CallError, callback, ctx, type FetchResult, GrainError, grain, read } from 'granary-sdk';
+import { type CallError, ctx, GrainError, grain, nonAtomic, read } from 'granary-sdk';
 
 @grain
 export class Gate {
@@ -57,15 +57,6 @@ export class Till {
     return ctx.cancelSchedule('tick');
   }
 
-  request(): void {
-    ctx.fetch(Till, 'https://payments.example').answered();
-  }
-
-  @callback
-  answered(_result: FetchResult): Promise<void> {
-    return this.run('pay');
-  }
-
   /** Makes a call, and then passes the failure on. */
   #after(call: () => Promise<void>): (error: unknown) => Promise<never> {
     return async (error) => {
@@ -74,6 +65,7 @@ export class Till {
     };
   }
 
+  @nonAtomic
   async run(step: string): Promise<void> {
     this.done.push(step);
     const [gate, ledger, inner] = [ctx.grain(Gate, 'main'), ctx.grain(Ledger, 'main'), ctx.grain(Till, 'inner')];

@@ -1,10 +1,8 @@
 // WebSockets, webhooks, streamed responses, single-use URLs, visitors and tokens. It has a twin in Rust.
 
 import {
-  callback,
   ctx,
   type Delivery,
-  type FetchResult,
   GrainError,
   grain,
   http,
@@ -230,12 +228,13 @@ export class Portal {
     return new Response();
   }
 
-  look_up(url: string): void {
-    ctx.fetch(Portal, url, { query: { 'api/key': { secret: 'key' } }, bearerSecret: 'key' }).responded();
-  }
-
-  @callback
-  responded(result: FetchResult): void {
+  @task
+  async look_up(url: string): Promise<void> {
+    const result = await ctx.request(url, {
+      query: { 'api/key': { secret: 'key' } },
+      bearerSecret: 'key',
+      retryFor: 0,
+    });
     this.entries.push(`${result.status} ${result.text()}`);
   }
 

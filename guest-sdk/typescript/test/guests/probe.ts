@@ -3,14 +3,13 @@
 import {
   type Action,
   CallError,
-  callback,
   ctx,
-  type FetchResult,
   GrainError,
   grain,
   type Int,
   internal,
   read,
+  task,
   topic,
   type Uint64,
   users,
@@ -132,14 +131,10 @@ export class HTTPProbe {
     this.resume?.('woken');
   }
 
-  pay(): bigint {
-    const options = { json: { cents: 5n }, bearerSecret: 'token' };
-    return ctx.fetch(HTTPProbe, `${ctx.config('url')}/charges`, options).paid('order');
-  }
-
-  @callback
-  paid(order: string, result: FetchResult): void {
-    this.seen.push([order, result.ok ? result.json() : (result.error?.code ?? result.status), ctx.caller.kind]);
+  @task
+  async pay(bearerSecret?: string): Promise<unknown> {
+    const result = await ctx.request(`${ctx.config('url')}/charges`, { json: { cents: 5n }, bearerSecret });
+    return result.ok ? result.json() : (result.error?.code ?? result.status);
   }
 
   remind(): string[] {

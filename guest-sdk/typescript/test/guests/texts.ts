@@ -1,6 +1,6 @@
 // A grain that passes text and numbers along.
 
-import { callback, ctx, type FetchResult, GrainError, grain, type Int64, read, topic } from 'granary-sdk';
+import { ctx, GrainError, grain, type Int64, read, task, topic } from 'granary-sdk';
 
 @grain
 export class Texts {
@@ -35,12 +35,10 @@ export class Texts {
     throw new GrainError(text);
   }
 
-  request(path: string): void {
-    ctx.fetch(Texts, `https://example.com/${path}`).answered();
+  @task
+  async request(path: string): Promise<void> {
+    await ctx.request(`https://example.com/${path}`);
   }
-
-  @callback
-  answered(_result: FetchResult): void {}
 
   /** The first parameter makes the arguments exact. */
   describe(_id: bigint, values: unknown[]): [string[], unknown[]] {

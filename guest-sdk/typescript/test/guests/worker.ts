@@ -190,7 +190,7 @@ export class Worker {
   }
 }
 
-@grain({ name: 'job', workflow: true, taskRetention: '2s' })
+@grain({ name: 'job', workflow: true, deleteAfter: '2s' })
 export class Job {
   private reached = 0;
 

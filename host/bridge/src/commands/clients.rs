@@ -42,9 +42,7 @@ pub(super) fn requests(local: &Local) -> Value {
         json!({
             "name": name_of(request),
             "idempotencyKey": system::idempotency_key(request.id, &request.fetch.callback),
-            "grain": request.grain.to_string(),
             "number": request.id.number,
-            "isOfTask": request.fetch.callback.reply_to.is_some(),
             "head": text(&request.fetch.head),
             "body": base64(&request.fetch.body),
         })

@@ -9,11 +9,6 @@
 
 declare var self: typeof globalThis;
 
-interface GranaryCallers {
-  /** Somebody without a user's token, who has sent a request to an HTTP handler. */
-  anonymous: { kind: 'anonymous' };
-}
-
 /** Decodes base64 to a string with one character for each byte. */
 declare function atob(data: string): string;
 /** Encodes a string with one character for each byte as base64. */

@@ -82,7 +82,7 @@ export class Agent {
     const waiting = this.waiting();
     if (waiting?.id !== proposal || task !== this.answering) throw new GrainError('this refund is no longer waiting');
     // Here and not in the tool, so that it commits with the decision even if the task ends first. Reach a real provider with
-    // `ctx.fetch` or `ctx.send`, which commit with it too.
+    // a task that `ctx.send` starts, since the message commits with it too.
     if (approved) this.refunds.push({ order: waiting.order, cents: waiting.cents });
     this.settle(waiting, approved ? 'refunded' : 'declined');
   }

@@ -1,66 +1,47 @@
-// The edition setting, and what it changes in results and locales.
+// What a grain's outputs omit or refuse: private fields, numbers that JSON cannot represent, and unsupported locales.
 
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { test } from 'node:test';
 import { TestHost } from 'granary-sdk/testing';
 import { Instance } from '../src/testing/instance.ts';
-import type { Sample } from './guests/editions.ts';
 import type { Hiding } from './guests/hiding.ts';
-import { build, buildWithOutput, source } from './project.ts';
+import type { Sample } from './guests/outputs.ts';
+import { build, source } from './project.ts';
 
-const files = { 'sample.ts': source('test/guests/editions.ts') };
-const [first, second] = [buildWithOutput(files, ''), buildWithOutput(files, '2')];
+const samples = build({ 'sample.ts': source('test/guests/outputs.ts') });
 
-function start({ modules }: { modules: string }) {
-  const host = new TestHost(modules);
+function start() {
+  const host = new TestHost(samples);
   return { host, sample: host.grain<Sample>('sample', 'a') };
 }
 
-function instantiate({ modules }: { modules: string }, type = 'sample'): Instance {
+function instantiate(modules: string, type = 'sample'): Instance {
   const module = new WebAssembly.Module(fs.readFileSync(`${modules}/${type}.wasm`));
   return new Instance(module, { now: () => 0, random: (length) => new Uint8Array(length), log() {}, imported() {} });
 }
 
-test('the module records edition 2, and a project without an edition gets a warning', () => {
-  assert.deepEqual([instantiate(first).describe().edition, instantiate(second).describe().edition], [undefined, 2]);
-  assert.match(first.output, /warning: building with edition 1[\s\S]*`edition = 2`/);
-  assert.equal(second.output, '');
-  const retrying = "import { grain } from 'granary-sdk';\n@grain({ retryFor: '2h' })\nexport class A { a() {} }";
-  const isSilentlyRefused = ({ message }: Error) => message.includes('needs `edition = 2`') && !/warning/.test(message);
-  assert.throws(() => build({ 'a.ts': retrying }, '1'), isSilentlyRefused);
-});
-
 test('a host can measure a new grain with a method that does not exist', () => {
-  const instance = instantiate(second);
+  const instance = instantiate(samples);
   assert.equal((instance.handle('call', 'a', 'test', '', '[]') as { kind: number }).kind, 1);
   assert.notEqual(instance.handle('save'), 'null');
 });
 
-test("edition 1 logs a delivery's error", async () => {
-  const { host, sample } = start(first);
-  await sample.queue();
-  assert.match(host.logs.join(), /`deny` of sample\/a committed with an error: guest_error/);
-});
-
-test('NaN and infinities in a result trap in edition 2', async () => {
-  const { sample } = start(second);
+test('NaN and infinities in a result trap', async () => {
+  const { sample } = start();
   assert.deepEqual(await sample.ratios(2), { ratios: [null, 0.5] });
   await assert.rejects(sample.ratios(0), { code: 'trap', message: /`ratios` has Infinity at `.ratios\[1\]`/ });
   for (const code of ['NaN', 'new Map([[1, new Set([-1 / 0])]])', '({ toJSON: () => NaN })', '[new Date(NaN)]']) {
     await assert.rejects(sample.evaluate(code), { code: 'trap', message: /the result of `evaluate` has/ });
   }
-  assert.deepEqual(await start(first).sample.ratios(0), { ratios: [null, null] });
 });
 
-test('NaN and infinities in arguments, events and request bodies throw in edition 2', async () => {
-  const [old, { sample }] = [start(first).sample, start(second)];
+test('NaN and infinities in arguments, events and request bodies throw', async () => {
+  const { host, sample } = start();
   const names = {
     call: 'the argument `value` of `take`',
     message: 'the argument `value` of `take`',
     schedule: 'the argument `value` of `take`',
-    callback: 'the argument `value` of `answered`',
-    body: 'the option `json` of `ctx.fetch`',
     event: 'an event of `values`',
     ephemeral: 'an event of `values`',
   };
@@ -68,29 +49,28 @@ test('NaN and infinities in arguments, events and request bodies throw in editio
     await sample.pass(how, 2);
     const says = `TypeError: ${name} has Infinity at \`.ratios[0]\``;
     await assert.rejects(sample.pass(how, 0), ({ message }: Error) => message.includes(says));
-    await old.pass(how, 0);
   }
   await assert.rejects(sample.pass('untyped', 0), /argument 2 of `take` has Infinity/);
   await assert.rejects(sample.take('', Number.NaN), /TypeError: the argument `value` of `take` has NaN, which/);
-  assert.equal(await old.take('', Number.NaN), null);
   assert.equal(await sample.take('null', null), null);
+  await assert.rejects(sample.post(0), /TypeError: the option `json` of `ctx.request` has Infinity at `.ratios\[0\]`/);
+  assert.deepEqual(host.requests(), []);
 });
 
-test('outputs omit private fields in edition 2', async () => {
-  const { host, sample } = start(second);
-  const raw = (built: typeof first) => instantiate(built).handle('call', 'a', 'test', 'names', '[]') as string;
-  assert.deepEqual(JSON.parse(raw(second)), [{ name: 'b', role: 'guest', note: null }]);
-  assert.match(raw(first), /password/);
+test('outputs omit private fields', async () => {
+  const { host, sample } = start();
+  const raw = instantiate(samples).handle('call', 'a', 'test', 'names', '[]') as string;
+  assert.deepEqual(JSON.parse(raw), [{ name: 'b', role: 'guest', note: null }]);
   assert.deepEqual(await sample.person(), { name: 'a', note: null });
   assert.deepEqual(host.takeEvents('sample', 'a', 'people'), [{ name: 'a', note: null }]);
   await assert.rejects(sample.deny(), { error: { Denied: { reason: 'no' } } });
-  assert.doesNotMatch(JSON.stringify(instantiate(second).describe()), /password|secret/);
+  assert.doesNotMatch(JSON.stringify(instantiate(samples).describe()), /password|secret/);
   assert.match(await sample.ownJson(), /password/);
 });
 
 test('private fields are omitted whatever the declared type, and wherever the class is declared', async () => {
-  const built = buildWithOutput({ 'hiding.ts': source('test/guests/hiding.ts') }, '2');
-  const host = new TestHost(built.modules);
+  const built = build({ 'hiding.ts': source('test/guests/hiding.ts') });
+  const host = new TestHost(built);
   const [hiding, all] = [host.grain<Hiding>('hiding', 'a'), Array(10).fill({ name: 'a' })];
   // A client would remove the fields that the interface lacks.
   assert.deepEqual(JSON.parse(instantiate(built, 'hiding').handle('call', 'a', '', 'named', '[]') as string), all);
@@ -110,18 +90,15 @@ test("the private fields of a package's class and of one outside the project are
     import * as vault from './vault.js';
     declare class Absent { private secret: number; }
     export default class A { ${method} }`;
-  const modules = build(
-    { 'a.ts': script('a(): unknown { return [new Shared(), new vault.Vault()]; }'), ...others },
-    '2',
-  );
+  const modules = build({ 'a.ts': script('a(): unknown { return [new Shared(), new vault.Vault()]; }'), ...others });
   assert.deepEqual(await new TestHost(modules).grain<{ a(): unknown }>('a', 'a').a(), [{ name: 'é' }, { name: 'a' }]);
   // The package may also construct instances itself.
   const declared = { 'a.ts': script('a() { return new vault.Vault(); }'), ...others };
-  assert.throws(() => build(declared, '2'), /`Vault`, whose private fields cannot be omitted/);
+  assert.throws(() => build(declared), /`Vault`, whose private fields cannot be omitted/);
   const wrapped = `class B { private b = 1; }
     class C { toJSON() { return new B(); } }
     export default class A { a() { return new C(); } }`;
-  assert.equal(instantiate(buildWithOutput({ 'a.ts': wrapped }, '2'), 'a').handle('call', 'a', '', 'a', '[]'), '{}');
+  assert.equal(instantiate(build({ 'a.ts': wrapped }), 'a').handle('call', 'a', '', 'a', '[]'), '{}');
 });
 
 test('the private fields of an instance that a package constructs are omitted', async () => {
@@ -151,7 +128,7 @@ test('the private fields of an instance that a package constructs are omitted', 
         return [...single, { toJSON: () => vault.wrapped() }, vault.page(), vault.pair(), ...others];
       }
     }`;
-  const host = new TestHost(build({ 'a.ts': script, ...vault }, '2'));
+  const host = new TestHost(build({ 'a.ts': script, ...vault }));
   const grain = host.grain<{ later(): unknown; all(): unknown }>('a', 'a');
   const shown = { name: 'a' };
   assert.deepEqual(await grain.later(), shown);
@@ -210,7 +187,7 @@ test("hiding a package's fields changes neither its promises nor public fields",
         return [...(await Promise.all([vault.thenable()])), vault.list().at(-1), vault.wide().last];
       }
     }`;
-  const host = new TestHost(build({ 'a.ts': script, ...vault }, '2'));
+  const host = new TestHost(build({ 'a.ts': script, ...vault }));
   const grain = host.grain<Record<'same' | 'revealed' | 'returned' | 'hidden', () => unknown>>('a', 'a');
   assert.deepEqual(await grain.same(), [true, 'aborted', 'aborted', 'a', { token: 3 }, { token: 3 }, { secret: 2 }]);
   assert.deepEqual(await grain.revealed(), [{}, { token: 1 }, { token: 1 }]);
@@ -284,7 +261,7 @@ test("a package's private fields never show, however its instances reach the out
       namesake(): unknown { return vault.namesake(); }
       stripped(fields: Record<string, number>): unknown { return vault.stripped(fields); }
     }`;
-  const built = buildWithOutput({ 'a.ts': script, ...vault }, '2');
+  const built = build({ 'a.ts': script, ...vault });
   const call = (method: string) => JSON.parse(instantiate(built, 'a').handle('call', 'a', '', method, '[]') as string);
   const shown = { name: 'a' };
   const all = [Array(4).fill(shown), [...Array(2000).fill(null), shown], { a: { b: { c: { d: [shown] } } } }];
@@ -293,7 +270,7 @@ test("a package's private fields never show, however its instances reach the out
   assert.deepEqual(call('others'), [[{ name: 'a', extra: 1 }], { secret: 2 }, {}, {}]);
   assert.deepEqual(call('own'), [...Array(5).fill({ code: 3 }), { b: null }]);
   type Doubts = Record<'doubtful' | 'nameless' | 'namesake' | 'stripped', (fields?: object) => unknown>;
-  const grain = new TestHost(built.modules).grain<Doubts>('a', 'a');
+  const grain = new TestHost(built).grain<Doubts>('a', 'a');
   await assert.rejects(async () => grain.doubtful(), /an instance is a `Vault`, whose field `secret` is private/);
   await assert.rejects(async () => grain.nameless(), /an instance is a `Closed`, whose field `code` is private/);
   await assert.rejects(async () => grain.namesake(), /an instance is a `Closed`, whose field `code` is private/);
@@ -304,8 +281,8 @@ test("a package's private fields never show, however its instances reach the out
   }
 });
 
-test('a locale is honoured or refused in edition 2, and logged once a turn in edition 1', async () => {
-  const [old, { sample }] = [start(first), start(second)];
+test('a locale is honoured or refused', async () => {
+  const { sample } = start();
   const refused = [
     "(1234.5).toLocaleString('en-US', { style: 'currency', currency: 'USD' })",
     "5n.toLocaleString('de')",
@@ -319,9 +296,6 @@ test('a locale is honoured or refused in edition 2, and logged once a turn in ed
     "new Uint8Array(1).toLocaleString('de')",
   ];
   for (const code of refused) await assert.rejects(sample.evaluate(code), /RangeError: `\w+` cannot honour/);
-  await old.sample.evaluate(`[${refused}]`);
-  assert.equal(await old.sample.evaluate("(1234.5).toLocaleString('de')"), '1234.5');
-  assert.equal(old.host.logs.length, 2);
 
   const honoured = `['i'.toLocaleUpperCase('en-US'), 'a'.localeCompare('b'), [1, 2n].toLocaleString(),
     new Date(0).toLocaleDateString([], { timeZone: 'UTC' })]`;

@@ -1,7 +1,7 @@
-// What the editions treat differently, apart from retries.
+// Results, errors, events and arguments with private fields, and with numbers that JSON cannot represent.
 // biome-ignore-all lint/correctness/noUnusedPrivateClassMembers: the tests look for these fields in results
 
-import { callback, ctx, type FetchResult, GrainError, grain, topic } from 'granary-sdk';
+import { ctx, GrainError, grain, task, topic } from 'granary-sdk';
 
 class Person {
   protected role = 'admin';
@@ -56,8 +56,6 @@ export class Sample {
     if (how === 'untyped') await ctx.grain<Sample>('other', 'b').take('', value);
     if (how === 'message') ctx.send(Sample, 'b').take('', value);
     if (how === 'schedule') ctx.schedule(Sample, 'later', { after: 1 }).take('', value);
-    if (how === 'callback') ctx.fetch(Sample, 'https://a.example').answered(value);
-    if (how === 'body') ctx.fetch(Sample, 'https://a.example', { json: value }).answered(null);
     if (how === 'event') Sample.values.publish(value);
     if (how === 'ephemeral') Sample.values.publishEphemeral(value);
   }
@@ -66,14 +64,12 @@ export class Sample {
     return value;
   }
 
-  @callback
-  answered(_value: unknown, _result: FetchResult): void {}
+  @task
+  async post(divisor: number): Promise<void> {
+    await ctx.request('https://a.example', { json: { ratios: [1 / divisor] } });
+  }
 
   evaluate(code: string): unknown {
     return new Function(`return ${code}`)();
-  }
-
-  queue(): void {
-    ctx.send(Sample, ctx.key).deny();
   }
 }
