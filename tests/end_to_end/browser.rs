@@ -7,7 +7,7 @@ use std::process::Command;
 use granary_tests::{built, cli, soak, tool};
 use tempfile::TempDir;
 
-use crate::own_crate::new_script_of_edition_2;
+use crate::own_crate::new_script;
 use crate::typescript::{self, link_packages};
 
 #[test]
@@ -67,7 +67,7 @@ fn slow_users_stay_apart_in_shared_queues_and_behind_a_cache() {
         return;
     }
     let directory = TempDir::new().unwrap();
-    let project = new_script_of_edition_2(directory.path(), "desks");
+    let project = new_script(directory.path(), "desks");
     link_packages(&project, "project", &["package.json"]);
     let script = built::repository().join("guest-sdk/typescript/test/guests/desk.ts");
     fs::copy(script, project.join("src/index.ts")).unwrap();

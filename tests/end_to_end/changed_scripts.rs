@@ -8,7 +8,7 @@ use granary_tests::{Host, Request, wait};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::own_crate::new_script_of_edition_2;
+use crate::own_crate::new_script;
 use crate::typescript::{has_tools, link_packages};
 
 const SCRIPT: &str = "
@@ -38,7 +38,7 @@ fn slow_a_script_is_checked_against_its_pending_work_and_its_states() {
         return;
     }
     let (host, directory) = (Host::start(), TempDir::new().unwrap());
-    let project = new_script_of_edition_2(directory.path(), "trips");
+    let project = new_script(directory.path(), "trips");
     link_packages(&project, "project", &["package.json"]);
     deploy(&host, &project, SCRIPT, &[]).ok();
     let call = |path: &str| host.client().call(path, "[]");
@@ -154,7 +154,7 @@ fn slow_a_deploy_tells_of_a_failed_start_and_a_renamed_property_and_succeeds() {
         return;
     }
     let (host, directory) = (Host::start(), TempDir::new().unwrap());
-    let project = new_script_of_edition_2(directory.path(), "starts");
+    let project = new_script(directory.path(), "starts");
     link_packages(&project, "project", &["package.json"]);
     let deployed = deploy(&host, &project, STARTS, &[]);
     for (kind, reason, verdict) in [

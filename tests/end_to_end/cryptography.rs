@@ -10,7 +10,7 @@ use granary_tests::secrets::{self, Key, SECRET};
 use granary_tests::{Host, built};
 use tempfile::TempDir;
 
-use crate::own_crate::new_script_of_edition_2;
+use crate::own_crate::new_script;
 use crate::typescript::{has_tools, link_packages};
 
 #[test]
@@ -19,7 +19,7 @@ fn slow_operations_agree_with_node_and_secrets_stay_on_the_host() {
         return;
     }
     let (key, directory) = (Key::of("a"), TempDir::new().unwrap());
-    let project = new_script_of_edition_2(directory.path(), "scripted");
+    let project = new_script(directory.path(), "scripted");
     link_packages(&project, "project", &["package.json"]);
     let guests = built::repository().join("guest-sdk/typescript/test/guests");
     for name in ["scripted.ts", "signer.ts"] {

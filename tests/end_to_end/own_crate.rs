@@ -45,17 +45,9 @@ pub(crate) fn new(folder: &Path, words: &[&str]) -> PathBuf {
     folder.join(words[0])
 }
 
-/// Makes a TypeScript project for a test guest that is written for edition 2.
-pub(crate) fn new_script_of_edition_2(folder: &Path, name: &str) -> PathBuf {
-    let project = new(folder, &[name, "--lang", "typescript"]);
-    let settings = fs::read_to_string(project.join("grain.toml")).unwrap();
-    assert!(settings.contains("edition = 3"), "{settings}");
-    fs::write(
-        project.join("grain.toml"),
-        settings.replace("edition = 3", "edition = 2"),
-    )
-    .unwrap();
-    project
+/// Makes a TypeScript project from the default template.
+pub(crate) fn new_script(folder: &Path, name: &str) -> PathBuf {
+    new(folder, &[name, "--lang", "typescript"])
 }
 
 /// `granary dev` in a crate.
@@ -125,15 +117,14 @@ fn a_new_crate_is_served_and_each_save_of_it() {
     let mut browser = Client::new(url.trim_start_matches("http://").parse().unwrap());
     let allowed = browser.send(&Request::new("GET", "/v1/grains/counter/alice/get").header("origin", ORIGIN));
     assert_eq!(allowed.header("access-control-allow-origin"), Some(ORIGIN));
-    let page = browser.fetch("/");
+    assert!(browser.fetch("/").text().contains("dashboard/main.js"));
+    let mut app_browser = Client::new(app.parse().unwrap());
+    let page = app_browser.fetch("/");
     assert_eq!(
         (&*page.text(), page.header("content-type")),
         ("a page", Some("text/html; charset=utf-8"))
     );
-    assert!(browser.fetch("/dashboard").text().contains("dashboard/main.js"));
-    browser.fetch("/../Cargo.toml").problem(404, "not_found");
-    let mut app_browser = Client::new(app.parse().unwrap());
-    assert_eq!(app_browser.fetch("/").text(), "a page");
+    app_browser.fetch("/../Cargo.toml").problem(404, "not_found");
     let sign_in = Request::new("POST", "/v1/dev/token").body(r#"{"subject": "alice"}"#);
     app_browser.send(&sign_in).expect(200);
     app_browser
@@ -157,15 +148,9 @@ fn a_new_crate_is_served_and_each_save_of_it() {
 }
 
 #[test]
-fn slow_an_earlier_release_s_project_builds_its_tests_with_the_vendored_sdk_and_no_c_compiler() {
+fn slow_a_project_builds_its_tests_with_the_vendored_sdk_and_no_c_compiler() {
     let folder = TempDir::new().unwrap();
-    let project = new(folder.path(), &["earlier"]);
-    // As 8bdc53f wrote it. It names nothing in `vendor` but the SDK.
-    let manifest = "[package]\nname = 'earlier'\nversion = '0.1.0'\nedition = '2024'\n\
-        [lib]\ncrate-type = ['cdylib']\n\
-        [dependencies]\ngranary-sdk = { path = 'vendor/guest-sdk' }\n\
-        [workspace]\nexclude = ['vendor']\n";
-    fs::write(project.join("Cargo.toml"), manifest).unwrap();
+    let project = new(folder.path(), &["vendored"]);
     let mut cargo = Command::new(env!("CARGO"));
     // Each run compiles the vendored crates again, because their files are new.
     cargo.args([soak::or("check", "test"), "--tests", "--offline", "--quiet"]);
@@ -173,6 +158,59 @@ fn slow_an_earlier_release_s_project_builds_its_tests_with_the_vendored_sdk_and_
     let ended = run(cargo.env("CC", "false").current_dir(&project));
     ended.ok();
     assert!(!ended.stderr.contains("warning"), "{ended:?}");
+}
+
+const ACCOUNT: &str = r#"
+use granary_sdk::prelude::*;
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Account {
+    balance: u8,
+}
+
+#[grain]
+impl Account {
+    pub fn deposit(&mut self, amount: u8) -> Result<u8, String> {
+        self.balance = self.balance.checked_add(amount).ok_or("the account is full")?;
+        Ok(self.balance)
+    }
+
+    pub fn transfer(&mut self, ctx: &Context, to: String, amount: u8) -> Result<u8, CallError<String>> {
+        self.balance -= amount;
+        ctx.grain::<Account>(to).deposit(amount)
+    }
+}
+
+granary_sdk::export!(Account);
+"#;
+
+#[test]
+fn slow_a_crate_that_is_written_by_hand_undoes_a_refused_transfer() {
+    let (host, folder) = (Host::start(), TempDir::new().unwrap());
+    let (project, sdk) = (folder.path(), built::repository().join("guest-sdk"));
+    // With the templates' profile and versions, it reuses the dependencies that they have compiled.
+    let manifest = format!(
+        "[package]\nname = 'accounts'\nedition = '2024'\n[lib]\ncrate-type = ['cdylib']\n\
+         [dependencies]\ngranary-sdk.path = {sdk:?}\n[profile.release]\noverflow-checks = true\n"
+    );
+    fs::write(project.join("Cargo.toml"), manifest).unwrap();
+    fs::copy(built::repository().join("Cargo.lock"), project.join("Cargo.lock")).unwrap();
+    fs::create_dir(project.join("src")).unwrap();
+    fs::write(project.join("src/lib.rs"), ACCOUNT).unwrap();
+    granary_in(project, &host, &["deploy"], &[("CARGO_TARGET_DIR", &target())]).ok();
+
+    let mut client = host.client();
+    let mut deposit_in_both =
+        |args| ["ann", "bob"].map(|key| client.call(&format!("account/{key}/deposit"), args).integer());
+    deposit_in_both("[200]");
+    let transfer = |args| host.client().call("account/ann/transfer", args);
+    assert_eq!(
+        transfer(r#"["bob", 100]"#).problem(422, "guest_error")["committed"],
+        "no"
+    );
+    assert_eq!(deposit_in_both("[0]"), [200, 200]);
+    transfer(r#"["bob", 50]"#).expect(200);
+    assert_eq!(deposit_in_both("[0]"), [150, 250]);
 }
 
 /// Starts a host, and deploys a new project of a template, which must have these types.

@@ -8,6 +8,7 @@ use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 
 use granary_tests::cli::run;
 use granary_tests::{Client, built, tool, wait};
@@ -216,21 +217,21 @@ fn effects_happen(client: &mut Client, url: &str) {
     ] {
         run(Command::new(built::granary()).args(words).args(["--host", url])).ok();
     }
-    let fetch = "return ctx.fetch(null, ctx.config('url'), { json: [1n], timeoutMs: 200000 }).paid('order') >= 0n";
-    assert_eq!(evaluate(client, fetch), true);
-    let mut request = BufReader::new(server.accept().unwrap().0);
-    let head = (&mut request)
-        .lines()
-        .map(Result::unwrap)
-        .take_while(|line| !line.is_empty());
-    assert!(head.collect::<Vec<_>>()[0].starts_with("POST / "));
-    let mut body = [0; 3];
-    request.read_exact(&mut body).unwrap();
-    assert_eq!(&body, b"[1]");
-    let response = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue";
-    request.get_mut().write_all(response).unwrap();
-    let seen = json!([["order", true, "callback"]]);
-    wait::until_equal("the callback", seen, || evaluate(client, "return self.seen"));
+    let serving = thread::spawn(move || {
+        let mut request = BufReader::new(server.accept().unwrap().0);
+        let head = (&mut request)
+            .lines()
+            .map(Result::unwrap)
+            .take_while(|line| !line.is_empty());
+        assert!(head.collect::<Vec<_>>()[0].starts_with("POST /charges "));
+        let mut body = [0; 11];
+        request.read_exact(&mut body).unwrap();
+        assert_eq!(&body, br#"{"cents":5}"#);
+        let response = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue";
+        request.get_mut().write_all(response).unwrap();
+    });
+    assert_eq!(client.call("http-probe/a/pay", "[]").value(), true);
+    serving.join().unwrap();
 
     assert_eq!(
         client.call("http-probe/b/remind", "[]").json(),

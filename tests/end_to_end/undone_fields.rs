@@ -10,14 +10,13 @@ use granary_tests::{Host, Request, built};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::own_crate::new_script_of_edition_2;
+use crate::own_crate::new_script;
 use crate::typescript::{has_tools, link_packages};
 
 const GRAIN: &str = "rows/a";
 
 fn roll_back(host: &Host, kind: &str) {
-    let request = Request::new("POST", format!("/v1/modules/{kind}/rollback"));
-    host.client().send(&request).expect(200);
+    host.client().roll_back(kind).expect(200);
 }
 
 fn state(host: &Host, grain: &str) -> Value {
@@ -87,9 +86,12 @@ fn slow_a_deploy_after_a_rollback_strips_only_what_the_undone_revision_added() {
     assert!(reason.contains("revision 1 has `head.title` too"), "{reason}");
 
     let fix = "title guests|id tax|";
-    let dry_run = Request::new("POST", "/v1/modules/rows/dry-run").body(module(fix));
+    let dry_run = Request::dry_run("rows", &module(fix), "");
     let drops = json!([{"field": "head.visits", "declared": true, "grains": 1, "example": "a"}]);
-    assert_eq!(host.client().send(&dry_run).value()["drops"], drops);
+    assert_eq!(
+        host.client().send(&dry_run).value()["types"][0]["check"]["drops"],
+        drops
+    );
     deploy(&host, fix);
     assert_eq!(touch(&host), 4, "{}", failure(&host, GRAIN));
     let expected = json!({"head": {"title": 5, "guests": 0}, "rows": [{"id": 1, "tax": 2}]});
@@ -144,7 +146,7 @@ fn slow_typescript_grains_are_rolled_back_and_export_only_what_imports() {
         return;
     }
     let (host, directory) = (Host::start(), TempDir::new().unwrap());
-    let project = new_script_of_edition_2(directory.path(), "tally");
+    let project = new_script(directory.path(), "tally");
     link_packages(&project, "project", &["package.json"]);
     for entry in fs::read_dir(project.join("src")).unwrap() {
         fs::remove_file(entry.unwrap().path()).unwrap();
