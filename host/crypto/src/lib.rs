@@ -6,11 +6,11 @@
 //! **Not here:** the rules of the Web Crypto API for usages and JSON Web Keys (the SDK), threads and CPU limits
 //! (`granary_wasm`).
 
+pub mod earlier;
 mod ecdsa;
 mod ed25519;
 mod error;
 mod key;
-pub mod released;
 mod request;
 mod rsa;
 mod symmetric;
@@ -125,14 +125,14 @@ impl Operation {
 pub fn fuzz_crypto(bytes: &[u8]) {
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
     let (method, request) = bytes.split_at(bytes.iter().position(|byte| *byte == b'\n').unwrap_or(0));
-    let request = released::read_request(&String::from_utf8_lossy(method), request);
+    let request = earlier::read_request(&String::from_utf8_lossy(method), request);
     let Ok(operation) = request.and_then(|request| Operation::new(request, |_| Ok(SECRET.into()))) else {
         return;
     };
     // Those take seconds by design.
     if operation.request.operation != Method::Generate && operation.request.iterations < 100 {
-        let result = (operation.run()).map_or_else(|error| error.message.into_bytes(), released::write_output);
-        let encoded = String::from_utf8_lossy(&released::write_output(Output::Bytes(SECRET.into()))).into_owned();
+        let result = (operation.run()).map_or_else(|error| error.message.into_bytes(), earlier::write_output);
+        let encoded = String::from_utf8_lossy(&earlier::write_output(Output::Bytes(SECRET.into()))).into_owned();
         let is_asked = operation.key.is_some_and(|key| key.is_secret);
         assert!(!is_asked || !String::from_utf8_lossy(&result).contains(encoded.trim_matches(['"', '='])));
     }

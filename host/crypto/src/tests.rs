@@ -5,13 +5,13 @@ use base64::prelude::BASE64_STANDARD;
 use granary_core::guest::wit::crypto::Scheme;
 use serde_json::{Value, json};
 
-use super::{CryptoError, Operation, released};
+use super::{CryptoError, Operation, earlier};
 
 fn run(method: &str, request: &Value, secret: &str) -> Result<Value, CryptoError> {
-    let operation = Operation::new(released::read_request(method, request.to_string().as_bytes())?, |_| {
+    let operation = Operation::new(earlier::read_request(method, request.to_string().as_bytes())?, |_| {
         Ok(secret.into())
     })?;
-    Ok(serde_json::from_slice(&released::write_output(operation.run()?)).unwrap())
+    Ok(serde_json::from_slice(&earlier::write_output(operation.run()?)).unwrap())
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn degenerate_rsa_keys_are_refused() {
 fn a_scheme_derives_only_hmac_keys() {
     let sign = |name: &str, scheme: Option<Scheme>, secret: &str| {
         let json = json!({"name": name, "hash": "SHA-256", "key": {"format": "raw", "secret": "k"}, "data": "aGk="});
-        let mut request = released::read_request("sign", json.to_string().as_bytes())?;
+        let mut request = earlier::read_request("sign", json.to_string().as_bytes())?;
         request.key.as_mut().unwrap().scheme = scheme;
         Operation::new(request, |_| Ok(secret.into()))?.run()
     };

@@ -10,6 +10,7 @@ mod abi;
 mod compiler;
 mod config;
 mod describe;
+mod earlier;
 mod engine;
 mod engine_error;
 mod failure;
@@ -31,6 +32,7 @@ mod trace;
 pub use self::compiler::compile_child;
 pub use self::config::{CompilerConfig, CompilerPlace, ModuleLimits, WasmConfig};
 pub use self::describe::{DescribeError, DescribeFailure, describe};
+pub use self::earlier::{FAILED_SAVE_CHECK, without_save_check};
 pub use self::engine::{Engine, Prepared};
 pub use self::engine_error::EngineError;
 pub use self::failure::StartError;
@@ -39,8 +41,8 @@ pub use self::initialize::{InitError, initialize};
 pub use self::instance::Instance;
 pub use self::instance::scratch::scratch_memory_bytes;
 pub use self::module::{
-    CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, has_init_hook, split_generations,
-    unwrap_component, with_generations, without_save_check,
+    CheckedModule, Module, ModuleError, debug_bytes, debug_remedy, has_init_hook, split_generations, unwrap_component,
+    with_generations,
 };
 pub use self::pool::{Footprint, Occupant, Parked, Pool, Undo, Vacant};
 pub use self::slab::limits::prepare_address_space;

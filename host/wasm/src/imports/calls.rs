@@ -32,7 +32,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
                 }
                 let reply = match call.kind.as_str() {
                     // Modules of release 0.4.0 call these two instead of importing functions.
-                    granary_crypto::released::TYPE => crypto::answer_call(state, call).await?,
+                    granary_crypto::earlier::TYPE => crypto::answer_call(state, call).await?,
                     HOST_TYPE => state.turn()?.host.function(&call.method, &call.args),
                     _ => invoke(state, vec![call]).await?.remove(0),
                 };

@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use granary_core::guest::wit::crypto::{Output, Request};
 use granary_core::guest::{GuestCall, GuestCallError, LogLevel, LogSource, TurnFailure};
-use granary_crypto::{Cost, CryptoError, Operation, released};
+use granary_crypto::{Cost, CryptoError, Operation, earlier};
 use tokio::sync::Semaphore;
 
 use super::GuestState;
@@ -25,8 +25,8 @@ pub(super) async fn answer_call(
     state: &mut GuestState,
     call: GuestCall,
 ) -> wasmtime::Result<Result<Vec<u8>, GuestCallError>> {
-    Ok(match released::read_request(&call.method, &call.args) {
-        Ok(request) => perform(state, request).await?.map(released::write_output),
+    Ok(match earlier::read_request(&call.method, &call.args) {
+        Ok(request) => perform(state, request).await?.map(earlier::write_output),
         Err(error) => Err(error.into()),
     })
 }

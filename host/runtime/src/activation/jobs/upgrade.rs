@@ -9,12 +9,12 @@
 //! **Not here:** when a grain is upgraded and what a failure means (the machine), the commit (the driver).
 
 pub(in crate::activation) mod ahead;
+mod earlier;
 pub(super) mod exported;
 pub(crate) mod floats;
 pub(crate) mod imported;
 pub(crate) mod limits;
 mod loading;
-mod older_sdks;
 mod refusals;
 mod saving;
 pub(crate) mod strip;
@@ -204,7 +204,7 @@ async fn convert(
     let saved = saving::save(parts, (old, &from), &loader.host(), target).await;
     let state = Bytes::from(ended(("save", &from), saved)?);
     let undone = revisions.and_then(|revisions| undo::Undone::of(revisions, &from, target));
-    let extra = older_sdks::verification_bytes(&from, target, &state);
+    let extra = earlier::verification_bytes(&from, target, &state);
     // Stripping makes a copy, which is saved again.
     let copies = if undone.is_some() { 3 } else { 1 };
     let bytes = copies * state.len() as u64 + extra;
@@ -219,7 +219,7 @@ async fn convert(
             Vec::new(),
         ),
     };
-    older_sdks::verify(&mut loaded.resident, loader.host(), floats).await?;
+    earlier::verify(&mut loaded.resident, loader.host(), floats).await?;
     let delta = loaded.resident.take_delta().map_err(|error| {
         tracing::error!(grain = %loader.grain, %error, "cannot capture an upgraded grain's changes");
         StepError::Host(CallFailure::before(

@@ -10,7 +10,7 @@ use granary_core::id::GrainName;
 use super::floats::Floats;
 use super::limits::copy_cpu;
 use super::loading::{Loader, StepError};
-use super::{convert_in_time, older_sdks};
+use super::{convert_in_time, earlier};
 use crate::activation::Parts;
 use crate::activation::jobs::image::{GrainImage, SavedState};
 use crate::activation::memory::reservation;
@@ -25,8 +25,9 @@ pub async fn load_image(
     target: &Arc<Deployment>,
     state: SavedState,
 ) -> Result<GrainImage, CallFailure> {
-    // A script of edition 1 saves this after a failed `activate`. Elsewhere it is a mistake, which would reset the grain.
-    if state.bytes == b"null" && target.contract.undoes_failures() && !target.code().saves_exactly() {
+    // A script that commits failed deliveries saves this after a failed `activate`. Elsewhere it is a mistake, which would reset the grain.
+    if state.bytes == b"null" && !target.contract.rules().commits_failed_deliveries() && !target.code().saves_exactly()
+    {
         let detail = "the state is null: correct it in the input, or remove its line";
         return Err(CallFailure::before(Code::BadArguments, detail));
     }
@@ -34,7 +35,7 @@ pub async fn load_image(
     let _room = reservation::of_bytes(&parts.budget, state.bytes.len() as u64).await?;
     let is_own_version = state.version == target.contract.description.version;
     let loader = Loader {
-        // The Rust SDK would speak of an upgrade. TypeScript's edition 1 reports a mismatched type only in the log.
+        // The Rust SDK would speak of an upgrade. The oldest scripts report a mismatched type only in the log.
         is_silent: target.code().saves_exactly(),
         ..Loader::of_copy(parts, grain, &state.bytes)
     };
@@ -106,7 +107,7 @@ async fn load(loader: Loader<'_>, target: &Arc<Deployment>, state: SavedState) -
     let memory = loaded.resident.take_delta();
     let memory =
         memory.map_err(|error| refusal(Code::Internal, format!("cannot capture the loaded state: {error}")))?;
-    older_sdks::verify(&mut loaded.resident, loader.host(), floats).await?;
+    earlier::verify(&mut loaded.resident, loader.host(), floats).await?;
     if let Some((_, undeclared)) = loader.drops(loaded).await?
         && !undeclared.is_empty()
     {

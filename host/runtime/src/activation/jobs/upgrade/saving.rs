@@ -8,7 +8,7 @@ use std::sync::Arc;
 use granary_core::guest::{Answer, Fault, TurnFailure, TurnHost};
 use granary_wasm::Instance;
 
-use super::older_sdks::{self, failed_save_check};
+use super::earlier::{self, failed_save_check};
 use crate::activation::Parts;
 use crate::modules::Deployment;
 
@@ -26,7 +26,7 @@ pub(super) async fn save(
     host: &Arc<dyn TurnHost>,
     target: &Deployment,
 ) -> Saved {
-    let saved = older_sdks::save(&mut old, host, target).await;
+    let saved = earlier::save(&mut old, host, target).await;
     let skips_check = target.contract.description.skip_save_check;
     if !failed_save_check(&saved) {
         return if skips_check { unverified(saved) } else { saved };
@@ -37,7 +37,7 @@ pub(super) async fn save(
         return advised(saved, advice);
     }
     let saved = match unchecked(parts, old, from).await {
-        Some(mut old) => older_sdks::save(&mut old, host, target).await,
+        Some(mut old) => earlier::save(&mut old, host, target).await,
         None => saved,
     };
     if !failed_save_check(&saved) {

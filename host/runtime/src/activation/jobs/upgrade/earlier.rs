@@ -1,4 +1,6 @@
-//! Works around defects in modules compiled with earlier releases of the Rust SDK.
+//! Works around defects in modules compiled with the Rust SDKs of releases 2f1b95c and 8bdc53f.
+//!
+//! Stored grains that are still on such a module need this: only that module can save their memories for an upgrade.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! Disables the round-trip check in modules compiled with the Rust SDK of release 8bdc53f.
+//! Disables the round-trip check in modules compiled with the Rust SDK of release 8bdc53f. Stored grains that are still
+//! on such a module need this to be upgraded.
 //!
 //! That SDK refuses to save a state whose encoding is not canonical, and a compiled module cannot be rebuilt without
 //! losing its grains' memories. Its check compares digests, all of which pass through one hash function. Replacing that

@@ -1,5 +1,5 @@
-//! The adapter for modules of release 0.4.0, which call the reserved type `#crypto` with JSON.
-//! `docs/reference/reserved-names.md` specifies it.
+//! The adapter for stored modules of release 0.4.0, which call the reserved type `#crypto` with JSON. Their grains need it
+//! for as long as they are on such a module. No current SDK builds one.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
