@@ -4,17 +4,17 @@
 //! recognize each other's replies. Two refinements build on that:
 //!
 //! - `abc` and `"abc"` have different ids, and a lookup tries both ([`Once::alias`]).
-//! - If [`Once::exact`] differs from the fingerprint, a second entry holds it, which older hosts carry but ignore.
+//! - If [`Once::exact`] differs from the fingerprint, a second entry holds it.
 //!
 //! **Not here:** how long replies are stored ([`reply_table`](crate::reply_table)).
 
+mod earlier;
 mod key;
-mod legacy;
 
 use std::num::NonZeroU64;
 
+pub use self::earlier::address_scope;
 pub use self::key::{KEY_LIMIT, is_valid_key};
-pub use self::legacy::address_scope;
 use crate::id::{CallId, CallRoot, GrainId};
 use crate::message::{Once, Work};
 use crate::reply_table::{ReplyTable, StoredReply, TableTime};
@@ -28,7 +28,7 @@ pub struct Mismatch;
 
 /// Identifies the call that `key` names at `grain`. Every [`address_scope`] counts as the [`SHARED_SCOPE`].
 pub fn once(scope: &str, key: &str, grain: GrainId, fingerprint: [u8; 16]) -> Once {
-    let (scope, legacy) = legacy::resolve(scope, key, grain);
+    let (scope, legacy) = earlier::resolve(scope, key, grain);
     let id = |key: &str| CallRoot::new(scope, key).sent_to(grain).call_id();
     Once {
         call: id(key),
@@ -79,7 +79,8 @@ pub fn look_up<'a>(
     let is_same = |stored: &StoredReply| match table.find(companion_id(stored.call), now) {
         Some(companion) => companion.fingerprint == exact,
         None => {
-            [once.fingerprint, exact].contains(&stored.fingerprint) || legacy::has_fingerprint(work, stored.fingerprint)
+            [once.fingerprint, exact].contains(&stored.fingerprint)
+                || earlier::has_fingerprint(work, stored.fingerprint)
         }
     };
     let current = table.find(once.call, now).or_else(by_alias);
@@ -88,7 +89,7 @@ pub fn look_up<'a>(
     }
     // Also after a mismatch: another address may have used the key since the upgrade.
     match once.legacy.and_then(|prefix| table.find_by_prefix(prefix.get(), now)) {
-        Some(stored) if legacy::has_fingerprint(work, stored.fingerprint) => Some(Ok(stored)),
+        Some(stored) if earlier::has_fingerprint(work, stored.fingerprint) => Some(Ok(stored)),
         old => current.or(old).map(|_| Err(Mismatch)),
     }
 }
