@@ -1,264 +1,100 @@
-//! The format of a description that comes with a deploy: which fields there are, and what may be in each.
+//! The stricter reading of a description that comes with a deploy.
 //!
-//! Reading passes over unknown fields, so that a deployed description can always be read. At a deploy, somebody can
-//! fix mistakes. A misspelt field would silently be the default, and a method with an impossible name could never be
-//! called.
+//! A stored description is read without regard to unknown fields, so that it always opens. At a deploy, somebody can fix
+//! mistakes: a misspelt field would silently be the default, and a type with an impossible name could never be called.
 
 use std::collections::BTreeSet;
 
 use granary_core::id::GrainType;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-/// The allowed values of a field.
-#[derive(Clone, Copy)]
-enum Format {
-    Text,
-    Version,
-    /// A number of milliseconds from 1 to 60,000.
-    Age,
-    Flag,
-    List,
-    Object,
-    Schema,
-    /// A schema, or null for none.
-    Error,
-}
+use super::{Description, Method, MethodKind};
 
-/// A field: its name, its format, and whether it has to be there.
-type Field = (&'static str, Format, bool);
+/// The longest that a read's reply may be cached.
+const STALE_LIMIT_MS: u32 = 60_000;
 
-const TYPE: [Field; 19] = [
-    ("name", Format::Text, true),
-    ("doc", Format::Text, false),
-    ("durability", Format::Text, true),
-    ("idempotency_window", Format::Text, false),
-    ("placement", Format::Text, false),
-    ("stateless", Format::Flag, false),
-    ("skip_save_check", Format::Flag, false),
-    ("version", Format::Version, false),
-    ("methods", Format::List, true),
-    ("topics", Format::List, false),
-    ("edition", Format::Version, false),
-    ("retry_for", Format::Text, false),
-    ("workflow", Format::Flag, false),
-    ("task_retention", Format::Text, false),
-    ("task_drain", Format::Text, false),
-    ("delete_after", Format::Text, false),
-    ("socket_state", Format::Schema, false),
-    ("row", Format::Object, false),
-    ("blobs", Format::Flag, false),
-];
-const ROW: [Field; 3] = [
-    ("method", Format::Text, true),
-    ("indexes", Format::List, false),
-    ("version", Format::Version, false),
-];
-const INDEX: [Field; 4] = [
-    ("name", Format::Text, true),
-    ("fields", Format::List, true),
-    ("unique", Format::Flag, false),
-    ("users", Format::Object, false),
-];
-const METHOD: [Field; 19] = [
-    ("name", Format::Text, true),
-    ("doc", Format::Text, false),
-    ("kind", Format::Text, true),
-    ("visibility", Format::Text, false),
-    ("users", Format::Object, false),
-    ("presence", Format::Text, false),
-    ("stale_ms", Format::Age, false),
-    ("params", Format::List, false),
-    ("result", Format::Schema, false),
-    ("error", Format::Error, false),
-    ("formerly", Format::List, false),
-    ("task", Format::Flag, false),
-    ("group", Format::Text, false),
-    ("limit", Format::Version, false),
-    ("signal", Format::Flag, false),
-    ("http", Format::Flag, false),
-    ("socket", Format::Text, false),
-    ("non_atomic", Format::Flag, false),
-    ("serializable", Format::Flag, false),
-];
-const TOPIC: [Field; 3] = [
-    ("name", Format::Text, true),
-    ("event", Format::Schema, false),
-    ("users", Format::Object, false),
-];
-const USERS: [Field; 3] = [
-    ("key", Format::Text, false),
-    ("hook", Format::Text, false),
-    ("visitors", Format::Flag, false),
-];
-const PARAM: [Field; 3] = [
-    ("name", Format::Text, true),
-    ("schema", Format::Schema, false),
-    ("required", Format::Flag, false),
-];
-
-/// The longest part of a guest's text that an error repeats, in characters.
-const SHOWN: usize = 60;
-
-/// Refuses a description that does not match the format. The error says where, and what was expected.
-pub(super) fn check(document: &Value) -> Result<(), String> {
-    let fields = object(document, "`describe`", &TYPE)?;
-    let name = text(fields, "name");
-    GrainType::new(name).map_err(|_| {
-        format!(
-            "`describe`, field `name`: {} is not a grain type: expected a letter a-z followed by at most \
-             62 characters from a-z, 0-9 and `-`",
-            shown(&fields["name"])
-        )
-    })?;
-    for (place, method) in named(fields, "methods", "method", "")? {
-        let fields = object(method, &place, &METHOD)?;
-        if !matches!(text(fields, "kind"), "read" | "write") {
-            let kind = shown(&fields["kind"]);
-            return Err(format!(
-                "{place}, field `kind`: {kind} is neither \"read\" nor \"write\""
-            ));
-        }
-        if text(fields, "kind") == "write" && fields.contains_key("stale_ms") {
-            return Err(format!(
-                "{place} has the field `stale_ms`, but is a write method: only read methods allow stale reads"
-            ));
-        }
-        for (place, param) in named(fields, "params", "parameter", &place)? {
-            object(param, &place, &PARAM)?;
-        }
-        check_users(fields, &place)?;
-    }
-    for (place, topic) in named(fields, "topics", "topic", "")? {
-        check_users(object(topic, &place, &TOPIC)?, &place)?;
-    }
-    if let Some(row) = fields.get("row") {
-        for (place, index) in named(object(row, "`describe`, field `row`", &ROW)?, "indexes", "index", "")? {
-            object(index, &place, &INDEX)?;
-        }
-    }
-    Ok(())
-}
-
-fn check_users(fields: &Map<String, Value>, place: &str) -> Result<(), String> {
-    let check = |users| object(users, &format!("{place}, field `users`"), &USERS).map(drop);
-    fields.get("users").map_or(Ok(()), check)
-}
-
-/// Checks that a value is an object with these fields and no others.
-fn object<'a>(value: &'a Value, place: &str, known: &[Field]) -> Result<&'a Map<String, Value>, String> {
-    let Value::Object(fields) = value else {
-        return Err(format!("{place} is {}: expected an object", shown(value)));
-    };
-    let list = || {
-        let names: Vec<String> = known.iter().map(|(name, ..)| format!("`{name}`")).collect();
-        names.join(", ")
-    };
-    if let Some(unknown) = fields.keys().find(|name| !known.iter().any(|field| field.0 == *name)) {
-        let name = shown(&Value::String(unknown.clone()));
+/// Reads a description, and refuses unknown fields and invalid values. The error says where, and repeats only the start of
+/// a guest's text.
+pub(super) fn read(document: &[u8]) -> Result<Description, String> {
+    let value: Value =
+        serde_json::from_slice(document).map_err(|error| format!("`describe` returned invalid JSON: {error}"))?;
+    let mut unknown = None;
+    let mut note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| dotted(&path));
+    let read = serde_path_to_error::deserialize(serde_ignored::Deserializer::new(&value, &mut note));
+    if let Some(path) = unknown {
         return Err(format!(
-            "{place} has an unknown field {name}: expected one of {}",
-            list()
+            "`describe` has the unknown field `{path:.200}`: see docs/reference/describe.md"
         ));
     }
-    for (name, format, is_required) in known {
-        match fields.get(*name) {
-            Some(value) if !format.fits(value) => {
-                return Err(format!(
-                    "{place}, field `{name}`: {} is not {}",
-                    shown(value),
-                    format.words()
-                ));
-            }
-            None if *is_required => {
-                return Err(format!(
-                    "{place} is missing the field `{name}`: expected {}",
-                    format.words()
-                ));
-            }
-            _ => {}
-        }
-    }
-    Ok(fields)
+    let description = read.map_err(|error| format!("`describe` is invalid: {:.250}", error.to_string()))?;
+    check(&description)?;
+    Ok(description)
 }
 
-/// The items of a list, each with its place; no name may be there twice.
-fn named<'a>(
-    fields: &'a Map<String, Value>,
-    list: &str,
-    what: &str,
-    within: &str,
-) -> Result<Vec<(String, &'a Value)>, String> {
-    let within = if within.is_empty() {
-        String::new()
-    } else {
-        format!("{within}, ")
-    };
-    let mut names = BTreeSet::new();
-    let mut found = Vec::new();
-    let items = fields
-        .get(list)
-        .and_then(Value::as_array)
-        .map_or(&[][..], Vec::as_slice);
-    for (at, item) in items.iter().enumerate() {
-        let place = match item.get("name") {
-            Some(name @ Value::String(text)) => {
-                let place = format!("{within}{what} {}", shown(name).replace('"', "`"));
-                if !names.insert(text) {
-                    return Err(format!("{place} is defined twice: names must be unique"));
-                }
-                place
-            }
-            _ => format!("{within}{what} number {}", at + 1),
-        };
-        found.push((place, item));
-    }
-    Ok(found)
-}
-
-/// A field that is known to be a text.
-fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
-    fields[name].as_str().unwrap_or_default()
-}
-
-impl Format {
-    fn fits(self, value: &Value) -> bool {
-        match self {
-            Format::Text => value.is_string(),
-            Format::Version => value.as_u64().is_some_and(|version| version <= u64::from(u32::MAX)),
-            Format::Age => value.as_u64().is_some_and(|ms| (1..=60_000).contains(&ms)),
-            Format::Flag => value.is_boolean(),
-            Format::List => value.is_array(),
-            Format::Object => value.is_object(),
-            Format::Schema => value.is_object() || value.is_boolean(),
-            Format::Error => value.is_object() || value.is_boolean() || value.is_null(),
-        }
-    }
-
-    fn words(self) -> &'static str {
-        match self {
-            Format::Text => "a string",
-            Format::Version => "a number from 0 to 4294967295",
-            Format::Age => "a number of milliseconds from 1 to 60000",
-            Format::Flag => "`true` or `false`",
-            Format::List => "an array",
-            Format::Object => "an object",
-            Format::Schema => {
-                "a JSON Schema (an object, `true` or `false`; use `{\"type\": \"null\"}` for a method \
-                 that returns nothing)"
-            }
-            Format::Error => "a JSON Schema (an object, `true` or `false`) or null",
-        }
+/// A path as `serde_path_to_error` writes it.
+fn dotted(path: &serde_ignored::Path<'_>) -> String {
+    use serde_ignored::Path;
+    match path {
+        Path::Root => String::new(),
+        Path::Map {
+            parent: Path::Root,
+            key,
+        } => key.clone(),
+        Path::Map { parent, key } => format!("{}.{key}", dotted(parent)),
+        Path::Seq { parent, index } => format!("{}[{index}]", dotted(parent)),
+        Path::Some { parent } | Path::NewtypeStruct { parent } | Path::NewtypeVariant { parent } => dotted(parent),
     }
 }
 
-/// A value as JSON, short.
-fn shown(value: &Value) -> String {
-    let text = value.to_string();
-    if text.chars().count() <= SHOWN {
-        return text;
+fn check(description: &Description) -> Result<(), String> {
+    GrainType::new(&description.name).map_err(|_| {
+        format!(
+            "`describe`, field `name`: `{:.60}` is not a grain type: expected a letter a-z followed by at most 62 \
+             characters from a-z, 0-9 and `-`",
+            description.name
+        )
+    })?;
+    if description.row.as_ref().is_some_and(|row| !row.generations.is_empty()) {
+        return Err("`describe` has the field `row.generations`, which only the host sets".to_owned());
     }
-    let start: String = text.chars().take(SHOWN).collect();
-    format!("{start}...")
+    check_schema("socket_state", description.socket_state.as_ref())?;
+    check_unique("topic", description.topics.iter().map(|topic| &topic.name))?;
+    for topic in &description.topics {
+        check_schema("event", Some(&topic.event)).map_err(|why| format!("topic `{:.128}`: {why}", topic.name))?;
+    }
+    (description.methods.iter())
+        .try_for_each(|method| check_method(method).map_err(|why| format!("method `{:.128}`: {why}", method.name)))
+}
+
+fn check_method(method: &Method) -> Result<(), String> {
+    match method.stale_ms {
+        Some(_) if method.kind == MethodKind::Write => return Err("only a read method can have `stale_ms`".to_owned()),
+        None | Some(1..=STALE_LIMIT_MS) => {}
+        Some(ms) => return Err(format!("`stale_ms` is {ms}: expected 1 to {STALE_LIMIT_MS}")),
+    }
+    check_unique("parameter", method.params.iter().map(|param| &param.name))?;
+    for param in &method.params {
+        check_schema("schema", Some(&param.schema)).map_err(|why| format!("parameter `{:.128}`: {why}", param.name))?;
+    }
+    check_schema("result", Some(&method.result))?;
+    check_schema("error", method.error.as_ref())
+}
+
+/// `null` stands for a missing schema, which allows any value.
+fn check_schema(field: &str, schema: Option<&Value>) -> Result<(), String> {
+    match schema {
+        None | Some(Value::Null | Value::Bool(_) | Value::Object(_)) => Ok(()),
+        Some(other) => Err(format!(
+            "`{field}` is {:.60}: expected a JSON Schema, which is an object, `true` or `false`",
+            other.to_string()
+        )),
+    }
+}
+
+fn check_unique<'a>(what: &str, mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    let twice = names.find(|name| !seen.insert(*name));
+    twice.map_or(Ok(()), |name| Err(format!("the {what} `{name:.128}` is defined twice")))
 }
 
 #[cfg(test)]
@@ -273,7 +109,7 @@ mod tests {
 
     fn whole() -> Value {
         json!({
-            "name": "bank", "doc": "", "durability": "committed", "placement": "primary", "version": 1,
+            "name": "bank", "doc": "", "durability": "committed", "placement": "primary", "version": 1, "edition": 3,
             "methods": [{
                 "name": "withdraw", "doc": "", "kind": "write",
                 "params": [{ "name": "amount", "schema": { "type": "integer" }, "required": true }],
@@ -330,95 +166,43 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_one_of_a_grain_type() {
-        for name in ["", "My Counter", "Bank", "7up", &"x".repeat(64)] {
+    fn a_mistake_is_refused_with_its_place() {
+        let long = "ü".repeat(1 << 20);
+        for name in ["", "My Counter", "Bank", "7up", &"x".repeat(64), &long] {
             refused(&with("/name", json!(name)), "is not a grain type");
         }
-        refused(&with("/name", json!("ü".repeat(1 << 20))), "is not a grain type");
-        refused(&with("/name", json!(5)), "`describe`, field `name`: 5 is not a string");
+        let generations = json!({ "method": "row", "generations": { "id": 1 } });
+        for (pointer, value, words) in [
+            ("/name", json!(5), "name: invalid type: integer `5`"),
+            ("/version", json!(-1), "version: invalid value"),
+            ("/version", json!(long), "version: invalid type"),
+            ("/durabilty", json!("relaxed"), "unknown field `durabilty`"),
+            (
+                "/row",
+                json!({ "method": "row", "index": [] }),
+                "unknown field `row.index`",
+            ),
+            ("/row", generations, "only the host sets"),
+            ("/methods", json!([5]), "methods[0]: invalid type"),
+            ("/methods/0/returns", json!({}), "unknown field `methods[0].returns`"),
+            ("/methods/0/kind", json!("Read"), "methods[0].kind: unknown variant"),
+            ("/methods/0/stale_ms", json!(100), "`withdraw`: only a read method"),
+            ("/methods/0/error", json!([]), "`withdraw`: `error` is []"),
+            ("/methods/0/params/0/type", json!("x"), "`methods[0].params[0].type`"),
+            ("/methods/0/params/0/schema", json!("x"), "`amount`: `schema` is \"x\""),
+        ] {
+            refused(&with(pointer, value), words);
+        }
+        refused(&without("/methods/0/kind"), "methods[0]: missing field `kind`");
     }
 
     #[test]
-    fn a_field_that_is_none_is_named_with_those_that_there_are() {
-        refused(
-            &with("/durabilty", json!("relaxed")),
-            "`describe` has an unknown field \"durabilty\": expected one of `name`",
-        );
-        refused(
-            &with("/methods/0/returns", json!({})),
-            "method `withdraw` has an unknown field \"returns\"",
-        );
-        refused(
-            &with("/methods/0/params/0/type", json!("integer")),
-            "method `withdraw`, parameter `amount` has an unknown field \"type\": expected one of `name`, `schema`, `required`",
-        );
-    }
-
-    #[test]
-    fn only_a_read_says_how_old_a_reply_may_be() {
+    fn a_cached_read_is_at_most_a_minute_old() {
         let mut read = with("/methods/0/kind", json!("read"));
-        read["methods"][0]["stale_ms"] = json!(100);
+        read["methods"][0]["stale_ms"] = json!(60_000);
         assert_eq!(deployed(&read), Ok(()));
         read["methods"][0]["stale_ms"] = json!(60_001);
-        refused(
-            &read,
-            "field `stale_ms`: 60001 is not a number of milliseconds from 1 to 60000",
-        );
-        refused(
-            &with("/methods/0/stale_ms", json!(100)),
-            "method `withdraw` has the field `stale_ms`, but is a write method",
-        );
-    }
-
-    #[test]
-    fn a_schema_is_an_object_or_a_truth_value() {
-        refused(
-            &with("/methods/0/params/0/schema", json!("integer")),
-            "method `withdraw`, parameter `amount`, field `schema`: \"integer\" is not a JSON Schema",
-        );
-        refused(
-            &with("/methods/0/params/0/schema", Value::Null),
-            "null is not a JSON Schema",
-        );
-        refused(
-            &with("/methods/0/result", Value::Null),
-            "method `withdraw`, field `result`: null is not a JSON Schema",
-        );
-        refused(
-            &with("/methods/0/error", json!([])),
-            "method `withdraw`, field `error`: [] is not",
-        );
-    }
-
-    #[test]
-    fn what_is_missing_or_something_else_is_said_with_its_place() {
-        refused(
-            &without("/methods/0/kind"),
-            "method `withdraw` is missing the field `kind`",
-        );
-        refused(
-            &with("/methods/0/kind", json!("Read")),
-            "method `withdraw`, field `kind`: \"Read\" is neither",
-        );
-        refused(
-            &without("/methods/0/name"),
-            "method number 1 is missing the field `name`",
-        );
-        refused(
-            &without("/methods/0/params/0/name"),
-            "method `withdraw`, parameter number 1 is missing",
-        );
-        refused(
-            &with("/methods/0/params", json!({})),
-            "method `withdraw`, field `params`: {} is not an array",
-        );
-        refused(
-            &with("/methods", json!([5])),
-            "method number 1 is 5: expected an object",
-        );
-        refused(&json!([]), "`describe` is []: expected an object");
-        refused(&with("/version", json!(-1)), "field `version`: -1 is not a number");
-        refused(&with("/methods/0/params/0/required", json!("yes")), "field `required`");
+        refused(&read, "`stale_ms` is 60001: expected 1 to 60000");
     }
 
     #[test]
@@ -431,9 +215,9 @@ mod tests {
         };
         refused(
             &twice("/methods/0/params"),
-            "method `withdraw`, parameter `amount` is defined twice",
+            "`withdraw`: the parameter `amount` is defined twice",
         );
-        refused(&twice("/methods"), "method `withdraw` is defined twice");
+        refused(&twice("/methods"), "the method `withdraw` twice");
     }
 
     #[test]
@@ -441,7 +225,7 @@ mod tests {
         for older in [
             with("/durabilty", json!("relaxed")),
             with("/name", json!("My Counter")),
-            with("/methods/0/result", Value::Null),
+            with("/methods/0/result", json!("integer")),
         ] {
             Contract::read(older.to_string().as_bytes()).unwrap();
         }
