@@ -11,7 +11,7 @@ pub mod granary {
     pub mod grain {
         /// Synchronous calls to other grains.
         ///
-        /// In edition 3, the callee commits together with an atomic caller. Otherwise it commits independently.
+        /// The callee commits together with an atomic caller. Otherwise it commits independently.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod calls {
             #[used]
@@ -1350,7 +1350,7 @@ pub mod granary {
             /// Returns the immediate caller as a UTF-8 JSON object, which is one of:
             ///
             /// - `{"kind": "user", "subject": "...", "claims": {...}}`: an end user, with the claims of the verified token.
-            ///   In edition 3, a call on a client's WebSocket adds `"connection": "..."`;
+            ///   A call on a client's WebSocket adds `"connection": "..."`;
             /// - `{"kind": "service", "name": "..."}`: a client with service rights; `name` is the name of its token, or null;
             /// - `{"kind": "grain", "type": "...", "key": "..."}`: a grain that made a call or sent a message;
             /// - `{"kind": "schedule", "name": "..."}`: one of this grain's schedules;
@@ -1634,7 +1634,7 @@ pub mod granary {
                 /// started, and goes on repeating a call or request. Otherwise one that is between two attempts fails with
                 /// `cancelled`.
                 pub is_shielded: bool,
-                /// For `call` and `fetch` in edition 3: for how many milliseconds the host repeats it after a failure.
+                /// For `call` and `fetch`: for how many milliseconds the host repeats it after a failure.
                 pub retry_for: ::core::option::Option<u64>,
             }
             impl ::core::fmt::Debug for Wait {
@@ -7252,15 +7252,14 @@ pub mod granary {
                 BadArguments,
                 /// The module has no such method. Nothing is committed.
                 UnknownMethod,
-                /// The method returned an application error. The turn's changes are committed, unless the fault has a `code`
-                /// and the host rolls the turn back as for `call-failed`.
+                /// The method returned an application error. The host undoes an atomic method. A non-atomic one commits, unless
+                /// the fault has a `code` and the host undoes the turn as for `call-failed`.
                 GuestError,
-                /// The method propagated the failure of a call or an effect. The turn's changes are committed, with one
-                /// exception in edition 2: the host rolls back a message, schedule or callback, and any turn below one.
+                /// The method propagated the failure of a call or an effect. The host undoes an atomic method. It undoes a
+                /// non-atomic one only in a message or a schedule, or in a call below one.
                 CallFailed,
-                /// The guest could not initialize the state, so the method did not run. The host rolls back the turn and its
-                /// effects. Callers get `guest_error` if the fault has an `error`, and otherwise its `code`. Only modules of
-                /// edition 2 may return this.
+                /// The guest could not initialize the state, so the method did not run. The host undoes the turn and its
+                /// effects. Callers get `guest_error` if the fault has an `error`, and otherwise its `code`.
                 ActivationFailed,
             }
             impl ::core::fmt::Debug for FaultKind {
@@ -7315,8 +7314,8 @@ pub mod granary {
                 /// The HTTP status of a response with `error`, from 400 to 599. The default is 422.
                 pub status: ::core::option::Option<u16>,
                 /// The error code of the failed call or effect that caused this error, such as `deadlock`, or `guest_error` for
-                /// a callee's application error. `call-failed` always has one. In edition 2, `guest-error` and
-                /// `activation-failed` have one unless the error is the guest's own.
+                /// a callee's application error. `call-failed` always has one. `guest-error` and `activation-failed`
+                /// have one unless the error is the guest's own.
                 pub code: ::core::option::Option<_rt::String>,
             }
             impl ::core::fmt::Debug for Fault {
@@ -8368,7 +8367,7 @@ pub mod exports {
                     fn describe() -> _rt::Vec<u8>;
                     /// Runs one method. `args` is a UTF-8 JSON array with one value per parameter, in the order of the description. The
                     /// result is one UTF-8 JSON value. On a grain's first call, the guest must initialize the state before it runs the
-                    /// method. A guest of edition 2 should do so for an unknown method too: the host calls the method with the empty name
+                    /// method. It should do so for an unknown method too: the host calls the method with the empty name
                     /// to tell the calls of the initialization from those of a message.
                     #[allow(async_fn_in_trait)]
                     fn call(
@@ -8898,9 +8897,7 @@ ranary:grain/effect-grain-with-all-of-its-exports-removed@0.1.0\x04\0\x0b2\x01\0
 cessed-by\x02\x0dwit-component\x070.264.0\x10wit-bindgen-rust\x060.64.1";
 #[cfg(not(target_family = "wasm"))]
 const _: () = {
-    #[unsafe(
-        export_name = "__wit_bindgen_world_granaryX3AgrainX400X2E1X2E0X2Feffect_grain_with_all_of_its_exports_removed"
-    )]
+    #[unsafe(export_name = "__wit_bindgen_world_granaryX3AgrainX400X2E1X2E0X2Feffect_grain_with_all_of_its_exports_removed")]
     unsafe extern "C" fn __wit_bindgen_world(len: *mut usize) -> *const u8 {
         if !len.is_null() {
             unsafe {

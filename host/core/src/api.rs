@@ -382,8 +382,8 @@ impl CallFailure {
         CallFailure { detail, ..failure }
     }
 
-    /// Gives an unknown outcome a code that guests take for one. That is `deadline` rather than a new code: a guest may
-    /// propagate the code into a stored reply, which hosts of earlier releases have to read.
+    /// Gives an unknown outcome a code that guests take for one. That is `deadline` rather than a new code: stored
+    /// modules know no other.
     pub fn with_evident_doubt(self) -> CallFailure {
         if self.committed != Committed::Unknown || !self.code.means_no_effect_to_guests() {
             return self;

@@ -39,7 +39,7 @@ pub struct User {
     pub expires_ms: u64,
     /// For a visitor, the subject that its request would have without a token. Guests do not see it.
     pub address: Option<Arc<str>>,
-    /// The ID of the [connection](User::connection_id) that carries the call. Set only for a type of edition 3.
+    /// The ID of the [connection](User::connection_id) that carries the call. Not set for a module with earlier rules.
     pub connection: Option<Arc<str>>,
 }
 
@@ -161,7 +161,6 @@ impl Encoding for Identity {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
             Identity::Service(name) => (0u32, name.clone()).put(out),
-            // No type has connections below format level 4.
             Identity::User(user) if let Some(connection) = &user.connection => {
                 (6u32, connection.clone()).put(out);
                 (user.subject.clone(), user.claims.clone()).put(out);
@@ -169,7 +168,6 @@ impl Encoding for Identity {
             }
             Identity::User(user) => match &user.address {
                 None => (1u32, (user.subject.clone(), (user.claims.clone(), user.expires_ms))).put(out),
-                // No type admits visitors below format level 3.
                 Some(address) => (5u32, (user.subject.clone(), (user.expires_ms, address.clone()))).put(out),
             },
             Identity::Grain(grain) => (2u32, grain.clone()).put(out),

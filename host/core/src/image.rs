@@ -13,7 +13,7 @@ use crate::system::{BlobSet, Encoding};
 
 /// The first byte of an encoded image.
 const FORMAT: u8 = 1;
-/// That of one with blobs, which needs format level 4.
+/// That of one with blobs.
 const FORMAT_WITH_BLOBS: u8 = 2;
 
 /// A grain's memory and the module that wrote it.

@@ -125,7 +125,7 @@ pub enum Outcome {
         /// The HTTP status, if it isn't the code's.
         status: Option<u16>,
     },
-    /// An atomic method's error, which has committed nothing but this reply. Stored only at format level 4.
+    /// An atomic method's error, which has committed nothing but this reply.
     Undone {
         /// The error's value as UTF-8 JSON.
         error: Option<Vec<u8>>,

@@ -62,8 +62,8 @@ pub use self::tasks::{
     CANCEL, CANCEL_TASK, Control, EarlySignal, Ended, EventKind, Groups, PendingCall, Place, Progress, Pull, Pulled,
     QUEUE_BYTE_LIMIT, QUEUE_LIMIT, REPLY, Repeats, Resume, SIGNAL_LIMIT, Signal, Standing, Submitter, TASK_BYTE_LIMIT,
     TASK_LIMIT, TASK_METHOD, Task, TaskEdit, TaskError, TaskEvent, TaskFilter, TaskId, TaskKey, TaskRequest, TaskRerun,
-    TaskResult, TaskRun, TaskState, TaskView, Tasks, USER_TASK_LIMIT, Unsent, UnsentRequest, WAIT_LIMIT, Wait,
-    WaitGraph, WaitId, WaitKind, WaitingTask, Withholding, disconnected, is_last_part, restart_obstacle,
+    TaskResult, TaskRules, TaskRun, TaskState, TaskView, Tasks, USER_TASK_LIMIT, Unsent, UnsentRequest, WAIT_LIMIT,
+    Wait, WaitGraph, WaitId, WaitKind, WaitingTask, Withholding, disconnected, is_last_part, restart_obstacle,
 };
 pub use self::timing::{Repeat, STEP_MS, TIME_LIMIT_MS, Timing};
 pub use self::transactions::{

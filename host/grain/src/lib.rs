@@ -16,6 +16,7 @@ pub mod blobs;
 mod commits;
 mod deliveries;
 pub mod deployed;
+pub mod earlier;
 pub mod environment;
 pub mod events;
 #[cfg(test)]
@@ -24,7 +25,6 @@ pub mod json;
 mod ledger;
 pub mod live;
 pub mod messages;
-pub mod released;
 pub mod report;
 pub mod requests;
 pub mod routing;

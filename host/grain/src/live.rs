@@ -1,4 +1,4 @@
-//! A live read of edition 3 follows everything that it has read.
+//! A live read follows everything that it has read.
 //!
 //! 1. Its request is marked as *live*, and so is every read that a live turn makes. None is answered from a cache.
 //! 2. A live turn records its [`Sources`]: the grains that it has called, the index ranges that it has looked up, and the

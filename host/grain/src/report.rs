@@ -99,8 +99,8 @@ fn unheard(method: &str, end: &TurnEnd) -> Option<String> {
             format!("`{method}` returned an error that no caller receives, and its turn is committed: {message}")
         }
         TurnEnd::Done(Outcome::PassedOn { code, message, .. }) => format!(
-            "`{method}` ended with a failed call or effect: {code}: {message}. In edition 1 its turn is committed and not \
-             retried"
+            "`{method}` ended with a failed call or effect: {code}: {message}. Its module has earlier rules, so its turn is \
+             committed and not retried"
         ),
         TurnEnd::Undone(failure) => {
             let next = match failure.aftermath.as_deref() {

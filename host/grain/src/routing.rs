@@ -31,7 +31,7 @@ pub fn envelope(id: RequestId, grain: GrainName, work: Work, deadline: Time) -> 
     }
 }
 
-/// Sets the exact fingerprint of a keyed call. The grain's host does this, since the caller's may be of an older release.
+/// Sets the exact fingerprint of a keyed call. The grain's host does this, since it knows the current revision.
 pub fn refine_fingerprint(current: &Contract, envelope: &mut Envelope) {
     if let (Some(once), Work::Call { method, args, .. }) = (&mut envelope.once, &envelope.work)
         && once.exact.is_none()

@@ -33,7 +33,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use granary_core::id::Revision;
-use granary_core::system::{EarlySignal, Ended, Place, Signal, Task, TaskId, TaskResult, Wait, WaitId};
+use granary_core::system::{EarlySignal, Ended, Place, Signal, Task, TaskId, TaskResult, TaskRules, Wait, WaitId};
 
 /// A turn's changes to its grain's tasks.
 #[derive(Clone, Debug, Default)]
@@ -56,8 +56,8 @@ pub(crate) type StagedSignal = (TaskId, (Signal, Option<Arc<EarlySignal>>));
 pub(crate) struct StagedStep {
     pub(crate) task: TaskId,
     pub(crate) revision: Revision,
-    /// That revision's edition, and its limit for the task's group.
-    pub(crate) edition: u32,
+    /// That revision's rules, and its limit for the task's group.
+    pub(crate) rules: TaskRules,
     pub(crate) limit: Option<u32>,
     /// Set if the grain is behind, and its streamed responses get only this long.
     stream_drain_ms: Option<u64>,

@@ -45,7 +45,11 @@ impl Local {
             index,
             value: value.as_bytes().into(),
         };
-        self.system(&request.grain, SystemWork::Part(part))
+        let receipt = self.system(&request.grain, SystemWork::Part(part))?;
+        if receipt == PartReceipt::Taken {
+            self.shared.lock().restart_timeout(request);
+        }
+        Ok(receipt)
     }
 }
 
@@ -68,20 +72,12 @@ impl Shared {
                 world.slot(grain).claimed.retain(|other| *other != id);
                 continue;
             };
-            let head = serde_json::from_slice::<Head>(&fetch.head).ok();
-            let timeout_ms = head.and_then(|head| head.timeout_ms).unwrap_or(DEFAULT_TIMEOUT_MS);
             let outgoing = Outgoing {
                 grain: grain.clone(),
                 id,
                 fetch,
             };
-            if world.has_timeouts {
-                world.later(
-                    grain,
-                    timeout_ms,
-                    Background::Complete(outgoing.clone(), TIMED_OUT.into(), 0),
-                );
-            }
+            world.start_timeout(&outgoing);
             world.requests.push(outgoing);
         }
     }
@@ -106,6 +102,24 @@ impl Shared {
 }
 
 impl World {
+    fn start_timeout(&mut self, request: &Outgoing) {
+        if self.has_timeouts {
+            let head = serde_json::from_slice::<Head>(&request.fetch.head).ok();
+            let timeout_ms = head.and_then(|head| head.timeout_ms).unwrap_or(DEFAULT_TIMEOUT_MS);
+            let timeout = Background::Complete(request.clone(), TIMED_OUT.into(), 0);
+            self.later(&request.grain, timeout_ms, timeout);
+        }
+    }
+
+    /// The timeout of a response that a task reads in parts applies to each part.
+    fn restart_timeout(&mut self, request: &Outgoing) {
+        let is_it = |other: &Outgoing| (&other.grain, other.id) == (&request.grain, request.id);
+        if self.requests.iter().any(is_it) {
+            (self.background).retain(|_, (_, work)| !matches!(work, Background::Complete(other, ..) if is_it(other)));
+            self.start_timeout(request);
+        }
+    }
+
     /// Gives a request its result in place of its timeout, unless it has one or was cancelled.
     fn respond(&mut self, request: &Outgoing, result: &str) {
         let is_it = |other: &Outgoing| (&other.grain, other.id) == (&request.grain, request.id);

@@ -36,7 +36,8 @@ pub struct Difference {
 }
 
 /// The losses of `old`'s callers under `new`, a sentence each.
-pub fn differences(old: &Contract, new: &Contract) -> Vec<String> {
+#[cfg(test)]
+pub(crate) fn differences(old: &Contract, new: &Contract) -> Vec<String> {
     sentences(named_differences(old, new).into_iter().map(|it| it.detail).collect())
 }
 

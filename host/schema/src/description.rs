@@ -4,6 +4,7 @@
 
 mod atomicity;
 mod bounds;
+mod earlier;
 mod format;
 mod handlers;
 mod meaning;
@@ -25,15 +26,14 @@ use granary_core::reply_table::Window;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use self::atomicity::Atomicity;
+pub use self::earlier::{RULES_CHANGE, Rules, rules_change};
 pub use self::meaning::is_decimal;
 pub use self::presence::Presence;
 pub use self::rows::{IndexRule, IndexSpec, RowContract, RowSpec};
 pub use self::sockets::SocketHook;
 pub use self::tasks::TaskOptions;
 pub use self::users::{Action, Topic, UserRule};
-
-/// The newest edition that this release supports.
-const EDITION: u32 = 3;
 
 /// A grain type's description.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -43,9 +43,9 @@ pub struct Description {
     /// Documentation for people.
     #[serde(default)]
     pub doc: String,
-    /// Which rules the module was written for. See `docs/guides/editions.md`.
-    #[serde(default = "first_version", skip_serializing_if = "is_first")]
-    pub edition: u32,
+    /// The rules that the module was built for.
+    #[serde(default, rename = "edition")]
+    pub rules: Rules,
     /// How long a message, schedule or callback is retried after a transient failure, such as `24h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_for: Option<String>,
@@ -73,7 +73,7 @@ pub struct Description {
     /// How long new tasks wait for an upgrade that others hold back, such as `2m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task_drain: Option<String>,
-    /// How long after its end a workflow of edition 3 is deleted; never by default.
+    /// How long after its end a workflow is deleted; never by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delete_after: Option<String>,
     /// JSON Schema of a WebSocket's state. Without it, that is always `null`.
@@ -123,7 +123,7 @@ pub struct Method {
     /// Whether the method is an HTTP handler. See `docs/reference/handler-protocol.md`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub http: bool,
-    /// Whether a method of edition 3 keeps the rules of edition 2, where each call commits alone.
+    /// Whether each of the method's calls commits alone, and its error undoes nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub non_atomic: bool,
     /// Whether the method also holds the grains that it reads.
@@ -220,8 +220,8 @@ fn first_version() -> u32 {
     1
 }
 
-fn is_first(edition: &u32) -> bool {
-    *edition == 1
+fn is_first(version: &u32) -> bool {
+    *version == 1
 }
 
 fn yes() -> bool {
@@ -259,17 +259,19 @@ pub struct Contract {
 impl Contract {
     /// Reads and checks the document of a module that is deployed now. The error says what would have been right.
     pub fn read_new(document: &[u8]) -> Result<Contract, String> {
-        let value: Value =
-            serde_json::from_slice(document).map_err(|error| format!("`describe` returned invalid JSON: {error}"))?;
-        format::check(&value)?;
-        Contract::read(document)
+        Contract::checked(format::read(document)?)
     }
 
     /// Reads a guest's document, also one that was deployed when less was checked, and checks its bounds.
     pub fn read(document: &[u8]) -> Result<Contract, String> {
         let description: Description = serde_json::from_slice(document)
             .map_err(|error| format!("`describe` returned an invalid document: {error}"))?;
+        Contract::checked(description)
+    }
+
+    fn checked(description: Description) -> Result<Contract, String> {
         bounds::check(&description)?;
+        earlier::check(&description)?;
         atomicity::check(&description)?;
         users::check(&description)?;
         presence::check(&description)?;
@@ -294,11 +296,6 @@ impl Contract {
         })?;
         let window = duration("idempotency_window", &description.idempotency_window)?.unwrap_or_default();
         let retry_for = duration("retry_for", &description.retry_for)?.unwrap_or(Window::HOUR);
-        match description.edition {
-            1 if description.retry_for.is_some() => return Err("`retry_for` needs edition 2".to_owned()),
-            1..=EDITION => {}
-            other => return Err(format!("unknown edition {other}: this release supports 1 to {EDITION}")),
-        }
         let by_name = index_by_name(&description.methods)?;
         let has_sets = |param: &Param| mentions(&param.schema, meaning::is_set);
         let takes = |method: &Method, has| method.params.iter().any(|param| mentions(&param.schema, has));
@@ -327,29 +324,13 @@ impl Contract {
         })
     }
 
-    /// Whether a delivery that ends with an error because of a failed call or effect is undone, as from edition 2 on.
-    pub fn undoes_failures(&self) -> bool {
-        self.description.edition >= 2
-    }
-
-    /// Whether a lookup in an index over a list returns a grain only at its first element, as from edition 3 on.
-    pub fn finds_grains_once(&self) -> bool {
-        self.description.edition >= 3
-    }
-
-    /// Whether methods are all or nothing unless they are marked, as from edition 3 on.
-    pub fn has_atomic_methods(&self) -> bool {
-        self.description.edition >= 3
-    }
-
-    /// Finds a method that is all or nothing.
-    pub fn atomic_method(&self, name: &str) -> Option<&Method> {
-        let (_, method) = self.has_atomic_methods().then(|| self.method(name))??;
-        (!method.non_atomic && !method.task).then_some(method)
+    /// The rules that the module was built for.
+    pub fn rules(&self) -> Rules {
+        self.description.rules
     }
 
     /// Whether a method has a former name.
-    pub fn has_former_names(&self) -> bool {
+    fn has_former_names(&self) -> bool {
         self.by_name.len() > self.description.methods.len()
     }
 

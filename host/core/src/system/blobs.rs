@@ -1,4 +1,4 @@
-//! A grain's list of blobs, and the requests that hosts make about it. All of it needs format level 4.
+//! A grain's list of blobs, and the requests that hosts make about it.
 //!
 //! **Not here:** the rules (`granary_grain::blobs`), and the objects in the store (`granary_archive`).
 

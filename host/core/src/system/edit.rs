@@ -53,13 +53,13 @@ pub enum Edit {
     Lease(Claim, Option<u64>),
     /// A user that is present under a claim. The value is always `true`.
     Present((Claim, Arc<str>), Option<bool>),
-    /// A message, schedule or callback that waits for another attempt. Written only at format level 3, as are the next two.
+    /// A message, schedule or callback that waits for another attempt.
     Retry(RetryKey, Option<Arc<Retry>>),
     /// What the attempts of a dead letter have done, by its id.
     DeadCalls(u64, Option<Attempted>),
     /// Since when an operator has paused the grain's deliveries, in Unix milliseconds.
     Paused(Option<u64>),
-    /// An entry of the table of tasks. Written only at format level 3, as are the next four.
+    /// An entry of the table of tasks.
     Task(TaskEdit),
     /// A WebSocket.
     Socket(SocketId, Option<Arc<Socket>>),
@@ -69,13 +69,13 @@ pub enum Edit {
     Webhook(CallId, Option<Webhook>),
     /// The grain's row.
     Row(Option<Arc<Row>>),
-    /// The low half of a topic's earlier epoch, by topic and last offset. Written only at format level 4, as are the next two.
+    /// The low half of a topic's earlier epoch, by topic and last offset.
     Epoch((Arc<str>, u64), Option<u32>),
     /// The changes of a prepared transaction.
     Intent(Option<Arc<Intent>>),
     /// The participants of a transaction that this grain has committed as its root, until all have applied it.
     Decision(CallId, Option<Arc<Vec<GrainName>>>),
-    /// An entry of the list of blobs. Written only at format level 4.
+    /// An entry of the list of blobs.
     Blob(BlobEdit),
     /// An entry of a later release, by section and key.
     Unknown(SectionKey, Option<Box<[u8]>>),

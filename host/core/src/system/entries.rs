@@ -32,11 +32,11 @@ pub struct Message {
     pub span: Option<SpanId>,
     /// The caller of a message that a grain delivers to itself for somebody else: a client's, or a retried dead letter.
     pub on_behalf_of: Option<Arc<Identity>>,
-    /// The sender's wait for this message's result, or the receiver's that it ends. Set only at format level 3.
+    /// The sender's wait for this message's result, or the receiver's that it ends.
     pub reply_to: Option<WaitId>,
     /// The nonce of the activation that has numbered it, or zero.
     pub nonce: u64,
-    /// Set on some of a task's calls and requests, and on the reply to an attempt that has not run. Only at format level 4.
+    /// Set on some of a task's calls and requests, and on the reply to an attempt that has not run.
     pub attempt: Option<Arc<Attempt>>,
 }
 

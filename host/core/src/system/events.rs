@@ -44,7 +44,7 @@ pub struct Run {
     pub after: Cursor,
     /// Their JSON, each on one line.
     pub events: Vec<Arc<str>>,
-    /// The cursors of the events at which the epoch changes. There are some only at format level 4.
+    /// The cursors of the events at which the epoch changes.
     pub changes: Vec<Cursor>,
 }
 

@@ -126,7 +126,7 @@ pub enum Claimed {
     /// The request is finished or cancelled.
     Gone,
     /// The callback has failed, and the grain has stored it with the response. This message, which has no arguments,
-    /// stands for it in a [`CompleteFetch`]. Only at format level 3.
+    /// stands for it in a [`CompleteFetch`].
     Stored(Arc<Message>),
 }
 
@@ -140,7 +140,7 @@ pub struct CompleteFetch {
 }
 fields!(CompleteFetch: id, callback);
 
-/// The next piece of the response to a task's request. The reply is a [`PartReceipt`]. Only at format level 3.
+/// The next piece of the response to a task's request. The reply is a [`PartReceipt`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     /// The request.

@@ -36,7 +36,7 @@ pub struct Declaration {
     pub on_join: Option<Hook>,
     /// Runs when a user goes.
     pub on_leave: Option<Hook>,
-    /// Set if the type has a hook for connections, which needs format level 4.
+    /// Set if the type has a hook for connections.
     pub connections: Option<Connections>,
 }
 
@@ -102,26 +102,7 @@ impl Encoding for Declaration {
     }
 }
 
-/// It is a whole reply, so the field that earlier releases lack can be left out at its end.
-impl Encoding for DeclarationReply {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.is_recorded.put(out);
-        if !self.ending.is_empty() {
-            self.ending.put(out);
-        }
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<DeclarationReply, DecodeError> {
-        Ok(DeclarationReply {
-            is_recorded: Encoding::take(reader)?,
-            ending: if reader.is_empty() {
-                Vec::new()
-            } else {
-                Encoding::take(reader)?
-            },
-        })
-    }
-}
+fields!(DeclarationReply: is_recorded, ending);
 
 /// A method whose only parameter is a user's or a connection's id.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -27,7 +27,7 @@ pub struct Row {
     pub json: Option<Arc<str>>,
     /// The values that a turn has announced, and that of [`INTENTS`](crate::rows::layout::IndexId::INTENTS).
     pub wanted: Vec<UniqueValue>,
-    /// What has computed `json`, or 0 for the grain's own module. Only format level 4 has other values: a later revision's
+    /// What has computed `json`, or 0 for the grain's own module. Other values are a later revision's
     /// for a grain that is held back, and one that all revisions with the same row share if a deploy may leave rows alone.
     pub writer: u64,
     /// If the commit or its intent changes `json`, the version of the table of revisions whose unique indexes its host has

@@ -28,7 +28,7 @@ pub use self::graph::{PendingCall, WaitGraph, WaitingTask};
 pub use self::groups::{Groups, QUEUE_BYTE_LIMIT, QUEUE_LIMIT, Submitter};
 pub use self::requests::{Control, TaskFilter, TaskRequest, TaskRerun, TaskView};
 pub use self::restarts::restart_obstacle;
-pub use self::runs::{Place, Repeats, Standing, TaskKey, TaskRun, Unsent, UnsentRequest, Withholding};
+pub use self::runs::{Place, Repeats, Standing, TaskKey, TaskRules, TaskRun, Unsent, UnsentRequest, Withholding};
 pub use self::table::Ended;
 pub use self::table::{TaskEdit, Tasks};
 use super::encoding::{extended_fields, fields, variants};
@@ -64,7 +64,7 @@ pub struct Task {
     pub retention_ms: u64,
     /// Whether the grain exists for this task alone, and is deleted when the result expires.
     pub is_workflow: bool,
-    /// Set if it has started at format level 4. Only such a task has a [`Standing`] and [`Repeats`].
+    /// Missing in a task that was stored before format level 4. Only one with this has a [`Standing`] and [`Repeats`].
     pub run: Option<Arc<TaskRun>>,
 }
 extended_fields!(Task: call, first_call, callers, created_ms, retention_ms; extension: run; is_workflow);
@@ -75,7 +75,7 @@ impl Task {
         self.first_call.as_ref().unwrap_or(&self.call)
     }
 
-    /// Whether it is known to be an HTTP handler, which takes format level 4.
+    /// Whether it is known to be an HTTP handler.
     pub fn is_handler(&self) -> bool {
         self.run.as_ref().is_some_and(|run| run.is_handler)
     }
@@ -114,7 +114,7 @@ pub struct Progress {
     pub traps: u32,
     /// While it is paused, the dead letter that tells operators so.
     pub dead_letter: Option<u64>,
-    /// What format level 4 adds.
+    /// Its group, its operators and its upgrade.
     pub standing: Standing,
     /// When and how it has ended.
     pub end: Option<(u64, Arc<TaskResult>)>,
@@ -137,7 +137,7 @@ pub enum TaskState {
     Completed,
     /// It has returned an error, or was killed.
     Failed,
-    /// Only in a filter: it is paused, or a call or request of it keeps failing. Sent only at format level 4.
+    /// Only in a filter: it is paused, or a call or request of it keeps failing.
     Stalled,
 }
 variants!(TaskState: Queued = "queued", Running = "running", Waiting = "waiting", Paused = "paused",
@@ -206,7 +206,7 @@ pub struct Signal {
 }
 fields!(Signal: name, value, at_ms);
 
-/// A signal that has come before its workflow. Only at format level 4.
+/// A signal that has come before its workflow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EarlySignal {
     /// When it becomes a dead letter.
@@ -253,7 +253,7 @@ pub enum EventKind {
     Restarted,
     /// It has a result.
     Ended,
-    /// An attempt of a call or request has failed, and is repeated. Only at format level 4, as are the next three.
+    /// An attempt of a call or request has failed, and is repeated.
     Repeating,
     /// An operator has started it again.
     Rerun,

@@ -1,4 +1,4 @@
-//! What the grains of a transaction send to each other and store. All of it needs format level 4.
+//! What the grains of a transaction send to each other and store.
 //!
 //! **Not here:** the rules (`granary_grain::transactions`).
 
@@ -85,7 +85,7 @@ fields!(Branch: transaction, participants, callee, call_count, holds_callee, hol
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BranchReply {
     pub result: Result<Box<[u8]>, RecordedError>,
-    /// Whether the call's changes stand. In editions 1 and 2 they do after an error too.
+    /// Whether the call's changes stand. Those of a module with earlier rules do after an error too.
     pub stands: bool,
     /// Set if the whole run has to end.
     pub abort: Option<Abort>,

@@ -45,13 +45,6 @@ pub enum SystemWork {
         /// Dead letters are listed from the first id above this one.
         after: u64,
     },
-    /// Remove dead letters. Replies with their count, a `u64`.
-    Resolve {
-        /// `None` selects all of them.
-        id: Option<u64>,
-        /// Whether to deliver them again.
-        retries: bool,
-    },
     /// Take charge of sending an HTTP request. Replies with [`Claimed`](super::Claimed).
     ClaimFetch(ClaimFetch),
     /// Run an HTTP request's callback. Replies with a `bool`.
@@ -60,19 +53,19 @@ pub enum SystemWork {
     ReadTopic(Arc<str>, Option<Cursor>),
     /// Record which users are connected to a host. Replies with a [`DeclarationReply`](super::DeclarationReply).
     Declare(Declaration),
-    /// Like `Resolve`, with more choices. Replies with [`Resolved`]. Sent only at format level 3, as are the next three.
-    ResolveSome(Resolution),
+    /// Remove dead letters. Replies with [`Resolved`].
+    Resolve(Resolution),
     /// Like `List` with this `after`. Replies with a [`Listing`] and [`Details`].
     Inspect(u64),
     /// Pause the grain's deliveries, or resume them. Replies whether they were paused, a `bool`.
     Pause(bool),
     /// Drop the grain's pending messages for this method, or all of them. Replies with their count, a `u64`.
     DropMessages(Option<Arc<str>>),
-    /// List or change tasks. Sent only at format level 3.
+    /// List or change tasks.
     Tasks(TaskRequest),
     /// Hand a task the next part of a response. Replies with a [`PartReceipt`](super::PartReceipt).
     Part(Part),
-    /// Replies with the grain's [`WaitGraph`](super::WaitGraph). Sent only at format level 3, as are all that follow.
+    /// Replies with the grain's [`WaitGraph`](super::WaitGraph).
     WaitGraph,
     /// Fail a call that waits for the grain's upgrade in a cycle, with this explanation. The reply is empty.
     BreakCycle(Held, Arc<str>),
@@ -86,7 +79,7 @@ pub enum SystemWork {
     ReadRow(Option<Contest>),
     /// Makes a commit, so that none of an earlier activation can take effect any more. Replies with whether the grain has a row.
     Seal,
-    /// A step of a transaction's commit. Sent only at format level 4, as are all that follow.
+    /// A step of a transaction's commit.
     Transaction(TransactionRequest),
     /// Start a task again. Replies like `Tasks`.
     Rerun(TaskRerun),
@@ -167,7 +160,7 @@ impl Batch {
     }
 }
 
-/// The ID of the turn that an effect causes. Without a nonce, the result is that of earlier releases, whose hosts may run another attempt.
+/// The ID of the turn that an effect causes. An effect that an earlier release has stored has no nonce, and keeps its ID.
 pub fn call_id(identity: &impl Encoding, nonce: u64) -> CallId {
     let mut id = [0; 16];
     let mut hasher = blake3::Hasher::new_derive_key("granary 2026 call of an effect");
@@ -199,30 +192,10 @@ pub struct Awake {
     pub fetches: Vec<PendingFetch>,
     /// The claims of hosts with present users or with sockets, which the waking host has to watch.
     pub leases: Vec<Claim>,
-    /// Whether the grain has puts, which the waking host has to write to the store. Only at format level 4.
+    /// Whether the grain has puts, which the waking host has to write to the store.
     pub has_puts: bool,
 }
-
-/// It is a whole reply, so the field that earlier releases lack can be left out at its end.
-impl Encoding for Awake {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.wait_ms.put(out);
-        self.marks.put(out);
-        self.fetches.put(out);
-        self.leases.put(out);
-        out.extend(self.has_puts.then_some(1));
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Awake, DecodeError> {
-        Ok(Awake {
-            wait_ms: Encoding::take(reader)?,
-            marks: Encoding::take(reader)?,
-            fetches: Encoding::take(reader)?,
-            leases: Encoding::take(reader)?,
-            has_puts: !reader.is_empty() && bool::take(reader)?,
-        })
-    }
-}
+fields!(Awake: wait_ms, marks, fetches, leases, has_puts);
 
 impl Awake {
     /// Asks for another wake-up and nothing else.
@@ -320,11 +293,11 @@ impl SystemWork {
 
     /// Whether a second copy of the request has the same effect and the same reply.
     pub fn is_idempotent(&self) -> bool {
-        use SystemWork::{DropMessages, Post, Resolve, ResolveSome};
+        use SystemWork::{DropMessages, Post, Resolve};
         match self {
             SystemWork::Tasks(request) => request.control.is_none(),
             SystemWork::Resume(_) | SystemWork::Rerun(_) | SystemWork::Blobs(BlobRequest::Delete(..)) => false,
-            work => !matches!(work, Post { .. } | Resolve { .. } | ResolveSome(_) | DropMessages(_)),
+            work => !matches!(work, Post { .. } | Resolve(_) | DropMessages(_)),
         }
     }
 
@@ -388,7 +361,6 @@ impl Encoding for SystemWork {
             SystemWork::Forget(marks) => tagged(out, 3, marks),
             SystemWork::Post { message, delay_ms } => tagged(out, 4, &(message.clone(), *delay_ms)),
             SystemWork::List { after } => tagged(out, 5, after),
-            SystemWork::Resolve { id, retries } => tagged(out, 6, &(*id, *retries)),
             SystemWork::ClaimFetch(claim) => tagged(out, 7, claim),
             SystemWork::CompleteFetch(complete) => tagged(out, 8, complete),
             SystemWork::ReadTopic(topic, cursor) => tagged(out, 9, &(topic.clone(), *cursor)),
@@ -397,7 +369,7 @@ impl Encoding for SystemWork {
                 declared.put(out);
             }
             SystemWork::Declare(declared) => tagged(out, 10, declared),
-            SystemWork::ResolveSome(resolution) => tagged(out, 11, resolution),
+            SystemWork::Resolve(resolution) => tagged(out, 11, resolution),
             SystemWork::Inspect(after) => tagged(out, 12, after),
             SystemWork::Pause(is_paused) => tagged(out, 13, is_paused),
             SystemWork::DropMessages(method) => tagged(out, 14, method),
@@ -430,12 +402,11 @@ impl Encoding for SystemWork {
             3 => Encoding::take(reader).map(SystemWork::Forget),
             4 => Encoding::take(reader).map(|(message, delay_ms)| SystemWork::Post { message, delay_ms }),
             5 => Encoding::take(reader).map(|after| SystemWork::List { after }),
-            6 => Encoding::take(reader).map(|(id, retries)| SystemWork::Resolve { id, retries }),
             7 => Encoding::take(reader).map(SystemWork::ClaimFetch),
             8 => Encoding::take(reader).map(SystemWork::CompleteFetch),
             9 => Encoding::take(reader).map(|(topic, cursor)| SystemWork::ReadTopic(topic, cursor)),
             10 => Encoding::take(reader).map(SystemWork::Declare),
-            11 => Encoding::take(reader).map(SystemWork::ResolveSome),
+            11 => Encoding::take(reader).map(SystemWork::Resolve),
             12 => Encoding::take(reader).map(SystemWork::Inspect),
             13 => Encoding::take(reader).map(SystemWork::Pause),
             14 => Encoding::take(reader).map(SystemWork::DropMessages),

@@ -140,7 +140,7 @@ pub struct Loaded {
     pub system: SystemState,
     /// Random, for generations and tickets.
     pub seed: u64,
-    /// Random, or zero below format level 4. A grain's counters go back when its disk or database does, and go on twice in a
+    /// Random. A grain's counters go back when its disk or database does, and go on twice in a
     /// copy. So each ID that derives from a counter also derives from the nonce of the activation that has counted.
     pub nonce: u64,
     /// Time on the stored replies' clock, if this host has kept it since the grain was last in memory.

@@ -4,7 +4,7 @@
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::message::{Caller, Request, RestsOn, Work};
-use granary_core::system::{Awake, Claimed, Contest, Encoding, Receipt, Resolution, SystemWork};
+use granary_core::system::{Awake, Claimed, Contest, Encoding, Receipt, SystemWork};
 
 use super::{Activation, Now, Output, Running};
 use crate::blobs::table as blobs;
@@ -81,8 +81,7 @@ impl Activation {
             }
             SystemWork::ReadRow(_) | SystemWork::Resume(_) | SystemWork::Pull(_) => return false,
             SystemWork::Post { .. }
-            | SystemWork::Resolve { .. }
-            | SystemWork::ResolveSome(_)
+            | SystemWork::Resolve(_)
             | SystemWork::Pause(_)
             | SystemWork::DropMessages(_)
             | SystemWork::Declare(_)
@@ -145,14 +144,7 @@ impl Activation {
                 commits::accept(ledger, turn);
                 sent.map(|()| Vec::new())
             }
-            &SystemWork::Resolve { id, retries } => {
-                let mut resolution = Resolution::default();
-                (resolution.id, resolution.retries) = (id, retries);
-                repairs::resolve(ledger, &resolution).map(|resolved| resolved.count.to_bytes())
-            }
-            SystemWork::ResolveSome(resolution) => {
-                repairs::resolve(ledger, resolution).map(|resolved| resolved.to_bytes())
-            }
+            SystemWork::Resolve(resolution) => repairs::resolve(ledger, resolution).map(|resolved| resolved.to_bytes()),
             SystemWork::Pause(is_paused) => Ok(repairs::set_paused(ledger, *is_paused).to_bytes()),
             SystemWork::DropMessages(method) => Ok(repairs::drop_messages(ledger, method.as_deref()).to_bytes()),
             SystemWork::ClaimFetch(claim) => Ok(senders::record_claim(ledger, claim).to_bytes()),

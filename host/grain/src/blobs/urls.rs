@@ -52,7 +52,7 @@ pub(super) fn completion(revision: &Deployed, name: &str) -> Result<Target, Call
         return Ok(target);
     }
     let detail = format!(
-        "`{name}` cannot complete an upload: that needs an ordinary writing method of edition 3, whose only parameter is \
+        "`{name}` cannot complete an upload: that needs an atomic writing method, whose only parameter is \
          the blob's description"
     );
     Err(CallFailure::before(Code::BadArguments, detail))

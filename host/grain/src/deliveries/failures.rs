@@ -38,7 +38,7 @@ pub(crate) fn for_task(delivery: &Delivery, failure: CallFailure) -> CallFailure
     }
 }
 
-/// Like [`fail`], except that a task of edition 3 gets its call back if that has changed nothing, and that a signal after its
+/// Like [`fail`], except that a task with the current rules gets its call back if that has changed nothing, and that a signal after its
 /// workflow's end is only noted.
 pub(crate) fn fail_attempt(
     ledger: &mut Ledger,
@@ -48,7 +48,7 @@ pub(crate) fn fail_attempt(
 ) -> bool {
     let is_decided =
         verdict == Verdict::Final && (backoff::is_decided(failure.code) || is_refusal(failure.code, has_run));
-    // Edition 1 keeps no record, so any turn of it that has run may have made calls.
+    // A module that commits failed deliveries keeps no record, so any turn of it that has run may have made calls.
     let is_untouched = calls
         .as_ref()
         .map_or(!has_run, |calls| !calls.iter().any(RecordedCall::has_effect))

@@ -94,7 +94,7 @@ fn a_commit_with_effects_is_read_back_and_a_truncated_one_is_an_error() {
 
     bytes.clear();
     Commit::absence(grain("a")).encode(&mut bytes);
-    assert_eq!(bytes[0], 1, "a grain without effects stays readable for older hosts");
+    assert_eq!(bytes[0], 1, "a grain without effects has the short format");
 }
 
 #[test]

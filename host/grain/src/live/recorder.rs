@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainType, Lsn, Revision};
 use granary_core::message::{Envelope, Reply, Request};
-use granary_schema::description::Contract;
 
 use super::ranges::ReadRange;
 use super::sources::Sources;
@@ -16,34 +15,23 @@ use crate::rows::lookup::Plan;
 use crate::rules::Rule;
 
 /// The sources of one turn so far.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Recorder {
-    /// The edition of the watched method decides this, and those of its callees do not matter.
-    pub(crate) follows: bool,
     sources: Mutex<Sources>,
 }
 
 impl Recorder {
     /// `None` unless the request is a live read.
     #[inline]
-    pub(crate) fn of(contract: &Contract, request: &Request) -> Option<Box<Recorder>> {
+    pub(crate) fn of(request: &Request) -> Option<Box<Recorder>> {
         // The reply to a write may be stored, and then repeated for a caller that expects no sources.
-        (request.is_live && !request.may_commit()).then(|| {
-            Box::new(Recorder {
-                follows: contract.has_atomic_methods() || !request.chain.is_empty(),
-                sources: Mutex::default(),
-            })
-        })
+        (request.is_live && !request.may_commit()).then(Box::default)
     }
 
     /// Notes the type of a call or a lookup, with its current revision if it has one.
     pub(crate) fn note_type(&self, kind: &GrainType, current: Option<&Arc<Deployed>>) {
-        match self.follows {
-            true => self
-                .lock()
-                .add_type(kind, current.map_or(Revision(0), |it| it.revision)),
-            false => self.lock().is_unfollowed = true,
-        }
+        let revision = current.map_or(Revision(0), |it| it.revision);
+        self.lock().add_type(kind, revision);
     }
 
     /// Notes the result of a lookup or a count.

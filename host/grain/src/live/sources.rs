@@ -33,8 +33,6 @@ pub struct Sources {
     /// The value rests on a transient failure or an incomplete page, whose end no notice announces.
     pub(super) is_provisional: bool,
     pub(super) is_too_large: bool,
-    /// The read is of an earlier edition, so the sources that it has are not listed.
-    pub(super) is_unfollowed: bool,
 }
 
 impl Sources {
@@ -59,11 +57,6 @@ impl Sources {
             *host = host.or(reply.by.map(|by| by.host));
         }
         Some(sources)
-    }
-
-    /// Whether the read has called other grains or made lookups, but is of an edition that does not follow them.
-    pub fn is_unfollowed(&self) -> bool {
-        self.is_unfollowed
     }
 
     /// About the bytes that a follower keeps.
@@ -122,7 +115,7 @@ impl Encoding for Sources {
             put_bytes(out, kind.as_str().as_bytes());
             revision.put(out);
         }
-        (self.is_provisional, (self.is_too_large, self.is_unfollowed)).put(out);
+        (self.is_provisional, self.is_too_large).put(out);
     }
 
     fn take(reader: &mut Reader<'_>) -> Result<Sources, DecodeError> {
@@ -134,7 +127,6 @@ impl Encoding for Sources {
                 .collect::<Result<_, DecodeError>>()?,
             is_provisional: bool::take(reader)?,
             is_too_large: bool::take(reader)?,
-            is_unfollowed: bool::take(reader)?,
         })
     }
 }

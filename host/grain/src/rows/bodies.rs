@@ -39,7 +39,7 @@ pub struct Lookup {
     /// Only guests name the index here.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub index: Option<String>,
-    /// Set for a guest of edition 3, which gets no [old rows](super::old_rows).
+    /// Set for a guest with the current rules, which gets no [old rows](super::old_rows).
     #[serde(skip)]
     pub is_strict: bool,
 }

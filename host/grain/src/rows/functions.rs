@@ -49,7 +49,7 @@ async fn read_index<T>(
         env.reached(seen.max(horizon), claimer.time_left()).await?;
     }
     let current = scope.note_type(&kind, env.find(&scope.running, &kind).await)?;
-    lookup.is_strict = scope.running.contract.description.edition >= 3;
+    lookup.is_strict = !scope.running.contract.rules().is_earlier();
     let index = lookup.index.take().unwrap_or_default();
     // If only the finder accepts the lookup, it has another revision, for which a live read runs again anyway.
     let plan = || Plan::new(&current, &index, &lookup, None).ok().map(Box::new);

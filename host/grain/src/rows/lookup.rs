@@ -109,7 +109,7 @@ impl Plan {
         Ok(Plan {
             rest: rest.transpose()?.unwrap_or_else(|| range.clone()),
             is_partial: lookup.partial == Some(true),
-            skips_repeats: has_open_list && deployed.contract.finds_grains_once(),
+            skips_repeats: has_open_list && !deployed.contract.rules().is_earlier(),
             is_count,
             index,
             range,

@@ -1,6 +1,6 @@
 //! What a lookup does with the rows on its page that another revision has written.
 //!
-//! It has their grains upgraded, and reads the page again. In edition 3, rows that are still old then are missing from the page, so that
+//! It has their grains upgraded, and reads the page again. Rows that are still old then are missing from the page, so that
 //! a caller does not get a value of another type than it was compiled with.
 
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::gaps::Gaps;
 #[derive(Clone, Debug, Default)]
 pub struct OldRows {
     current: Option<Arc<Contract>>,
-    /// Whether the type or the caller is of edition 3. Edition 2 promises pages with the rows as they were last written.
+    /// Whether the type or the caller has the current rules. Otherwise a page has the rows as they were last written.
     pub is_strict: bool,
 }
 
@@ -23,7 +23,7 @@ impl OldRows {
     pub(super) fn new(current: &Arc<Contract>, is_caller_strict: bool) -> OldRows {
         OldRows {
             current: Some(current.clone()),
-            is_strict: is_caller_strict || current.description.edition >= 3,
+            is_strict: is_caller_strict || !current.rules().is_earlier(),
         }
     }
 

@@ -12,7 +12,7 @@ use granary_schema::description::{Method, TaskOptions};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::groups;
+use super::{groups, table};
 use crate::arguments::{by_name, by_position, is_still_authorized};
 use crate::deployed::Deployed;
 use crate::environment::Environment;
@@ -234,7 +234,7 @@ fn new_task(
     }
     let (env, effects, place) = (&*imports.scope.env, imports.effects(), groups::place_for(method));
     let run = TaskRun {
-        edition: meant.contract.description.edition,
+        rules: table::rules_of(&meant.contract),
         parent: None,
         key: key_of(request),
         is_handler: method.http,
@@ -246,8 +246,6 @@ fn new_task(
     place
         .iter()
         .try_for_each(|place| groups::check_callers(env.name(), place, &run.groups))?;
-    // The nonce stands for format level 4, which the other two need for their deploy.
-    let is_extended = effects.nonce != 0 || run.edition >= 3 || place.is_some();
     let task = Task {
         call: stored_call(env, request, (method, args), meant.revision),
         first_call: None,
@@ -255,7 +253,7 @@ fn new_task(
         created_ms: env.wall_ms(),
         retention_ms: options.retention_ms,
         is_workflow: false,
-        run: is_extended.then(|| Arc::new(run)),
+        run: Some(Arc::new(run)),
     };
     Ok((task, place))
 }
@@ -309,7 +307,7 @@ fn signal(
     };
     let (effects, is_shared) = (
         imports.effects(),
-        running.contract.description.workflow && running.contract.has_atomic_methods(),
+        running.contract.description.workflow && !running.contract.rules().is_earlier(),
     );
     let task = effects.signal_target(&method.name, named.map(id).transpose()?, is_shared)?;
     let early = (task == TaskId::ANY && effects.workflow().is_none()).then(|| by_name(given, method));

@@ -1,4 +1,4 @@
-//! Which failures of a task's calls and requests are repeated in edition 3, and when.
+//! Which failures of a task's calls and requests are repeated, and when.
 //!
 //! What the callee or the server has decided reaches the code. Anything that an operator can repair makes the task wait.
 

@@ -108,7 +108,7 @@ fn end_run(ledger: &mut Ledger) {
 
 /// Gives up all waits of a task, because its function is gone.
 pub(super) fn release_waits(ledger: &mut Ledger, id: TaskId, cancels_requests: bool, for_children: &[u8]) {
-    if table::task_of(ledger, id).is_some_and(|task| table::edition_of(&task) >= 3) {
+    if table::task_of(ledger, id).is_some_and(|task| !table::has_earlier_rules(&task)) {
         cancel_children(ledger, id, for_children);
     }
     let waits = ledger.tasks().into_iter().flat_map(|tasks| tasks.waits_of(id));
@@ -135,8 +135,8 @@ pub(super) fn cancel_children(ledger: &mut Ledger, id: TaskId, args: &[u8]) {
     }
 }
 
-/// Kills all tasks, because the memory that they are in goes. The key is then free for another workflow, except in edition 3
-/// if the grain stays.
+/// Kills all tasks, because the memory that they are in goes. A workflow's key stays in use unless its grain is deleted,
+/// or it has earlier rules.
 pub(crate) fn kill_tasks(ledger: &mut Ledger, why: &str, is_deleted: bool) {
     let Some(tasks) = ledger.tasks().filter(|_| Rule::EndWithMemory.holds()) else {
         return;
@@ -149,7 +149,7 @@ pub(crate) fn kill_tasks(ledger: &mut Ledger, why: &str, is_deleted: bool) {
         if table::progress_of(ledger, id).is_some_and(|progress| progress.end.is_none()) {
             end_task(ledger, id, Err(TaskError::new(Code::Killed.as_str(), why)), true);
         }
-        if task.is_workflow && table::edition_of(&task) >= 3 && !is_deleted {
+        if task.is_workflow && !table::has_earlier_rules(&task) && !is_deleted {
             continue;
         }
         table::update_task(ledger, id, |task| task.is_workflow = false);
@@ -200,7 +200,7 @@ pub(crate) fn expire_tasks(ledger: &mut Ledger) -> bool {
         let workflow = table::task_of(ledger, id).filter(|task| task.is_workflow);
         let is_reported = table::progress_of(ledger, id).is_some_and(|it| it.standing.report.is_some());
         let is_workflow = workflow.is_some();
-        if is_reported && workflow.is_some_and(|task| table::edition_of(&task) >= 3) {
+        if is_reported && workflow.is_some_and(|task| !table::has_earlier_rules(&task)) {
             table::update(ledger, id, |progress| progress.due_ms = Some(TIME_LIMIT_MS));
         } else if is_workflow && is_busy || ledger.tasks().is_some_and(|tasks| repeats::has_open_call(tasks, id)) {
             table::update(ledger, id, |progress| progress.due_ms = Some(wall_ms + RESULT_LEAST_MS));

@@ -1,6 +1,6 @@
 //! Makes the calls and requests of a step: the new ones, and those whose next attempt is due.
 //!
-//! In edition 3 a task has one call of a method under way per grain. Otherwise a refund could overtake the charge that has
+//! A task has one call of a method under way per grain. Otherwise a refund could overtake the charge that has
 //! to be repeated. A call of a task may take months, so it holds later ones up only between its attempts.
 
 use std::collections::BTreeSet;
@@ -325,7 +325,7 @@ fn repeats_of(wait: &Wait) -> &Repeats {
     wait.repeats.as_ref().expect("only a wait that is repeated is ever due")
 }
 
-/// Does nothing before edition 3.
+/// Does nothing for a task with earlier rules.
 fn update(wait: &mut Wait, change: impl FnOnce(&mut Repeats)) {
     if let Some(repeats) = &mut wait.repeats {
         change(Arc::make_mut(repeats));

@@ -28,7 +28,7 @@ pub(crate) fn restart_tasks(ledger: &mut Ledger) {
     }
 }
 
-/// Lets the upgrade drop the tasks of edition 3 whose restart point is a sleep that has just won its race. Until now another
+/// Lets the upgrade drop the tasks whose restart point is a sleep that has just won its race. Until now another
 /// wait could have ended first, which the restarted method would have missed.
 pub(crate) fn unpin_due(ledger: &mut Ledger) {
     let (Some(tasks), wall_ms) = (ledger.tasks(), ledger.wall_ms) else {
@@ -39,7 +39,7 @@ pub(crate) fn unpin_due(ledger: &mut Ledger) {
         let first = tasks.waits.get(&tasks.ended_waits(*id, wall_ms).first()?.wait)?;
         let has_won = first.kind == WaitKind::Sleep && tasks.marked_wait(*id) == Some(first);
         let is_undisturbed = progress.pins && !progress.is_ready && !progress.is_cancelled && progress.traps == 0;
-        Some(has_won && is_undisturbed && table::edition_of(task) >= 3)
+        Some(has_won && is_undisturbed && !table::has_earlier_rules(task))
     };
     let due = tasks
         .by_due
@@ -80,7 +80,7 @@ pub(super) fn rewind(ledger: &mut Ledger, id: TaskId) -> Option<u64> {
         return progress.due_ms.filter(|_| is_sleeping).or(Some(ledger.wall_ms));
     }
     let point = ledger.tasks()?.marked_wait(id)?.clone();
-    let must_wait = point.kind != WaitKind::Sleep && table::edition_of(task) >= 3;
+    let must_wait = point.kind != WaitKind::Sleep && !table::has_earlier_rules(task);
     let timers = ledger
         .tasks()?
         .awaited(id)

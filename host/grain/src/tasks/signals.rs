@@ -1,6 +1,6 @@
 //! Which task gets a signal, and what becomes of one that none takes.
 //!
-//! In a workflow of edition 3, signals wait under [`TaskId::ANY`] for whichever task asks first, even before the run starts.
+//! In a workflow, signals wait under [`TaskId::ANY`] for whichever task asks first, even before the run starts.
 
 use std::sync::Arc;
 

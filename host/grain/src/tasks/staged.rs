@@ -9,7 +9,7 @@ use granary_core::identity::Identity;
 use granary_core::rng::Rng;
 use granary_core::system::{
     Ended, Message, Place, Progress, QUEUE_BYTE_LIMIT, QUEUE_LIMIT, Submitter, TASK_BYTE_LIMIT, TASK_LIMIT, Task,
-    TaskId, TaskKey, TaskResult, Tasks, USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitId, Withholding,
+    TaskId, TaskKey, TaskResult, TaskRules, Tasks, USER_TASK_LIMIT, WAIT_LIMIT, Wait, WaitId, Withholding,
 };
 use granary_schema::description::Contract;
 
@@ -203,7 +203,7 @@ impl TurnEffects {
         self.staged_tasks().step = Some(StagedStep {
             task,
             revision,
-            edition: 2,
+            rules: TaskRules::EARLIER,
             limit: None,
             stream_drain_ms: None,
             repeated: Vec::new(),
@@ -224,7 +224,7 @@ impl TurnEffects {
         let place = contract
             .method(method)
             .and_then(|(_, method)| groups::place_for(method));
-        (step.edition, step.limit, step.repeated) = (contract.description.edition, place.map(|it| it.limit), repeated);
+        (step.rules, step.limit, step.repeated) = (table::rules_of(contract), place.map(|it| it.limit), repeated);
     }
 
     /// Notes that the grain's streamed responses have to end within this time, so that it can be upgraded.

@@ -11,7 +11,7 @@ use granary_core::message::{Envelope, Once, Principal, Work};
 use granary_core::system::{Batch, Message};
 use granary_core::time::Time;
 
-use granary_schema::description::{Method, MethodKind};
+use granary_schema::description::{Atomicity, Method, MethodKind};
 
 use super::{backoff, replies};
 use crate::arguments::by_position;
@@ -69,8 +69,9 @@ pub fn reply_to(callee: &Deployed, batch: Batch, result: Result<Vec<u8>, CallFai
 
 /// An atomic method of a stateless type may write only within a transaction.
 fn cannot_write(callee: &Deployed, call: &Message) -> bool {
-    let is_harmless =
-        |method: &Method| method.kind == MethodKind::Read || callee.contract.has_atomic_methods() && !method.non_atomic;
+    let is_harmless = |method: &Method| {
+        method.kind == MethodKind::Read || callee.contract.description.atomicity(method) == Atomicity::Atomic
+    };
     work_of(callee, call).is_err()
         || callee
             .contract

@@ -90,12 +90,10 @@ fn accept_step(ledger: &mut Ledger, mut step: StagedStep) {
         tasks.waits_of(task).filter_map(due).min(),
         tasks.restart_point(task).is_some(),
     );
-    let edition = stored.run.as_ref().map(|run| run.edition);
-    if edition.is_some_and(|edition| edition != step.edition) {
+    let rules = stored.run.as_ref().map(|run| run.rules);
+    if rules.is_some_and(|rules| rules != step.rules) {
         table::update_task(ledger, task, |it| {
-            it.run
-                .iter_mut()
-                .for_each(|run| Arc::make_mut(run).edition = step.edition)
+            it.run.iter_mut().for_each(|run| Arc::make_mut(run).rules = step.rules)
         });
     }
     table::update(ledger, task, |progress| {
@@ -128,7 +126,7 @@ fn accept_step(ledger: &mut Ledger, mut step: StagedStep) {
         return endings::end_task(ledger, task, result, false);
     }
     drop_request(ledger, task);
-    if edition.is_some() && streams::review(ledger, task, sent, step.stream_drain_ms).is_break() {
+    if rules.is_some() && streams::review(ledger, task, sent, step.stream_drain_ms).is_break() {
         return;
     }
     ledger.unsynced_steps.push((task, None));

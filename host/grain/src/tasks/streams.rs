@@ -1,7 +1,7 @@
 //! Keeps a streamed response, which may never end, from holding its grain on old code.
 //!
 //! 1. No new task waits for a stream.
-//! 2. In edition 3, the streams of a grain that is behind get one task drain, and are then aborted together. To the tasks,
+//! 2. The streams of a grain that is behind get one task drain, and are then aborted together. To the tasks,
 //!    their clients have left. New tasks now wait, so that a client which reconnects gets the new code.
 //! 3. A task that has not ended its response a moment later is killed. Work that follows a response is an ordinary task.
 //!
@@ -53,14 +53,14 @@ pub(super) fn begin_silence(wait: &mut Wait) {
 /// How long the grain's streams may go on, if they have to end.
 pub(super) fn drain_ms(scope: &Scope) -> Option<u64> {
     let (description, options) = (&scope.running.contract.description, scope.running.contract.tasks?);
-    let may_abort = scope.running.contract.serves_http && description.edition >= 3 && !description.workflow;
+    let may_abort = scope.running.contract.serves_http && !description.rules.is_earlier() && !description.workflow;
     (may_abort && scope.env.current().module != scope.running.module).then_some(options.drain_ms)
 }
 
 /// Gives a step to the streams that have yet to notice that they hold an upgrade back. Returns whether there are any.
 pub(crate) fn wake_unaware(ledger: &mut Ledger) -> bool {
     let is_unaware = |(_, task, progress): &(TaskId, &Task, &Progress)| {
-        let (standing, may_abort) = (&progress.standing, table::edition_of(task) >= 3 && !task.is_workflow);
+        let (standing, may_abort) = (&progress.standing, !table::has_earlier_rules(task) && !task.is_workflow);
         may_abort && standing.is_streaming && standing.abort_ms.is_none() && !progress.is_ready && progress.traps == 0
     };
     let unaware = Vec::from_iter(pins(ledger).filter(is_unaware).map(|(id, ..)| id));

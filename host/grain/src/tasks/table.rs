@@ -5,8 +5,9 @@ use std::sync::Arc;
 use granary_core::api::Code;
 use granary_core::system::{
     Edit, EventKind, Progress, Repeats, TASK_BYTE_LIMIT, Task, TaskEdit, TaskError, TaskEvent, TaskId, TaskResult,
-    Tasks, Wait, WaitId,
+    TaskRules, Tasks, Wait, WaitId,
 };
+use granary_schema::description::Contract;
 
 use crate::ledger::Ledger;
 
@@ -63,9 +64,17 @@ pub(crate) fn set_wait(ledger: &mut Ledger, id: WaitId, wait: Wait) {
     edit_tasks(ledger, TaskEdit::Wait(id, Some(Arc::new(wait))));
 }
 
-/// The edition whose rules a task follows.
-pub(crate) fn edition_of(task: &Task) -> u32 {
-    task.run.as_ref().map_or(2, |run| run.edition)
+/// The rules of the tasks that start on a module.
+pub(super) fn rules_of(contract: &Contract) -> TaskRules {
+    match contract.rules().is_earlier() {
+        true => TaskRules::EARLIER,
+        false => TaskRules::CURRENT,
+    }
+}
+
+/// Whether a task follows the rules of a stored module that is older than transactions.
+pub(crate) fn has_earlier_rules(task: &Task) -> bool {
+    task.run.as_ref().is_none_or(|run| run.rules != TaskRules::CURRENT)
 }
 
 /// Whether a task that pins its grain is likely to end within a task drain.

@@ -113,8 +113,13 @@ async fn prepare(
 
 fn allow_repeats(imports: &Imports, wait: &mut Wait, retry_for_ms: Option<u64>) -> Result<(), TaskError> {
     let refuse = |code: Code, why: &str| Err(TaskError::new(code.as_str(), why));
-    if !imports.scope.running.contract.has_atomic_methods() {
-        return retry_for_ms.map_or(Ok(()), |_| refuse(Code::EffectNotAllowed, "`retryFor` needs edition 3"));
+    if imports.scope.running.contract.rules().is_earlier() {
+        return retry_for_ms.map_or(Ok(()), |_| {
+            refuse(
+                Code::EffectNotAllowed,
+                "`retryFor` needs a module that is built with the current SDK",
+            )
+        });
     }
     if wait.kind == WaitKind::Fetch && retry_for_ms > Some(REQUEST_RETRY_LIMIT_MS) {
         let why = "a request's `retryFor` may be at most 12 hours, because servers forget idempotency keys";

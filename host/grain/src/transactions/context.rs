@@ -39,7 +39,7 @@ type CallResult = Result<Vec<u8>, CallFailure>;
 /// One method in a transaction.
 pub(crate) struct Context {
     pub(crate) role: Role,
-    /// Whether the method's own error undoes it. A callee of edition 1 or 2 keeps its changes.
+    /// Whether the method's own error undoes it. A callee with earlier rules keeps its changes.
     pub(crate) is_atomic: bool,
     pub(super) is_handler: bool,
     pub(crate) method: Arc<str>,
@@ -74,19 +74,19 @@ pub(super) struct State {
 }
 
 impl Context {
-    /// `None` if the request's method runs under the rules of editions 1 and 2.
+    /// `None` if the request's method runs outside a transaction.
     pub(crate) fn of(contract: &Contract, request: &Request) -> Result<Option<Box<Context>>, CallFailure> {
         let Work::Call { method, .. } = &request.work else {
             return Ok(None);
         };
         let atomic = contract.atomic_method(method);
-        // An attempt under the earlier rules has committed calls, and only those rules keep it from repeating them.
+        // A non-atomic attempt has committed calls, and only its record keeps the next one from repeating them.
         let is_half_done = || {
             request.record.as_ref().is_some_and(|record| record.has_effects())
                 || request.rerun.as_ref().is_some_and(|rerun| !rerun.calls.is_empty())
         };
         let role = match &request.branch {
-            Some(_) if atomic.is_none() && contract.has_atomic_methods() => {
+            Some(_) if contract.is_non_atomic(method) => {
                 let detail = format!(
                     "`{method}` is non-atomic, so an atomic method cannot call it: send it as a message, or mark the caller \
                      as non-atomic too"

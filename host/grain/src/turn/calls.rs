@@ -29,7 +29,7 @@ pub(crate) struct Calls {
     children: Option<ChildCalls>,
     /// Set for a delivery that keeps a record of its calls, and for every turn below it.
     replay: Option<Box<Replay>>,
-    /// Whether this is a delivery that an earlier attempt has begun under the rules of edition 2.
+    /// Whether this is a delivery that an earlier attempt has begun with a record.
     is_resumed: bool,
     call_id: Option<CallId>,
     is_activating: bool,
@@ -47,7 +47,7 @@ impl Calls {
     pub(super) fn new(grain: &GrainName, contract: &Contract, request: &Request) -> Calls {
         let replay = match &request.record {
             Some(record) => Some(Replay::new(record)),
-            None if request.caller == Caller::Effect && contract.undoes_failures() => {
+            None if request.caller == Caller::Effect && !contract.rules().commits_failed_deliveries() => {
                 Some(Replay::new(&CallRecord::default()))
             }
             None => None,
@@ -75,9 +75,10 @@ impl Calls {
 
     /// Whether a new grain has to run `activate` in a call of its own, so that the record can tell its calls apart.
     pub(super) fn activates_apart(&self, contract: &Contract, request: &Request) -> bool {
-        // After a rollback to edition 1, the recorded calls of `activate` must still get the same IDs.
+        // After a rollback to a module that keeps no records, the recorded calls of `activate` must still get the same IDs.
         let mut recorded = request.record.iter().flat_map(|record| &record.calls);
-        self.replay.is_some() && (contract.undoes_failures() || recorded.any(|it| it.depth == 0 && it.is_of_activate))
+        let keeps_records = !contract.rules().commits_failed_deliveries();
+        self.replay.is_some() && (keeps_records || recorded.any(|it| it.depth == 0 && it.is_of_activate))
     }
 
     pub(super) fn set_activating(&mut self, is_activating: bool) {
@@ -215,11 +216,11 @@ impl Calls {
     /// Lets a turn that keeps a record decide whether it commits. See [`Replay::conclude`].
     pub(super) fn conclude(&self, end: TurnEnd, cause: Option<Code>, contract: &Contract) -> TurnEnd {
         let Some(replay) = &self.replay else { return end };
-        let cause = match (contract.undoes_failures(), self.is_resumed) {
-            (true, _) => cause,
-            // The type was rolled back to edition 1, which would commit half of the work. Its SDK may not name causes.
-            (false, true) => cause.or_else(|| replay.presumed_cause(&end)),
-            (false, false) => None,
+        let cause = match (contract.rules().commits_failed_deliveries(), self.is_resumed) {
+            (false, _) => cause,
+            // The type was rolled back to a module that would commit half of the work. Its SDK may not name causes.
+            (true, true) => cause.or_else(|| replay.presumed_cause(&end)),
+            (true, false) => None,
         };
         replay.conclude(end, cause, contract.retry_for)
     }

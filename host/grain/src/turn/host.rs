@@ -20,7 +20,7 @@ use crate::deployed::Deployed;
 use crate::live::recorder;
 use crate::staged::TurnEffects;
 use crate::transactions::context::{Context, Role};
-use crate::{events, messages, released, requests, schedules};
+use crate::{earlier, events, messages, requests, schedules};
 
 mod functions;
 
@@ -86,7 +86,7 @@ impl Imports {
         let (env, count) = (&*self.scope.env, calls.len());
         let may_call = match self.scope.transaction() {
             // Whatever a callee makes of this grain's state commits only after it.
-            Some(transaction) if calls.iter().all(|call| call.kind != released::calls::ROWS_TYPE) => {
+            Some(transaction) if calls.iter().all(|call| call.kind != earlier::calls::ROWS_TYPE) => {
                 self.may_call_within(transaction).await
             }
             _ => self.may_call().await,
@@ -98,9 +98,9 @@ impl Imports {
         let chain: Arc<[GrainId]> = self.scope.waiting.iter().copied().chain([env.id()]).collect();
         let (mut results, mut prepared) = (vec![(None, false); count], Vec::with_capacity(count));
         for ((result, is_write), call) in results.iter_mut().zip(calls) {
-            if call.kind == released::calls::ROWS_TYPE {
+            if call.kind == earlier::calls::ROWS_TYPE {
                 let seen = self.calls().seen;
-                let answer = Box::pin(released::calls::answer_rows(&self.scope, call, seen)).await;
+                let answer = Box::pin(earlier::calls::answer_rows(&self.scope, call, seen)).await;
                 *result = Some(answer.inspect_err(|failure| self.note_in_transaction(failure)));
                 continue;
             }
@@ -231,9 +231,7 @@ impl Imports {
             return Err(CallFailure::before(Code::ChainTooDeep, detail));
         }
         // A cached read is made outside the transaction, where nothing would refuse a non-atomic method.
-        let is_cacheable = self.scope.transaction().is_none()
-            || !callee.contract.has_atomic_methods()
-            || callee.contract.atomic_method(&target.method).is_some();
+        let is_cacheable = self.scope.transaction().is_none() || !callee.contract.is_non_atomic(&target.method);
         let is_live = target.read && self.scope.follower().is_some();
         let fingerprint = || callee.contract.fingerprint(&target.method, &call.args);
         let once = self.calls().once(env.name(), &grain, fingerprint);
@@ -390,7 +388,7 @@ impl TurnHost for Imports {
     }
 
     fn function(&self, name: &str, args: &[u8]) -> Result<Vec<u8>, GuestCallError> {
-        released::calls::answer(self, name, args).unwrap_or_else(|failure| self.looked(Err(failure)))
+        earlier::calls::answer(self, name, args).unwrap_or_else(|failure| self.looked(Err(failure)))
     }
 
     fn schedules(&self) -> Vec<u8> {

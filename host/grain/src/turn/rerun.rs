@@ -22,7 +22,7 @@ use granary_core::message::Rerun;
 pub(crate) enum Origin {
     /// A call whose caller waits.
     Call,
-    /// A delivery of edition 1, whose retry may make any calls.
+    /// A delivery that keeps no record, whose retry may make any calls.
     Delivery,
     /// A delivery, or a call below one, that keeps a record of its calls.
     Recorded,

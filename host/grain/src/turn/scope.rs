@@ -51,7 +51,7 @@ impl Scope {
             may_commit: request.may_commit(),
             caller: request.identity.clone(),
             waiting: request.chain.clone(),
-            recorder: Recorder::of(&running.contract, request),
+            recorder: Recorder::of(request),
             transaction: OnceLock::new(),
             is_dry_run: false.into(),
             deadline: request.deadline,
@@ -65,7 +65,7 @@ impl Scope {
 
     /// The recorder, if a live read follows what this turn reads.
     pub(crate) fn follower(&self) -> Option<&Recorder> {
-        self.recorder.as_deref().filter(|it| it.follows)
+        self.recorder.as_deref()
     }
 
     /// Passes on the current revision of a type that the turn calls or looks up. A live read depends on it.

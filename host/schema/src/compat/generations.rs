@@ -50,8 +50,8 @@ pub fn renewed(old: &Contract, new: &Contract) -> Vec<String> {
 }
 
 /// The properties that differ between a grain's stored row and the one that `contract` computes from the same state,
-/// although they are of one generation. `None` is the row `null`. Edition 2 promises complete lookups during every
-/// deploy, so there only unique properties count.
+/// although they are of one generation. `None` is the row `null`. A module with earlier rules has complete lookups
+/// during every deploy, so there only unique properties count.
 pub fn changed(contract: &Contract, old: Option<&str>, new: Option<&str>) -> Vec<String> {
     let Some(row) = contract.row.as_ref().filter(|_| old != new) else {
         return Vec::new();
@@ -73,7 +73,7 @@ pub fn changed(contract: &Contract, old: Option<&str>, new: Option<&str>) -> Vec
     let watched = row
         .properties
         .keys()
-        .filter(|name| contract.description.edition >= 3 || is_unique(name));
+        .filter(|name| !contract.rules().is_earlier() || is_unique(name));
     watched.filter(|name| differs(name)).cloned().collect()
 }
 
@@ -108,7 +108,7 @@ mod tests {
 
     use super::*;
 
-    fn contract(edition: u32, version: u32, plans: &[&str]) -> Contract {
+    fn contract(rules: u32, version: u32, plans: &[&str]) -> Contract {
         let properties = json!({
             "email": {"type": "string"},
             "plan": {"$ref": "#/$defs/Plan"},
@@ -118,7 +118,7 @@ mod tests {
             json!({"type": "object", "properties": properties, "$defs": {"Plan": {"type": "string", "enum": plans}}});
         let indexes = json!([{"name": "by_email", "fields": ["email"], "unique": true}]);
         let description = json!({
-            "name": "customer", "durability": "committed", "edition": edition,
+            "name": "customer", "durability": "committed", "edition": rules,
             "methods": [{"name": "row", "kind": "read", "params": [], "result": result}],
             "row": {"method": "row", "indexes": indexes, "version": version},
         });
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn edition_2_compares_only_unique_properties_and_none_compares_order() {
+    fn earlier_rules_compare_only_unique_properties_and_none_compare_order() {
         let old = Some(r#"{"email":"A","plan":"free","tags":["x","y"]}"#);
         let new = Some(r#"{"email":"a","plan":"paid","tags":["y","x"]}"#);
         let (second, third) = (contract(2, 1, &["free"]), contract(3, 1, &["free"]));

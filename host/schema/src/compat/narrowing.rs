@@ -87,7 +87,7 @@ mod tests {
     use crate::compat::differences;
 
     fn contract(methods: Value) -> Result<Contract, String> {
-        let document = json!({ "name": "trip", "durability": "committed", "methods": methods });
+        let document = json!({ "name": "trip", "durability": "committed", "edition": 3, "methods": methods });
         Contract::read_new(document.to_string().as_bytes())
     }
 

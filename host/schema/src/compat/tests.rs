@@ -6,7 +6,7 @@ use super::{differences, keeps_sockets};
 use crate::description::Contract;
 
 fn contract(durability: &str, methods: Value) -> Contract {
-    let document = json!({ "name": "thing", "durability": durability, "methods": methods });
+    let document = json!({ "name": "thing", "durability": durability, "edition": 3, "methods": methods });
     // Without the bounds of descriptions: comparing has its own.
     Contract::of(serde_json::from_value(document).unwrap()).unwrap()
 }
@@ -450,7 +450,8 @@ fn closing_to_users_breaks_callers_and_a_stricter_rule_does_not() {
     let with = |users: Value| {
         let methods = json!([{ "name": "do", "kind": "write", "users": users }]);
         let topics = json!([{ "name": "news", "users": users }]);
-        let document = json!({ "name": "thing", "durability": "committed", "methods": methods, "topics": topics });
+        let document =
+            json!({ "name": "thing", "durability": "committed", "edition": 3, "methods": methods, "topics": topics });
         Contract::of(serde_json::from_value(document).unwrap()).unwrap()
     };
     let (open, closed) = (with(json!({})), with(Value::Null));
@@ -467,7 +468,8 @@ fn closing_to_users_breaks_callers_and_a_stricter_rule_does_not() {
 fn with_sockets(hook: &str, state: &Value) -> Contract {
     let params = json!([{ "name": hook }, { "name": "event" }]);
     let methods = json!([{ "name": hook, "kind": "write", "socket": "message", "params": params }]);
-    let document = json!({ "name": "room", "durability": "committed", "methods": methods, "socket_state": state });
+    let document =
+        json!({ "name": "room", "durability": "committed", "edition": 3, "methods": methods, "socket_state": state });
     Contract::of(serde_json::from_value(document).unwrap()).unwrap()
 }
 

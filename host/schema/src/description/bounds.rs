@@ -237,7 +237,7 @@ mod tests {
     use super::super::Contract;
 
     fn read(methods: Value) -> Result<(), String> {
-        let document = json!({ "name": "t", "durability": "committed", "methods": methods });
+        let document = json!({ "name": "t", "durability": "committed", "edition": 3, "methods": methods });
         Contract::read(document.to_string().as_bytes()).map(|_| ())
     }
 

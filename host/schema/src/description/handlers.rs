@@ -13,8 +13,6 @@ impl Contract {
 pub(super) fn check(description: &Description) -> Result<(), String> {
     for method in description.methods.iter().filter(|method| method.http) {
         let why = match () {
-            // Edition 2 needs the format level from which all hosts know an anonymous caller from a signed-in one.
-            () if description.edition < 2 => "HTTP handlers need edition 2",
             () if method.params.len() != 1 => "an HTTP handler takes one parameter, the request",
             () if !method.visibility.is_public() => "an HTTP handler cannot be internal",
             () if method.signal => "an HTTP handler cannot be a signal",
@@ -35,23 +33,22 @@ mod tests {
     use super::*;
     use crate::description::Action;
 
-    fn read(edition: u32, changes: &Value) -> Result<Contract, String> {
+    fn read(changes: &Value) -> Result<Contract, String> {
         let mut method = json!({"name": "m", "kind": "write", "http": true, "params": [{"name": "request"}]});
         let fields = method.as_object_mut().unwrap();
         fields.extend(changes.as_object().unwrap().clone());
-        let document = json!({"name": "t", "durability": "committed", "edition": edition, "methods": [method]});
+        let document = json!({"name": "t", "durability": "committed", "edition": 3, "methods": [method]});
         Contract::read_new(document.to_string().as_bytes())
     }
 
     #[test]
     fn a_handler_that_cannot_be_called_is_refused() {
-        for (edition, changes, says) in [
-            (1, json!({}), "edition 2"),
-            (2, json!({"params": []}), "one parameter"),
-            (2, json!({"visibility": "internal"}), "internal"),
-            (2, json!({"signal": true}), "signal"),
+        for (changes, says) in [
+            (json!({"params": []}), "one parameter"),
+            (json!({"visibility": "internal"}), "internal"),
+            (json!({"signal": true}), "signal"),
         ] {
-            let error = read(edition, &changes).unwrap_err();
+            let error = read(&changes).unwrap_err();
             assert!(error.contains(says), "{error}");
         }
     }
@@ -72,7 +69,7 @@ mod tests {
             (json!({"http": false}), [no; 3], [no; 3]),
             (json!({"http": false, "users": {}}), [no; 3], [no, None, None]),
         ] {
-            let contract = read(2, &changes).unwrap();
+            let contract = read(&changes).unwrap();
             let refusals = |action| {
                 let admit = |user| contract.admit(user, &grain, action).err();
                 callers.each_ref().map(admit).map(|it| it.map(|failure| failure.code))

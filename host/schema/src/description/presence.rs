@@ -25,9 +25,9 @@ impl super::Description {
         self.presence_hook(Presence::Disconnect).is_some()
     }
 
-    /// Whether calls tell their connection. A released SDK would pass the new field on as part of its user.
+    /// Whether calls tell their connection. A module with earlier rules would pass the field on as part of its user.
     pub fn knows_connections(&self) -> bool {
-        self.edition >= 3
+        !self.rules.is_earlier()
     }
 }
 
@@ -40,9 +40,6 @@ pub(super) fn check(description: &super::Description) -> Result<(), String> {
         let why = match () {
             () if description.stateless => "a stateless type cannot have presence hooks",
             () if seen.contains(&presence) => "another method is already the hook for that",
-            () if presence == Presence::Disconnect && !description.knows_connections() => {
-                "a disconnect hook needs edition 3"
-            }
             () if presence == Presence::Disconnect && description.durability == "volatile" => {
                 "a volatile type cannot have a disconnect hook: make it `relaxed`"
             }

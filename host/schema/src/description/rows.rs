@@ -215,7 +215,6 @@ pub(super) fn contract(description: &Description) -> Result<Option<RowContract>,
     let method = method.filter(|it| it.kind == MethodKind::Read && it.params.is_empty() && !it.http);
     let name = format!("the row method `{:.128}`", spec.method);
     let schema = match method {
-        _ if description.edition < 2 => return Err("a row needs edition 2".to_owned()),
         _ if description.stateless || description.durability == "volatile" => {
             return Err("a stateless or volatile type cannot have a row".to_owned());
         }
@@ -253,7 +252,7 @@ pub(super) fn contract(description: &Description) -> Result<Option<RowContract>,
     }
     let hash = hasher.finalize();
     // An undeclared change that a deploy's sample misses must be found soon if it could concern a unique value.
-    let is_lazy = description.edition >= 3 && indexes.iter().all(|index| !index.is_unique);
+    let is_lazy = !description.rules.is_earlier() && indexes.iter().all(|index| !index.is_unique);
     let writer = hasher.update(&description.version.to_le_bytes()).finalize();
     let writer = u64::from_le_bytes(std::array::from_fn(|at| writer.as_bytes()[at])).max(1);
     Ok(Some(RowContract {

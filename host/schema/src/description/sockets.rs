@@ -31,7 +31,6 @@ pub(super) fn check(description: &Description) -> Result<(), String> {
         let Some(hook) = method.socket else { continue };
         let is_plain = method.kind == MethodKind::Write && !method.task && !method.signal;
         let why = match () {
-            () if description.edition < 2 => "WebSockets need edition 2",
             () if description.stateless || description.durability == "volatile" => {
                 "a stateless or volatile type cannot have WebSockets"
             }
@@ -66,14 +65,13 @@ mod tests {
         let hook =
             |name| json!({"name": name, "kind": "write", "visibility": "internal", "socket": name, "params": params});
         let methods = [hook("message"), with(hook("close"), of_method)];
-        let document = json!({"name": "t", "durability": "committed", "edition": 2, "methods": methods});
+        let document = json!({"name": "t", "durability": "committed", "edition": 3, "methods": methods});
         Contract::read_new(with(document, of_type).to_string().as_bytes())
     }
 
     #[test]
     fn a_hook_that_cannot_work_or_that_clients_could_call_is_refused() {
         for (of_type, of_method, says) in [
-            (json!({"edition": 1}), json!({}), "edition 2"),
             (json!({"durability": "volatile"}), json!({}), "volatile"),
             (json!({}), json!({"socket": "message"}), "already the hook"),
             (json!({}), json!({"socket": "open"}), "unknown variant"),

@@ -32,7 +32,6 @@ pub(super) fn options(description: &Description) -> Result<Option<TaskOptions>, 
             () if !has_tasks => "a signal needs a task in the same type",
             () if method.kind == MethodKind::Read => "a task or signal cannot be a read method",
             () if method.presence.is_some() => "a task or signal cannot be a presence hook",
-            () if description.edition < 2 => "tasks need edition 2",
             () if description.stateless => "a stateless type cannot have tasks",
             () if description.durability == "volatile" => "a volatile type cannot have tasks",
             () => continue,
@@ -46,16 +45,16 @@ pub(super) fn options(description: &Description) -> Result<Option<TaskOptions>, 
     }
     check_groups(description)?;
     let delete_after = duration("delete_after", &description.delete_after)?;
-    if delete_after.is_some() && !(description.workflow && description.edition >= 3) {
-        return Err("`delete_after` needs a workflow of edition 3".to_owned());
+    if delete_after.is_some() && !description.workflow {
+        return Err("`delete_after` needs a workflow".to_owned());
     }
     let retention_ms = retention.map_or(RETENTION_MS, Window::as_millis);
     Ok(has_tasks.then(|| TaskOptions {
         retention_ms,
         drain_ms: drain.map_or(DRAIN_MS, Window::as_millis),
-        workflow_ms: match description.edition {
-            ..3 => retention_ms,
-            _ => delete_after.map_or(TIME_LIMIT_MS, Window::as_millis),
+        workflow_ms: match description.rules.is_earlier() {
+            true => retention_ms,
+            false => delete_after.map_or(TIME_LIMIT_MS, Window::as_millis),
         },
     }))
 }
@@ -93,7 +92,7 @@ mod tests {
     use crate::description::Contract;
 
     fn read(of_type: &Value, of_method: &Value) -> Result<Contract, String> {
-        let mut document = json!({ "name": "order", "durability": "committed", "edition": 2 });
+        let mut document = json!({ "name": "order", "durability": "committed", "edition": 3 });
         let mut method = json!({ "name": "run", "kind": "write" });
         for (all, more) in [(&mut document, of_type), (&mut method, of_method)] {
             all.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -109,7 +108,6 @@ mod tests {
         let options = read(&json!({ "task_drain": "2m" }), &task).unwrap().tasks.unwrap();
         assert_eq!((options.drain_ms, options.retention_ms), (120_000, 86_400_000));
         for (of_type, of_method, why) in [
-            (json!({ "edition": 1 }), &task, "edition 2"),
             (json!({ "durability": "volatile" }), &task, "volatile"),
             (json!({ "task_retention": "soon" }), &task, "invalid task_retention"),
             (json!({ "workflow": true }), &none, "need a method that is a task"),

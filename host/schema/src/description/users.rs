@@ -8,7 +8,7 @@ use std::fmt;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
 use granary_core::identity::User;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use super::{Description, MethodKind};
@@ -19,14 +19,19 @@ use super::{Description, MethodKind};
 #[serde(deny_unknown_fields)]
 pub struct UserRule {
     /// The claim that the grain's key must equal, or be in if the claim is an array.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// The read method that must return `true`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub hook: Option<String>,
     /// Whether visitors count as users too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub visitors: bool,
+}
+
+/// A condition that is `null` by mistake would let all users in.
+fn not_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(deserializer).map(Some)
 }
 
 /// A named stream of a grain's events.
@@ -155,11 +160,6 @@ impl super::Contract {
 }
 
 impl Description {
-    /// Whether the type has topics or rules for users, which hosts of format level 1 would ignore.
-    pub fn has_topics_or_users(&self) -> bool {
-        !self.topics.is_empty() || self.methods.iter().any(|method| method.users.is_some())
-    }
-
     /// Whether any rule admits visitors.
     pub fn admits_visitors(&self) -> bool {
         let of_methods = self.methods.iter().map(|method| &method.users);
@@ -196,13 +196,9 @@ pub(super) fn check(description: &Description) -> Result<(), String> {
 }
 
 fn check_rule(description: &Description, rule: Option<&UserRule>) -> Result<(), String> {
-    let Some(UserRule { key, hook, visitors }) = rule else {
+    let Some(UserRule { key, hook, .. }) = rule else {
         return Ok(());
     };
-    // Edition 2 needs the format level from which all hosts know a visitor from a signed-in user.
-    if *visitors && description.edition < 2 {
-        return Err("`visitors` needs edition 2".to_owned());
-    }
     if key.as_deref() == Some("") {
         return Err("`key` must name a claim, such as \"sub\"".to_owned());
     }
@@ -225,7 +221,8 @@ mod tests {
 
     fn contract(method: Value, topics: Value) -> Result<Contract, String> {
         let hook = json!({"name": "may", "kind": "read", "visibility": "internal"});
-        let document = json!({"name": "t", "durability": "committed", "methods": [method, hook], "topics": topics});
+        let document =
+            json!({"name": "t", "durability": "committed", "edition": 3, "methods": [method, hook], "topics": topics});
         Contract::read_new(document.to_string().as_bytes())
     }
 
@@ -275,10 +272,9 @@ mod tests {
         let open = || ruled(json!({}));
         for (method, topics, says) in [
             (ruled(json!({"hook": "m"})), json!([]), "must be a read method"),
-            (ruled(json!({"visitors": true})), json!([]), "needs edition 2"),
             (ruled(json!({"key": ""})), json!([]), "must name a claim"),
-            (ruled(json!({"role": "x"})), json!([]), "unknown field \"role\""),
-            (ruled(json!({"key": null})), json!([]), "null is not a string"),
+            (ruled(json!({"role": "x"})), json!([]), "unknown field `role`"),
+            (ruled(json!({"key": null})), json!([]), "null, expected a string"),
             (ruled(json!(true)), json!([]), "is not an object"),
             (internal, json!([]), "cannot be open to users"),
             (open(), json!([{"name": "a/b"}]), "topic name \"a/b\" is invalid"),

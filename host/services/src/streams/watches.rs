@@ -25,8 +25,6 @@ const PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The pause before a read runs again whose value rests on a transient failure or an incomplete page.
 const RETRY: Duration = Duration::from_secs(1);
-/// Warnings that are remembered, so that they are not repeated. Each deploy may add some.
-const WARNING_LIMIT: usize = 1024;
 
 /// Each watch keeps its last value. The limit on streams bounds those up to this size.
 const SMALL_VALUE: usize = 16 << 10;
@@ -209,16 +207,12 @@ impl Streams {
             }
         };
         // An index may stay incomplete until an operator acts, so its watchers are told, as those of a live list are.
-        let follows = revisions.current().contract.has_atomic_methods();
-        let is_retried = |code: Code| code.is_retryable() && !(follows && code == Code::Incomplete);
+        let is_retried = |code: Code| code.is_retryable() && code != Code::Incomplete;
         let mut reply = self
             .request_retrying((&call.grain.kind, grain), is_retried, read)
             .await?;
         self.host.metrics.watch_evaluations.inc();
         let sources = Sources::detach(&mut reply);
-        if sources.as_ref().is_some_and(Sources::is_unfollowed) {
-            self.warn_of_staleness(call, reply.revision);
-        }
         if !is_current() {
             return Some(None);
         }
@@ -228,27 +222,6 @@ impl Streams {
         };
         let update = result.and_then(|json| value(&json));
         Some(Some((update.unwrap_or_else(|it| Update::Failed(it, call.id)), sources)))
-    }
-
-    /// Logs one warning per method and revision.
-    fn warn_of_staleness(&self, call: &Invocation, revision: Revision) {
-        let (grain, method) = (&call.grain, &call.method);
-        {
-            let warned = &mut self.lock().warned;
-            if warned.len() >= WARNING_LIMIT {
-                warned.clear();
-            }
-            if !warned.insert((grain.kind.clone(), revision, method.clone())) {
-                return;
-            }
-        }
-        let warning = format!(
-            "the live read of `{method}` will go stale: it calls other grains or makes lookups, and follows those only \
-             from edition 3 on"
-        );
-        tracing::warn!(%grain, "{warning}");
-        let records = &self.host.catalog.parts.records;
-        records.note(grain, call.id, LogLevel::Warn, warning);
     }
 
     /// Refuses the result of a grain that runs another revision, if it would be shared and could depend on the caller.

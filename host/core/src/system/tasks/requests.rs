@@ -55,7 +55,7 @@ pub enum Control {
     Kill,
     /// Drop an ended task, whose result nobody will ask for again. Only hosts do this.
     Release,
-    /// Like `Cancel`, and lets a paused task lose replies and responses. Only at format level 4, as are the next two.
+    /// Like `Cancel`, and lets a paused task lose replies and responses.
     Discard,
     /// Hold the grain's new tasks back for as long as this one pins it.
     Drain,

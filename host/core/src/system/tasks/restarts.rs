@@ -42,7 +42,7 @@ pub fn restart_obstacle<'a>(mut waits: impl Iterator<Item = &'a Wait> + Clone) -
     }
     let is_later_sleep = |wait: &Wait| wait.kind == WaitKind::Sleep && wait.number >= point.number;
     (point.kind == WaitKind::Sleep && !waits.all(is_later_sleep)).then_some(
-        "its restart point is a sleep that races with another wait, which counts only in edition 3 and when the sleep ends",
+        "its restart point is a sleep that races with another wait, which counts only when the sleep ends, and not in a module with earlier rules",
     )
 }
 

@@ -1,4 +1,4 @@
-//! What format level 4 adds to a task, its progress and its waits.
+//! The parts of a task, its progress and its waits that tasks stored by 0.4.0 lack.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::system::entries::Message;
 /// How a task has come about.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskRun {
-    /// The edition of the code that it has last started on.
-    pub edition: u32,
+    /// Those of the module that it has last started on.
+    pub rules: TaskRules,
     /// The wait of the task that has started it by a call.
     pub parent: Option<(GrainName, WaitId)>,
     /// The idempotency key of the call that has started it.
@@ -22,7 +22,21 @@ pub struct TaskRun {
     /// See [`Attempt::groups`](crate::system::Attempt::groups).
     pub groups: Vec<u64>,
 }
-fields!(TaskRun: edition, parent, key, is_handler, groups);
+fields!(TaskRun: rules, parent, key, is_handler, groups);
+
+/// Which rules a task follows. The default is for a task that was stored without a [`TaskRun`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TaskRules {
+    number: u32,
+}
+fields!(TaskRules: number);
+
+impl TaskRules {
+    /// Those of a stored module that is older than transactions.
+    pub const EARLIER: TaskRules = TaskRules { number: 2 };
+    /// Those of all other modules.
+    pub const CURRENT: TaskRules = TaskRules { number: 3 };
+}
 
 /// The parts of a [`Once`](crate::message::Once) that recognize a repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -28,7 +28,7 @@ fn run(seed: u64) -> Result<[usize; 3], String> {
             repeats_failed: round % 2 == 1,
             ..Resolution::default()
         };
-        world.system::<Resolved>(RECEIVER, SystemWork::ResolveSome(resolution));
+        world.system::<Resolved>(RECEIVER, SystemWork::Resolve(resolution));
     }
     world.run_for(48 * HOUR_MS);
     world.check()?;
@@ -84,11 +84,7 @@ fn a_transient_failure_is_retried_for_an_hour_at_a_falling_rate() {
 
     world.refuses = None;
     world.run_for(72 * HOUR_MS);
-    let retry = SystemWork::Resolve {
-        id: None,
-        retries: true,
-    };
-    assert_eq!(world.system::<u64>(RECEIVER, retry), 1);
+    assert_eq!(retry_all(&mut world), 1);
     world.run_for(1000);
     assert_eq!((world.done.len(), world.check()), (1, Ok(())));
     assert_eq!(world.listing(RECEIVER), Default::default());
@@ -108,7 +104,7 @@ fn a_bulk_retry_skips_what_is_partly_applied_unless_it_is_selected_or_forced() {
             code: code.map(Into::into),
             ..Resolution::default()
         };
-        let Resolved { count, skipped } = world.system(RECEIVER, SystemWork::ResolveSome(resolution));
+        let Resolved { count, skipped } = world.system(RECEIVER, SystemWork::Resolve(resolution));
         world.run_for(1000);
         (count, skipped, world.done.len())
     };
@@ -173,13 +169,7 @@ fn a_dropped_message_to_oneself_does_not_run_even_if_it_has_left() {
     world.send();
     world.run_for(2 * HOUR_MS);
     world.refuses = None;
-    world.system::<u64>(
-        RECEIVER,
-        SystemWork::Resolve {
-            id: None,
-            retries: true,
-        },
-    );
+    assert_eq!(retry_all(&mut world), 1);
     assert_eq!(world.system::<u64>(RECEIVER, SystemWork::DropMessages(None)), 1);
     world.run_for(HOUR_MS);
     assert!(world.done.is_empty());
@@ -204,7 +194,7 @@ fn a_sweep_finds_that_a_sender_has_dropped_a_message_and_sends_no_other() {
         code: Some("partly_applied".into()),
         ..Resolution::default()
     };
-    let Resolved { count, skipped } = world.system(RECEIVER, SystemWork::ResolveSome(by_code));
+    let Resolved { count, skipped } = world.system(RECEIVER, SystemWork::Resolve(by_code));
     assert_eq!((count, skipped), (0, 1), "it was dropped on purpose");
     let (listing, details) = world.listing(RECEIVER);
     assert_eq!(&*listing.dead_letters[0].1.code, "partly_applied");
@@ -263,8 +253,18 @@ fn a_dead_letter_as_large_as_a_response_can_be_retried() {
         world.run_for(60_000);
     }
     world.refuses = None;
-    let (id, retries) = (None, true);
-    assert_eq!(world.system::<u64>(RECEIVER, SystemWork::Resolve { id, retries }), 1);
+    assert_eq!(retry_all(&mut world), 1);
     world.run_for(1000);
     assert_eq!(world.done.len(), 1);
+}
+
+/// Retries the receiver's dead letters, and returns how many.
+fn retry_all(world: &mut World) -> u64 {
+    let resolution = Resolution {
+        retries: true,
+        ..Resolution::default()
+    };
+    world
+        .system::<Resolved>(RECEIVER, SystemWork::Resolve(resolution))
+        .count
 }

@@ -23,7 +23,6 @@ impl Imports {
         work: impl FnOnce(&Scope, &mut TurnEffects) -> Result<T, CallFailure>,
     ) -> Result<T, CallFailure> {
         let contract = &self.scope.running.contract;
-        // Such a type has edition 2, and so the format level that allows these effects.
         if !contract.serves_http && contract.tasks.is_none() {
             let detail = format!("`{name}` needs a type with an HTTP handler or a task");
             return Err(CallFailure::before(Code::EffectNotAllowed, detail));

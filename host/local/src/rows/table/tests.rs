@@ -28,7 +28,7 @@ fn revision(index: Value) -> Deployed {
     let method = json!({ "name": "row", "kind": "read", "result": { "type": "object", "properties": properties } });
     let row = json!({ "method": "row", "indexes": [index] });
     let document =
-        json!({ "name": "member", "durability": "committed", "edition": 2, "methods": [method], "row": row });
+        json!({ "name": "member", "durability": "committed", "edition": 3, "methods": [method], "row": row });
     Deployed {
         kind: GrainType::new("member").unwrap(),
         revision: Revision(1),
@@ -58,7 +58,7 @@ impl Club {
 
     fn set(&mut self, name: &str, row: Value) {
         let row = Row {
-            shape: 1,
+            shape: self.current.contract.row.as_ref().unwrap().shape,
             json: Some(row.to_string().into()),
             ..Row::default()
         };

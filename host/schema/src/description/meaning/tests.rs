@@ -11,7 +11,7 @@ fn contract(schemas: &[Value]) -> Contract {
     let param = |(index, schema)| json!({ "name": format!("p{index}"), "schema": schema, "required": false });
     let params: Vec<Value> = schemas.iter().enumerate().map(param).collect();
     let method = json!({ "name": "m", "kind": "read", "params": params });
-    let document = json!({ "name": "t", "durability": "committed", "methods": [method] });
+    let document = json!({ "name": "t", "durability": "committed", "edition": 3, "methods": [method] });
     Contract::read(document.to_string().as_bytes()).unwrap()
 }
 

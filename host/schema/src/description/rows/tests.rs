@@ -28,7 +28,7 @@ fn document(indexes: &Value) -> Value {
     });
     let methods = json!([{ "name": "row", "kind": "read", "result": row }, { "name": "close", "kind": "write" }]);
     let row = json!({ "method": "row", "indexes": indexes });
-    json!({ "name": "ticket", "durability": "committed", "edition": 2, "methods": methods, "row": row })
+    json!({ "name": "ticket", "durability": "committed", "edition": 3, "methods": methods, "row": row })
 }
 
 fn read(document: Value) -> Result<Contract, String> {
@@ -91,7 +91,6 @@ fn a_declaration_that_cannot_work_is_refused_with_its_cause() {
             ruled(json!({ "matches": { "owner": "sub" }, "fields": ["owner", "due"] })),
             "unknown field",
         ),
-        (changed("/edition", json!(1)), "edition 2"),
         (changed("/durability", json!("volatile")), "volatile"),
         (changed("/row/method", json!("close")), "must be a read method"),
         (changed("/row/method", json!("gone")), "must be a read method"),

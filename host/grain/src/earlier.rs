@@ -1,7 +1,7 @@
-//! The adapter for modules of release 0.4.0, which reach some host functions as JSON through reserved names.
+//! The adapter for stored modules of release 0.4.0, which reach some host functions as JSON through reserved names.
 //!
 //! It only converts between that JSON and the records of `wit/`. It decides nothing and never grows: new functions exist
-//! only in `wit/`. `docs/reference/reserved-names.md` specifies the JSON.
+//! only in `wit/`.
 //!
 //! **Not here:** the reserved type `#crypto`, which no turn sees (`granary_crypto`).
 
