@@ -60,7 +60,6 @@ function one(place, signal, type) {
     ]);
     show(about, markdown(module.doc), facts([
       ['Revision', module.revision],
-      ['Edition', module.edition],
       ['Durability', module.durability],
       ['Placement', module.placement],
       ['Upgrade', upgrade(progress)],

@@ -151,7 +151,7 @@ fn check(method: &Method, args: &[u8], limit: usize) {
     let values: Vec<&RawValue> = serde_json::from_slice(args).expect("arguments are a JSON array");
     assert_eq!(values.len(), method.params.len(), "each parameter has its value");
     assert!(granary_grain::json::depth(args) <= limit, "depth is bounded");
-    let description = serde_json::json!({ "name": "t", "durability": "committed", "methods": [method] });
+    let description = serde_json::json!({ "name": "t", "durability": "committed", "edition": 3, "methods": [method] });
     if let Ok(contract) = Contract::read(description.to_string().as_bytes()) {
         let exact = |args: &[u8]| contract.exact_fingerprint(&method.name, args);
         assert_eq!(exact(args), exact(args), "a retry matches");

@@ -10,9 +10,8 @@
 //! | `/v1/watch/...`, `/v1/events/...`, `/v1/socket` | GET | `streams` |
 //! | `/v1/states/...`, `/v1/history/...`, `/v1/restore/...` | GET, POST, PUT | `states`, `import`, `history`, `restore` |
 //! | `/v1/modules`, `/v1/modules/{type}` | GET, PUT | `modules` |
-//! | `/v1/modules/{type}/dry-run` | POST | `dry_run` |
 //! | `/v1/modules/{type}/footprint` | GET | `footprint` |
-//! | `/v1/modules/{type}/rollback`, `.../upgrade` | POST, GET | `upgrades` |
+//! | `/v1/modules/{type}/upgrade` | POST, GET | `upgrades` |
 //! | `/v1/cluster`, `/v1/cluster/token`, `.../rotate`, `.../migrate`, `.../restart` | GET, POST | `cluster` |
 //! | `/v1/cluster/drain`, `.../recover`, `.../hosts/{host}` | POST, DELETE | `members` |
 //! | `/v1/tickets`, `/v1/dev/token` | POST, DELETE | `credentials`, `sessions` |

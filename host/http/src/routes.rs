@@ -18,7 +18,6 @@ mod delete_type;
 mod deliveries;
 mod deploys;
 mod documents;
-mod dry_run;
 mod effects;
 mod footprint;
 pub(super) mod grains;
@@ -59,9 +58,7 @@ pub(super) fn table(api: Arc<Api>) -> Router {
             "/v1/modules/{type}",
             get(modules::one).put(modules::put).delete(delete_type::delete),
         )
-        .route("/v1/modules/{type}/dry-run", post(dry_run::post))
         .route("/v1/modules/{type}/footprint", get(footprint::get))
-        .route("/v1/modules/{type}/rollback", post(upgrades::rollback))
         .route(
             "/v1/modules/{type}/upgrade",
             get(upgrades::status).post(upgrades::start),

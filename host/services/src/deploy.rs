@@ -129,31 +129,23 @@ impl DeployService {
         router.add::<FindPins>(self);
     }
 
-    /// Makes a module a type's current revision. Also returns whether that revision is new.
+    /// [`DeployService::deploy_all`] for one type, which checks only its interface. Also returns whether the revision is new.
     #[boxed]
     pub async fn deploy(
         self: &Arc<Self>,
         kind: GrainType,
         module: Vec<u8>,
-        allow_breaking: bool,
+        mut options: ChangeOptions,
     ) -> Result<(Deployed, bool), CallFailure> {
         if kind.app().is_some() || Package::is_one(&module) {
             let detail = "an application is deployed with `granary deploy`, or with `POST /v1/deploys`";
             return Err(CallFailure::before(Code::BadModule, detail));
         }
-        self.finish_deletion(&kind).await?;
-        let blobs = self.blobs.clone();
-        let prepare = move |to: Arc<Deployment>| {
-            let blobs = blobs.clone();
-            async move {
-                match to.uses_blobs() {
-                    true => blobs.prepare(&to.kind, false).await,
-                    false => Ok(()),
-                }
-            }
-        };
-        let (deployment, is_new) = self.modules.deploy_after(kind, module, allow_breaking, prepare).await?;
-        Ok((deployment.into(), is_new))
+        options.is_interface_only = true;
+        let mut change = self.deploy_all(&[(kind, module.into())], &options).await?;
+        change.objection.map_or(Ok(()), Err)?;
+        let changed = change.types.remove(0);
+        Ok((changed.to, changed.is_changed))
     }
 
     /// The history of deploys, newest first.

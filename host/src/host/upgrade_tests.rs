@@ -283,7 +283,7 @@ fn a_bulk_upgrade_takes_all_grains_and_leaves_those_that_refuse() {
 }
 
 #[test]
-fn a_module_that_offers_less_is_refused_unless_that_is_meant() {
+fn a_module_that_offers_less_follows_the_current_one() {
     run(async {
         let world = World::new().await;
         world.deploy(&Guest::first()).await;
@@ -292,11 +292,6 @@ fn a_module_that_offers_less_is_refused_unless_that_is_meant() {
             methods,
             ..Guest::second()
         };
-        let refused: CallFailure = world.modules.deploy(kind(), less.wasm(), false).await.unwrap_err();
-        assert_eq!(refused.code, Code::BreakingChange);
-        let differences: Vec<String> = serde_json::from_slice(&refused.error.unwrap()).unwrap();
-        assert_eq!(differences, ["`add` was removed"]);
-        assert_eq!(world.modules.current(&kind()).unwrap().revision, Revision(1));
         assert_eq!(world.deploy(&less).await, Revision(2));
         let history = world.modules.history(&kind());
         let follows: Vec<_> = history.iter().map(|one| (one.follows.0, one.is_current)).collect();

@@ -1,13 +1,10 @@
-//! Modules of editions 1 and 2 with pending work: how 7504adb0 has filled a host, and how they must still run.
+//! Modules of editions 1 and 2 with pending work, which must still run as they did in 7504adb0.
 //!
-//! The recorded fixture depends on both halves. Its modules are guests of that commit: `payer`, `payer-1`, `portal` and
-//! `ticket` from `tests/guests`, `worker` from `tests/guests/tasks-1`, and the recorder's `login` and `depot`. Only `depot`
-//! is of edition 3.
+//! The modules are guests of 7504adb0: `payer`, `payer-1`, `portal` and `ticket` from `tests/guests`, `worker` from
+//! `tests/guests/tasks-1`, and the recorder's `login` and `depot`. Only `depot` is of edition 3.
 
 mod deliveries;
 mod requests;
-
-use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
@@ -15,37 +12,11 @@ use super::stores::Store;
 use super::{get, send};
 use crate::portal::Peer;
 use crate::streams::Events;
-use crate::{Host, Reply, Request, courier, mounts, tasks, wait};
+use crate::{Host, Reply, Request, built, cli, courier, tasks, wait};
 
 pub use requests::Server;
 
-/// A century, so that the children's timeouts never fire.
-const NEVER_MS: u64 = 100 * 365 * 86_400_000;
-
-/// Deploys the modules and begins their work. Returns the facts for [`check`], and the connections that must stay open
-/// until the host is killed, which has to be before the requests time out after 30 s.
-pub fn fill(host: &Host, module: impl Fn(&str) -> Vec<u8>, server: &Server) -> (Value, (Peer, Vec<TcpStream>)) {
-    for kind in ["depot", "login", "payer-1", "portal", "ticket", "worker"] {
-        host.client().deploy(kind, &module(kind)).expect(201);
-    }
-    host.client().deploy("payer", &module("payer-1")).expect(201);
-    let second = Request::new("PUT", "/v1/modules/payer?allow_breaking=true").body(module("payer"));
-    host.client().send(&second).expect(201);
-
-    deliveries::fill(host);
-    let mut facts = json!({ "cursor": fill_login(host), "tickets": fill_tickets(host) });
-    for key in ["finished", "killed"] {
-        facts[key] = start_child(host, key);
-    }
-    mounts::mount(host, &["/socket/{key} portal/{key} socket"]);
-    let mut peer = Peer::join(host, "room", "ann");
-    assert_eq!(peer.ask("count"), "ann 1");
-    let streams;
-    (facts["requests"], streams) = requests::fill(host, server);
-    (facts, (peer, streams))
-}
-
-/// Checks that everything that [`fill`] began ends correctly, and that the modules keep their editions' rules.
+/// Checks that all recorded work ends correctly, and that the modules keep their editions' rules.
 pub fn check(host: &Host, store: Store, facts: &Value, server: &Server) {
     requests::check(host, &facts["requests"], server);
     check_login(host, store, facts["cursor"].as_str().unwrap());
@@ -54,19 +25,10 @@ pub fn check(host: &Host, store: Store, facts: &Value, server: &Server) {
     check_socket(host);
     check_tickets(host, &facts["tickets"]);
     deliveries::check(host);
+    check_new_build(host);
 }
 
-/// Returns the cursor of the first of two events.
-fn fill_login(host: &Host) -> String {
-    call(host, "login/ann/set_password", json!(["right"])).expect(200);
-    for _ in 0..2 {
-        call(host, "login/ann/sign_in", json!(["wrong"])).problem(422, "guest_error");
-    }
-    let mut events = Events::open(host, "/v1/events/login/ann/failures?cursor=start");
-    events.find(|event| event.data == 1).unwrap().id.unwrap()
-}
-
-/// A method's own error commits, in a call and in a message.
+/// A method's own error commits, in a call and in a message. `ann` has failed twice, and the cursor is that of the first event.
 fn check_login(host: &Host, store: Store, cursor: &str) {
     assert_eq!(read(host, "login/ann/failures"), 2);
     let refused = call(host, "login/ann/sign_in", json!(["wrong"])).problem(422, "guest_error");
@@ -86,6 +48,35 @@ fn check_login(host: &Host, store: Store, cursor: &str) {
     assert_eq!([(); 3].map(|()| events.expect("")), [2, 3, 4]);
 }
 
+/// A deploy changes a type's rules only if that is allowed by name, and a rollback brings them back.
+fn check_new_build(host: &Host) {
+    let is_listed_as_old = || {
+        let status = cli::granary(host, &["status"]);
+        let mut lines = status.ok().lines();
+        lines.any(|line| line.starts_with("type login ") && line.contains("earlier rules"))
+    };
+    let counts_a_failure = || {
+        let before = read(host, "login/ann/failures");
+        call(host, "login/ann/sign_in", json!(["wrong"])).problem(422, "guest_error");
+        read(host, "login/ann/failures") != before
+    };
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, built::module_bytes("login")).unwrap();
+    let deploy = |flags: &[&str]| cli::granary(host, &[&["deploy", file.path().to_str().unwrap()], flags].concat());
+
+    let refused = deploy(&["--allow-breaking"]);
+    let said = &refused.expect(1).stderr;
+    assert!(
+        said.contains("`sign_in`") && said.contains("--allow login.edition"),
+        "{said}"
+    );
+    assert!(is_listed_as_old() && counts_a_failure());
+    deploy(&["--allow", "login.edition"]).ok();
+    assert!(!is_listed_as_old() && !counts_a_failure());
+    cli::granary(host, &["rollback", "login"]).ok();
+    assert!(is_listed_as_old() && counts_a_failure());
+}
+
 /// An old method joins a transaction. Its own error keeps its changes, which commit only if the transaction does.
 fn check_callees(host: &Host) {
     for (fails, failures, charges) in [(true, 0, json!([])), (false, 1, json!(["x"]))] {
@@ -102,19 +93,7 @@ fn check_callees(host: &Host) {
     }
 }
 
-/// Starts a task whose child waits for a signal, and returns the paths of both.
-fn start_child(host: &Host, key: &str) -> Value {
-    let args = json!(["worker", format!("{key}-child"), "approval", [NEVER_MS]]);
-    let parent = tasks::start(host, &format!("worker/{key}/forward"), &args.to_string());
-    let child = wait::until("the child has started", || {
-        let listed = get(host, &format!("/v1/tasks/worker/{key}-child"));
-        Some(format!("worker/{key}-child/{}", listed["tasks"][0]["id"].as_str()?))
-    });
-    tasks::until_waiting(host, &child, "signal");
-    tasks::until_waiting(host, &parent, "task");
-    json!([parent, child])
-}
-
+/// Each of two tasks awaits a child that waits for a signal.
 fn check_children(host: &Host, facts: &Value) {
     let paths = |key: &str| [0, 1].map(|at| facts[key][at].as_str().unwrap());
     let [parent, child] = paths("finished");
@@ -155,16 +134,7 @@ fn check_socket(host: &Host) {
     until_logged(&["ann 1006", "bob 1008"]);
 }
 
-/// Returns the tickets in the order of their ranks.
-fn fill_tickets(host: &Host) -> Value {
-    for number in 1..=3 {
-        call(host, &format!("ticket/{number}/open"), json!([number])).expect(200);
-    }
-    let rows = find_tickets(host, "by_rank");
-    assert_eq!(rows.as_array().unwrap().len(), 3);
-    rows
-}
-
+/// `recorded` has three tickets in the order of their ranks.
 fn check_tickets(host: &Host, recorded: &Value) {
     assert_eq!(find_tickets(host, "by_rank"), *recorded);
     let (key, row) = (recorded[0]["key"].as_str().unwrap(), &recorded[0]["row"]);

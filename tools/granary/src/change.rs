@@ -2,7 +2,6 @@
 
 mod apps;
 mod findings;
-mod older_hosts;
 
 pub(crate) use self::apps::is_app;
 
@@ -39,7 +38,7 @@ pub(crate) struct Checks {
     /// Accept the breaking changes of this method, topic or setting
     #[arg(long, value_name = "TYPE.NAME", value_delimiter = ',')]
     allow: Vec<String>,
-    /// Accept all breaking changes, and the dead letters that follow from them
+    /// Accept all breaking changes except one of the rules, and the dead letters that follow from them
     #[arg(long)]
     allow_breaking: bool,
     /// Accept that pending messages, schedules and callbacks become dead letters
@@ -87,11 +86,12 @@ impl Checks {
     fn query(&self) -> String {
         let flags = [
             ("dry_run", self.dry_run),
+            ("allow_breaking", self.allow_breaking),
             ("allow_dead_letters", self.allow_dead_letters),
             ("allow_stuck", self.allow_stuck),
             ("allow_missing", self.allow_missing),
         ];
-        let mut query = self.dry_run_query();
+        let mut query = String::new();
         query.extend(
             flags
                 .iter()
@@ -101,12 +101,6 @@ impl Checks {
         if !self.allow.is_empty() {
             query += &format!("&allow={}", segment(&self.allow.join(",")));
         }
-        query
-    }
-
-    /// Those that the dry run of one type takes.
-    fn dry_run_query(&self) -> String {
-        let mut query = format!("&allow_breaking={}", self.allow_breaking);
         query.extend(self.sample.map(|count| format!("&sample={count}")));
         query.extend(
             self.timeout
@@ -116,36 +110,22 @@ impl Checks {
     }
 }
 
-/// The history of deploys; `None` from a host of an older release.
-pub(crate) fn history(client: &Client) -> Result<Option<Document<DeployList>>, Failure> {
-    let answer = client.answer(Method::GET, "/v1/deploys", Vec::new())?;
-    match answer.status.as_u16() {
-        200 => answer.read().map(Some),
-        // Such a host asks for the right to see everything before it looks for the route.
-        403 | 404 => Ok(None),
-        _ => Err(answer.refusal()),
-    }
+/// The history of deploys.
+pub(crate) fn history(client: &Client) -> Result<Document<DeployList>, Failure> {
+    client.get("/v1/deploys")
 }
 
 impl Change<'_> {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (client, patient) = (Client::new(self.target), self.patient_client());
-        let history = history(&client)?;
-        if let (Some(history), Plan::Deploy(modules)) = (&history, &self.plan) {
+        if let Plan::Deploy(modules) = &self.plan {
             let kinds = Vec::from_iter(modules.iter().map(|(kind, _)| kind.as_str()).filter(|it| !is_app(it)));
-            let warning = findings::renamed_type(&history.deploys, &kinds);
+            let warning = findings::renamed_type(&history(&client)?.deploys, &kinds);
             warning
                 .into_iter()
                 .for_each(|warning| note!("granary: warning: {warning}"));
         }
-        let ChangeReport { types, apps, .. } = match history {
-            Some(_) => self.request(&patient)?,
-            None => ChangeReport {
-                applied: !self.checks.dry_run,
-                types: older_hosts::request(&self, &patient)?,
-                apps: Vec::new(),
-            },
-        };
+        let ChangeReport { types, apps, .. } = self.request(&patient)?;
         for name in findings::unused_allowances(&types, self.checks) {
             note!("granary: --allow {name} matches no breaking change");
         }

@@ -36,8 +36,7 @@ struct List {
 impl Deploys {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let Action::Ls(List { format, target }) = self.action.unwrap_or(Action::Ls(self.list));
-        let older = || Failure::Refused("the host's release keeps no history of deploys".to_owned());
-        let history = change::history(&Client::new(&target))?.ok_or_else(older)?;
+        let history = change::history(&Client::new(&target))?;
         format.print(&history, || match history.deploys.is_empty() {
             true => "nothing is deployed".to_owned(),
             false => Vec::from_iter(history.deploys.iter().flat_map(lines)).join("\n"),

@@ -55,14 +55,14 @@ fn types(client: &Client, format: Format) -> Result<(), Failure> {
     }
     for module in &list.modules {
         let (kind, revision, durability) = (&module.r#type, module.revision, &module.durability);
-        let (edition, upgrading) = (module.edition.max(1), upgrading(module));
-        out!("{kind:<24} revision {revision} {durability:<10} edition {edition} {upgrading}");
+        let line = format!("{kind:<24} revision {revision} {durability:<10} {}", upgrading(module));
+        out!("{}", line.trim_end());
     }
     Ok(())
 }
 
-/// How many grains are not on the type's current revision, as far as somebody has tried to upgrade them. Empty for
-/// none.
+/// How many grains are not on the type's current revision, as far as somebody has tried to upgrade them, and whether
+/// that revision has earlier rules. Empty if there is nothing to upgrade.
 pub(crate) fn upgrading(module: &Module) -> String {
     let upgrade = module.upgrade.clone().flatten().unwrap_or_default();
     let stuck = match upgrade.stuck {
@@ -72,7 +72,9 @@ pub(crate) fn upgrading(module: &Module) -> String {
     };
     let upgrading = upgrade.running.then(|| format!("upgrading, {} left", upgrade.left));
     let held = (upgrade.held_back > 0).then(|| format!("{} held back by tasks", upgrade.held_back));
-    let parts: Vec<String> = upgrading.into_iter().chain(stuck).chain(held).collect();
+    let rules = "built for earlier rules (see 0.6.0 in CHANGELOG.md)";
+    let rules = module.rules.is_earlier().then(|| rules.to_owned());
+    let parts: Vec<String> = [upgrading, stuck, held, rules].into_iter().flatten().collect();
     parts.join("; ")
 }
 

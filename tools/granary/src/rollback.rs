@@ -37,8 +37,7 @@ impl Rollback {
         }
         let mut types: Vec<_> = self.kinds.iter().map(|kind| (kind.clone(), None)).collect();
         if types.is_empty() {
-            let older = || Failure::Usage("the host's release keeps no history of deploys: name a type".to_owned());
-            let history = change::history(&Client::new(&self.target))?.ok_or_else(older)?;
+            let history = change::history(&Client::new(&self.target))?;
             let deploy = choose(&history.deploys, self.deploy).map_err(Failure::Refused)?;
             for revision in deploy.revisions.iter().filter(|it| it.state == "current") {
                 let kind = &revision.r#type;

@@ -206,11 +206,11 @@ fn drain(client: &Client, grain: &str, stops: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The paused and stalled tasks. There are none for a host of an older release, or a token that may not see them.
+/// The paused and stalled tasks. There are none for a token that may not see them.
 pub(crate) fn stalled(client: &Client) -> Result<StalledTasks, Failure> {
     let answer = client.answer(Method::GET, "/v1/stalled-tasks", Vec::new())?;
     match &*answer.code() {
-        "not_found" | "forbidden" => Ok(StalledTasks::default()),
+        "forbidden" => Ok(StalledTasks::default()),
         _ if answer.status.is_success() => answer.read(),
         _ => Err(answer.refusal()),
     }
@@ -244,9 +244,7 @@ impl Selection {
         } else {
             if action == "retry" {
                 // Only these have an index, and no others can be retried.
-                self.filter
-                    .state
-                    .get_or_insert_with(|| retried_state(&client).to_owned());
+                self.filter.state.get_or_insert_with(|| "stalled".to_owned());
             }
             let query = format!("action={action}{}", self.filter.query());
             each_page(&client, (Method::POST, &self.grain, &query), &self.filter, |_| {
@@ -257,16 +255,6 @@ impl Selection {
             out!("{done} {}", counted(count, "task"));
         }
         ended
-    }
-}
-
-/// Hosts of older releases know only paused tasks.
-fn retried_state(client: &Client) -> &'static str {
-    let answer = client.answer(Method::GET, "/v1/stalled-tasks", Vec::new());
-    if answer.is_ok_and(|answer| answer.code() == "not_found") {
-        "paused"
-    } else {
-        "stalled"
     }
 }
 

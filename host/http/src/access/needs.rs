@@ -166,8 +166,6 @@ mod tests {
             ("PUT", "/v1/modules/cart", Need::Deploy(cart())),
             ("DELETE", "/v1/modules/cart", Need::Deploy(cart())),
             ("PUT", "/v1/modules/c%61rt", Need::Deploy(cart())),
-            ("POST", "/v1/modules/cart/dry-run", Need::Deploy(cart())),
-            ("POST", "/v1/modules/cart/rollback", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/upgrade", Need::Deploy(cart())),
             ("POST", "/v1/dead-letters/cart", Need::Deploy(cart())),
             ("GET", "/v1/deploys", Need::Nothing),

@@ -182,6 +182,7 @@ pub(super) fn change_options(given: &Options) -> Result<ChangeOptions, CallFailu
     let timeout_ms = given.number_in("timeout_ms", 1..=MAX_TIMEOUT_MS)?;
     Ok(ChangeOptions {
         is_dry_run: given.flag("dry_run")?,
+        is_interface_only: false,
         sample: given.number_in("sample", 1..=MAX_SAMPLE)?,
         timeout: timeout_ms.map(|ms| Duration::from_millis(ms as u64)),
         allowed: given.parsed("allow", allowed)?.unwrap_or_default(),

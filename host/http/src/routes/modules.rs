@@ -10,6 +10,7 @@ use granary_core::api::Code;
 use granary_core::id::GrainType;
 use granary_services::deploy::Deployed;
 
+use super::deploys::change_options;
 use super::documents::{self, about, summary};
 use super::invoke::deployed_by;
 use crate::api::{Api, Caller, Shared};
@@ -67,10 +68,14 @@ pub(crate) async fn put(State(api): Shared, Path(kind): Path<String>, request: R
 
 async fn deploy(api: &Api, kind: &str, uri: &Uri, body: &mut Body) -> Result<(Deployed, bool), HttpError> {
     let kind = grain_type(kind)?;
-    let options = Options::of("A deploy", uri.query().unwrap_or_default(), &["allow_breaking"])?;
-    let allow_breaking = options.flag("allow_breaking")?;
+    let given = Options::of(
+        "A deploy",
+        uri.query().unwrap_or_default(),
+        &["allow", "allow_breaking"],
+    )?;
+    let options = change_options(&given)?;
     let read = read_module(api, body).await?;
-    let deployed = api.services.deploy.deploy(kind, read.bytes.into(), allow_breaking);
+    let deployed = api.services.deploy.deploy(kind, read.bytes.into(), options);
     Ok(deployed.await?)
 }
 
@@ -84,7 +89,7 @@ pub(super) fn module_limits(api: &Api) -> Limits {
     }
 }
 
-pub(super) async fn read_module(api: &Api, body: &mut Body) -> Result<body::Read, HttpError> {
+async fn read_module(api: &Api, body: &mut Body) -> Result<body::Read, HttpError> {
     let read = body::read(body, module_limits(api), &api.body_memory).await?;
     if read.bytes.is_empty() {
         let detail = "the body is empty: send the module's .wasm file as the body";

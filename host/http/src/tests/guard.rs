@@ -217,7 +217,7 @@ async fn a_token_does_what_its_line_says_and_nothing_else() {
         ("PUT", "/v1/modules/counter-2", "x"),
         ("PUT", "/v1/modules/shop-2", "x"),
         ("POST", "/v1/modules/counter/upgrade", ""),
-        ("POST", "/v1/modules/counter/rollback", ""),
+        ("POST", "/v1/deploys/rollback?types=counter", ""),
         ("POST", "/v1/cluster/token", ""),
         ("POST", "/v1/cluster/drain", ""),
         ("POST", "/v1/cluster/migrate", ""),

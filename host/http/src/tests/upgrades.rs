@@ -1,4 +1,4 @@
-//! Revisions: deploys that break, going back, moving grains, and what is shown of it.
+//! Revisions: deploys that break, moving grains, and what is shown of it.
 
 use serde_json::json;
 
@@ -30,7 +30,7 @@ async fn unknown_options_are_refused_by_name() {
         (
             "PUT",
             "counter?force=true",
-            "unknown: `force`. A deploy takes `allow_breaking`",
+            "unknown: `force`. A deploy takes `allow` and `allow_breaking`",
         ),
         (
             "PUT",
@@ -54,11 +54,6 @@ async fn unknown_options_are_refused_by_name() {
         ),
         (
             "POST",
-            "counter/rollback?to=1",
-            "unknown: `to`. A rollback takes `allow_breaking`",
-        ),
-        (
-            "POST",
             "counter/upgrade?now",
             "unknown: `now`. This path takes no query parameters",
         ),
@@ -77,26 +72,13 @@ async fn unknown_options_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_type_goes_back_as_far_as_it_can() {
+async fn an_unknown_type_has_no_upgrade() {
     let served = Served::start().await;
     let mut wire = served.connect().await;
-    let got = wire.ask("POST", "/v1/modules/counter/rollback", "", "").await;
-    assert_eq!((got.status, &got.json()["revision"]), (200, &json!(2)));
-    let problem = wire
-        .ask("POST", "/v1/modules/counter/rollback", "", "")
-        .await
-        .problem(409, "no_revision");
-    assert_eq!(problem["detail"], "revision 2 is the first that is kept");
-    for (verb, path) in [
-        ("POST", "/v1/modules/nothing/rollback"),
-        ("POST", "/v1/modules/nothing/upgrade"),
-        ("GET", "/v1/modules/nothing/upgrade"),
-    ] {
-        wire.ask(verb, path, "", "").await.problem(404, "unknown_type");
+    for verb in ["POST", "GET"] {
+        let got = wire.ask(verb, "/v1/modules/nothing/upgrade", "", "").await;
+        got.problem(404, "unknown_type");
     }
-    let got = wire.ask("GET", "/v1/modules/counter/rollback", "", "").await;
-    got.problem(405, "read_only_verb");
-    assert_eq!(got.header("allow"), Some("POST"));
 }
 
 #[tokio::test]

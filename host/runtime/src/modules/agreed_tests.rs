@@ -137,7 +137,7 @@ fn hash(module: &[u8]) -> ModuleHash {
 
 fn module(n: u64) -> Vec<u8> {
     let document = format!(
-        r#"{{"name":"digit","durability":"committed","version":1,"doc":"{n}","methods":[{{"name":"get","kind":"read"}},{{"name":"only{n}","kind":"read"}}]}}"#
+        r#"{{"name":"digit","durability":"committed","edition":3,"version":1,"doc":"{n}","methods":[{{"name":"get","kind":"read"}},{{"name":"only{n}","kind":"read"}}]}}"#
     );
     let (data, len) = (document.replace('"', "\\\""), document.len());
     let handler = "granary:grain/handler@0.1.0";
@@ -196,7 +196,7 @@ impl Host {
     }
 
     async fn deploy(&self, kind: &GrainType, n: u64) -> Revision {
-        let (made, _) = self.modules.deploy(kind.clone(), module(n), true).await.unwrap();
+        let made = self.modules.deploy(kind.clone(), module(n)).await.unwrap();
         made.revision
     }
 
@@ -243,7 +243,7 @@ async fn act(modules: Modules, agreement: Arc<Agreement>, draw: u64) {
     match draw % 4 {
         0 | 1 => {
             let n = draw / 4 % MODULES;
-            let (made, _) = modules.deploy(kind(), module(n), true).await.unwrap();
+            let made = modules.deploy(kind(), module(n)).await.unwrap();
             assert_eq!(made.module, hash(&module(n)));
         }
         // There may be no earlier revision, or others were faster.
@@ -289,7 +289,7 @@ async fn a_revision_that_a_host_has_had_is_followed_by_later_ones_only() {
 async fn a_call_of_an_unknown_type_waits_for_nobodys_module() {
     let (engine, agreement) = (engine(), Agreement::new());
     let maker = Host::start(&engine, &agreement, MemoryStorage::new(), 0).await;
-    maker.modules.deploy(kind(), module(0), false).await.unwrap();
+    maker.modules.deploy(kind(), module(0)).await.unwrap();
     let other = Host::start(&engine, &agreement, MemoryStorage::new(), 0).await;
     let shut = agreement.gate.lock().await;
     let (modules, agreed) = (other.modules.clone(), agreement.version(1));

@@ -78,8 +78,9 @@ impl Guest {
             load,
             check,
         } = self;
-        let document =
-            format!(r#"{{"name":"digit","durability":"{durability}","version":{version},"methods":[{methods}]}}"#);
+        let document = format!(
+            r#"{{"name":"digit","durability":"{durability}","edition":3,"version":{version},"methods":[{methods}]}}"#
+        );
         let (data, len) = (document.replace('"', "\\\"").replace('\n', " "), document.len());
         let handler = "granary:grain/handler@0.1.0";
         let text = format!(
@@ -142,7 +143,7 @@ impl World {
     }
 
     pub(super) async fn deploy(&self, guest: &Guest) -> Revision {
-        let (deployment, _) = self.modules.deploy(kind(), guest.wasm(), true).await.unwrap();
+        let deployment = self.modules.deploy(kind(), guest.wasm()).await.unwrap();
         deployment.revision
     }
 

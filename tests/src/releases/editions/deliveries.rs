@@ -1,33 +1,14 @@
 //! Messages that have failed after some of their calls had taken effect, and each edition's rules for failures.
 //!
 //! In the type `payer`, `pay` charges `card` and calls `relay`, which charges `fee` and then `bank`. The type's first
-//! revision is the module of `payer-1`, whose calls go to `payer` too.
+//! revision is the module of `payer-1`, whose calls go to `payer` too. The fixture has three dead letters, and a paused grain
+//! whose delivery waits for another attempt.
 
 use serde_json::{Value, json};
 
 use super::{call, deliver, read, settled};
 use crate::releases::send;
 use crate::{Host, Request, courier, wait};
-
-/// Leaves three dead letters, and a paused grain whose delivery waits for another attempt.
-pub(super) fn fill(host: &Host) {
-    set_mode(host, "payer/bank", "traps");
-    set_mode(host, "payer-1/broken", "traps");
-    call(host, "payer-1/a/charge", json!(["recorded"])).expect(200);
-    send(host, &courier::send("payer/paused/pay", json!([false]))).expect(202);
-    wait::until_equal("an attempt has failed", json!(1), || retry_count(host, "payer/paused"));
-    send(host, &Request::new("POST", "/v1/deliveries/payer/paused/pause")).expect(200);
-    for (path, args) in [
-        ("payer/dead/pay", json!([false])),
-        ("payer/rolled-back/relay", json!([])),
-        ("payer-1/broken/charge", json!(["late"])),
-    ] {
-        assert_eq!(deliver(host, path, args).as_array().unwrap().len(), 1, "{path}");
-    }
-    set_mode(host, "payer/bank", "works");
-    assert_eq!(retry_count(host, "payer/paused"), 1, "the pause came too late");
-    assert_eq!(charges(host), [2, 3, 0]);
-}
 
 pub(super) fn check(host: &Host) {
     check_retries(host);

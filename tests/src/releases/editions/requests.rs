@@ -6,8 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use serde_json::{Value, json};
 
 use super::{call, read};
-use crate::secrets::SECRET;
-use crate::{Host, Request, cli, tasks, wait};
+use crate::{Host, Request, tasks, wait};
 
 /// The stored requests name this address, so it cannot be a free one. No other test uses the IP address, and the port is
 /// below those that tests and the system choose from.
@@ -38,28 +37,6 @@ impl Server {
         head[1..].sort();
         (json!(head), stream)
     }
-}
-
-/// Returns the facts for [`check`], and the connections of the requests, which get no response.
-pub(super) fn fill(host: &Host, server: &Server) -> (Value, Vec<TcpStream>) {
-    let (origin, secret) = (format!("http://{ADDRESS}"), tempfile::NamedTempFile::new().unwrap());
-    for kind in ["payer", "portal", "worker"] {
-        cli::granary(host, &["origin", "allow", kind, &origin, "--private"]).ok();
-    }
-    std::fs::write(&secret, SECRET).unwrap();
-    let set = ["secret", "set", "portal", "key", "--origin", &origin];
-    let places = ["--in", "query:api/key", "--in", "header:authorization"];
-    let file = ["--file", secret.path().to_str().unwrap()];
-    cli::granary(host, &[&set[..], &places, &file].concat()).ok();
-
-    let task = tasks::start(host, "worker/fetcher/download", &url("download").to_string());
-    let (download, first) = server.accept();
-    call(host, "portal/fetcher/look_up", url("look-up")).expect(200);
-    let (look_up, second) = server.accept();
-    call(host, "payer/fetcher/pay_online", url("at-most-once")).expect(200);
-    let (_, third) = server.accept();
-    let facts = json!({ "task": task, "repeated": [download, look_up] });
-    (facts, vec![first, second, third])
 }
 
 /// The host must have just started, because it sends the requests at once.

@@ -115,8 +115,14 @@ fn remedies(types: &[Changed], checks: &Checks, plan: &Plan, accepts_misfits: bo
         let refused = check.breaking.iter().filter(|change| !change.allowed);
         refused.map(|change| escape::line(&format!("{}.{}", check.r#type, change.name)))
     });
-    let names = Vec::from_iter(BTreeSet::from_iter(refused)).join(",");
-    if !names.is_empty() {
+    let refused = BTreeSet::from_iter(refused);
+    let changes_rules = refused.iter().any(|name| name.ends_with(".edition"));
+    let names = Vec::from_iter(refused).join(",");
+    if changes_rules {
+        said.push(format!(
+            "Mark a method as non-atomic if it has to keep its changes when it fails. To go ahead, pass `--allow {names}`."
+        ));
+    } else if !names.is_empty() {
         let instead = match plan {
             Plan::Deploy(_) => "If a method was renamed, it can declare its old name with `formerly`.",
             Plan::Rollback(_) => "A type that may use a removed method can be rolled back too, or first.",

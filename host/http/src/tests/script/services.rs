@@ -23,7 +23,7 @@ use granary_schema::description::Contract;
 use granary_services::balance::BalanceService;
 use granary_services::balance::{Migration, MigrationList};
 use granary_services::cluster::ClusterService;
-use granary_services::deploy::{DeployService, Deployed};
+use granary_services::deploy::{ChangeOptions, DeployService, Deployed};
 use granary_services::inspect::InspectService;
 use granary_services::inspect::{KeyPage, LogCursor, LogPage};
 use granary_services::query::QueryService;
@@ -55,8 +55,6 @@ pub(crate) struct Scripted<S> {
     real: Arc<S>,
     pub(crate) calls: Mutex<Vec<Invocation>>,
     deployed: Mutex<Vec<Vec<u8>>>,
-    /// Whether the type has gone back already.
-    back: Mutex<bool>,
     sweeping: Mutex<bool>,
     /// Log records, numbered from 0.
     pub(crate) written: Mutex<Vec<LogRecord>>,
@@ -96,7 +94,6 @@ impl<S> Scripted<S> {
             real: real.clone(),
             calls: Mutex::default(),
             deployed: Mutex::default(),
-            back: Mutex::default(),
             sweeping: Mutex::default(),
             written: Mutex::default(),
         }
@@ -330,9 +327,9 @@ impl Scripted<DeployService> {
         &self,
         kind: GrainType,
         bytes: Vec<u8>,
-        allow_breaking: bool,
+        options: ChangeOptions,
     ) -> Result<(Deployed, bool), CallFailure> {
-        if bytes == b"breaking" && !allow_breaking {
+        if bytes == b"breaking" && !options.allows_breaking {
             return Err(CallFailure {
                 error: Some(br#"["`get` is gone", "`put` is gone"]"#.to_vec()),
                 ..CallFailure::before(Code::BreakingChange, "`get` is gone; `put` is gone")
@@ -349,20 +346,6 @@ impl Scripted<DeployService> {
 
     pub(crate) async fn delete_type(&self, _: &GrainType) -> Result<bool, CallFailure> {
         Ok(false)
-    }
-
-    pub(crate) async fn rollback(&self, _: GrainType, _: bool) -> Result<Deployed, CallFailure> {
-        let mut back = self.back.lock().unwrap();
-        if std::mem::replace(&mut *back, true) {
-            return Err(CallFailure::before(
-                Code::NoRevision,
-                "revision 2 is the first that is kept",
-            ));
-        }
-        Ok(Deployed {
-            revision: Revision(2),
-            ..deployed()
-        })
     }
 
     pub(crate) fn history(&self, _: &GrainType) -> Vec<RevisionSummary> {
