@@ -39,8 +39,7 @@ impl Load {
         }
     }
 
-    /// Returns this host's load since the last call. Its health is sent separately, because hosts of earlier releases
-    /// could not decode a longer load report.
+    /// Returns this host's load since the last call. Its health is sent separately.
     pub(super) fn report_load(&self) -> LoadReport {
         self.health.report();
         // Read each time, because an orchestrator can change a running container's quota.

@@ -12,8 +12,6 @@ use super::{DropReason, MemberStatus, Membership, Output, Seen};
 
 /// How long a death is news.
 const FRESH_NANOS: u64 = 60_000_000_000;
-/// The longest datagram that is accepted. Earlier releases send more than `Settings::datagram_bytes`.
-const RECEIVED_BYTES: usize = 1_200;
 
 impl Membership {
     pub(super) fn receive(&mut self, now: Time, from: HostId, datagram: &[u8], out: &mut Vec<Output>) {
@@ -21,7 +19,7 @@ impl Membership {
             // A host that says good-bye has nothing more to hear: told that it's called down, it would object.
             return;
         }
-        let taken = if datagram.len() > self.settings.datagram_bytes.max(RECEIVED_BYTES) {
+        let taken = if datagram.len() > self.settings.datagram_bytes {
             Err(DropReason::Malformed)
         } else if anti_entropy::is_roll(datagram) {
             self.take_anti_entropy(now, from, datagram, out)
@@ -55,8 +53,7 @@ impl Membership {
             news: !known || !told.members.is_empty(),
             ..Said::default()
         };
-        let datagram = self.wire.truncated(datagram, self.settings.datagram_bytes)?;
-        let taken = self.foca.handle_data(&datagram, &mut said);
+        let taken = self.foca.handle_data(datagram, &mut said);
         self.apply_output(now, said, out);
         taken.map_err(|_| DropReason::Malformed)
     }

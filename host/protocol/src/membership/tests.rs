@@ -234,37 +234,6 @@ fn a_host_that_was_declared_dead_never_lists_its_earlier_identity() {
 }
 
 #[test]
-fn the_longer_datagrams_of_earlier_releases_are_accepted() {
-    let earlier = Settings {
-        datagram_bytes: 1_200,
-        ..Settings::default()
-    };
-    let mut net = Net::with(60, 1, earlier).settle();
-    let identity = Identity::new(host_id(60), 1, address(60));
-    let mut machine = Membership::new(net.now, identity, b"cluster", Settings::default(), 1);
-    let exchange = |machine: &mut Membership, input| {
-        let mut out = Vec::new();
-        machine.handle(net.now, input, &mut out);
-        assert!(!out.iter().any(|output| matches!(output, Output::Refused { .. })));
-        out.into_iter().find_map(|output| match output {
-            Output::Send { datagram, .. } => Some(datagram),
-            _ => None,
-        })
-    };
-    let (host, address) = (host_id(0), address(0));
-    let datagram = exchange(&mut machine, Input::Introduced { host, address }).unwrap();
-    let from = host_id(60);
-    let datagram = exchange(&mut net.hosts[0].machine, Input::Received { from, datagram }).unwrap();
-    assert!(
-        datagram.len() > Settings::default().datagram_bytes,
-        "{}",
-        datagram.len()
-    );
-    exchange(&mut machine, Input::Received { from: host, datagram });
-    assert!(machine.view().len() > 35, "{}", machine.view().len());
-}
-
-#[test]
 fn a_member_that_objects_in_time_goes_on_as_it_was() {
     let mut suspicions = 0;
     for seed in 0..50 {

@@ -7,7 +7,6 @@
 //! **Not here:** who may speak. The transport authenticates a peer; the membership machine compares that with the
 //! sender named here.
 
-use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use bytes::{Buf, BufMut};
@@ -82,30 +81,6 @@ impl Wire {
             receiver: header.dst,
             members,
         })
-    }
-
-    /// Drops the last updates of a datagram until it fits into `most` bytes. foca has one size limit for sending and
-    /// receiving, and gossip repeats every update.
-    pub(super) fn truncated<'a>(&self, datagram: &'a [u8], most: usize) -> Result<Cow<'a, [u8]>, WireError> {
-        if datagram.len() <= most {
-            return Ok(Cow::Borrowed(datagram));
-        }
-        let offset = |reader: &Reader<'_>| datagram.len() - reader.rest().len();
-        let mut reader = Reader::new(datagram);
-        self.read_header(&mut reader)?;
-        let count_at = offset(&reader);
-        let count = u16::from_be_bytes(reader.array()?);
-        let (mut kept, mut end) = (0, offset(&reader));
-        while kept < count {
-            read_member(&mut reader)?;
-            if offset(&reader) > most {
-                break;
-            }
-            (kept, end) = (kept + 1, offset(&reader));
-        }
-        let mut shorter = datagram[..end].to_vec();
-        shorter[count_at..count_at + 2].copy_from_slice(&kept.to_be_bytes());
-        Ok(Cow::Owned(shorter))
     }
 
     /// The start of each datagram.
