@@ -1,7 +1,7 @@
 //! Messages and schedules in a cluster whose hosts die, freeze and hand grains over.
 
 use granary_tests::courier::{self, call, check_numbered, read, send, until_received};
-use granary_tests::{Cluster, Request, built, cli, payer, wait};
+use granary_tests::{Cluster, Request, cli, payer, wait};
 use serde_json::json;
 
 fn start() -> Cluster {

@@ -152,11 +152,6 @@ impl Request {
         )
     }
 
-    /// Whether a secret goes anywhere but at the end of a header.
-    pub fn has_placeholders(&self) -> bool {
-        !self.placeholders.is_empty()
-    }
-
     /// The topic that gets the response's chunks while they arrive.
     pub fn stream_to(&self) -> Option<&str> {
         self.stream_to.as_deref()
