@@ -1,9 +1,13 @@
-// The Granary SDK for AssemblyScript. A grain's source file imports this library, and the compiler transform
-// `transform.mjs` finds the grain's methods and state in that file.
+// The Granary SDK for AssemblyScript, release 0.6.0. A grain's source file imports this library, and the compiler
+// transform `transform.mjs` finds the grain's methods and state in that file.
 //
 // The file's name is the grain type's name, and its first class is the grain. The class's fields are the state, and its
 // public methods are the grain's methods. `@read` marks a read-only method, and `@internal` one that only grains and
 // schedules may call. `@durability("relaxed")` on the class selects the durability mode.
+//
+// A method and everything that it calls commit together, or not at all. With `@nonAtomic`, each of its calls commits
+// alone, and an error keeps its changes. But a message or schedule that fails after a failed call or effect is undone.
+// An atomic method cannot call a non-atomic one. A `@read` method must not change the state; `granary dev` checks that.
 //
 // Values can be numbers, booleans, strings, arrays, and classes of the same file whose constructors take no arguments.
 // A parameter whose type ends in `| null` is optional.
@@ -21,8 +25,8 @@ export let requestId: string = "";
 
 /**
  * Makes the method fail with an application error, as in `return fail<u64>(409, "Sold out.", json("SoldOut"))`. The
- * arguments are an HTTP status from 400 to 599, a human-readable message and a machine-readable value. Returning an
- * error does not roll back the turn.
+ * arguments are an HTTP status from 400 to 599, a human-readable message and a machine-readable value. The error
+ * undoes the method and its calls, unless the method is `@nonAtomic`.
  */
 export function fail<Result>(status: u16, message: string, value: Json): Result {
   failure = new Failure(GUEST_ERROR, message, "guest_error", value.text, status);
@@ -38,12 +42,12 @@ export function call<Result>(grain: string, to: string, method: string, args: Js
   );
   if (load<u8>(reply)) {
     const code = take(reply + 4), message = take(reply + 12);
-    failure = new Failure(CALL_FAILED, message, code, load<u8>(reply, 20) ? take(reply + 24) : null);
+    callFailed(code, message, load<u8>(reply, 20) ? take(reply + 24) : null);
     return zero<Result>();
   }
   const parsed = new Parser(take(reply + 4)).whole();
   const value = read<Result>(parsed ? parsed : new Parsed(""), method);
-  if (wrong) failure = new Failure(CALL_FAILED, `invalid reply: ${wrong!}`, "bad_reply");
+  if (wrong) callFailed("bad_reply", `invalid reply: ${wrong!}`);
   wrong = null;
   return value;
 }
@@ -107,7 +111,7 @@ export function deleteSelf(): bool {
 function isAccepted(): bool {
   if (!load<u8>(reply)) return true;
   const code = take(reply + 4);
-  failure = new Failure(CALL_FAILED, take(reply + 12), code);
+  callFailed(code, take(reply + 12));
   return false;
 }
 
@@ -120,7 +124,7 @@ export function failed(): string | null {
 export enum Committed { Yes, No, Unknown }
 
 /**
- * After a failed call, returns whether the callee's turn was committed. A callee that returns an error still commits.
+ * After a failed call, returns whether the callee's turn was committed. Only a non-atomic callee commits an error.
  */
 export function committed(): Committed {
   if (failure == null) return Committed.Yes;
@@ -392,6 +396,14 @@ class Failure {
 
 /** What the turn will end with instead of a result. */
 let failure: Failure | null = null;
+/** The code of the turn's last failed call or effect. It tells the host that a later error is not the method's alone. */
+let cause: string | null = null;
+
+function callFailed(code: string, message: string, value: string | null = null): void {
+  cause = code;
+  failure = new Failure(CALL_FAILED, message, code, value);
+}
+
 /** `result<list<u8>, call-error>` and `result<list<u8>, fault>`. */
 const reply = memory.data(32, 4), area = memory.data(44, 4);
 /** Keeps the bytes that `area` points to until the host has read them. */
@@ -470,9 +482,9 @@ function finish(value: string): usize {
     store<u8>(area, 1, 28);
     store<u16>(area, fault.status, 30);
   }
-  if (fault.kind == CALL_FAILED) {
+  if (cause) {
     store<u8>(area, 1, 32);
-    put(area + 36, fault.code);
+    put(area + 36, cause!);
   }
   return area;
 }
@@ -531,6 +543,7 @@ export function abi_check(keyAt: usize, keyLength: usize, idAt: usize, idLength:
 /** The host has read the result: a turn's end. */
 export function abi_end(result: usize): void {
   failure = null;
+  cause = null;
   wrong = null;
   sent = [];
 }

@@ -61,6 +61,7 @@ function serve(grain, path) {
   const hidden = CommonFlags.Static | CommonFlags.Private | CommonFlags.Protected | CommonFlags.Constructor;
   const methods = grain.members.filter(({ kind, flags }) => kind == NodeKind.MethodDeclaration && !(flags & hidden));
   const description = {
+    edition: 3,
     name: path.replace(/^.*\/|\.ts$/g, ""),
     doc: docOf(grain),
     durability: "committed",
@@ -93,11 +94,13 @@ __serve(
 
 function describe(method) {
   const { parameters, returnType } = method.signature;
+  const has = (mark) => method.decorators?.some(({ name }) => name.text == mark) ?? false;
   return {
     name: method.name.text,
     doc: docOf(method),
-    kind: method.decorators?.some(({ name }) => name.text == "read") ? "read" : "write",
-    visibility: method.decorators?.some(({ name }) => name.text == "internal") ? "internal" : undefined,
+    kind: has("read") ? "read" : "write",
+    visibility: has("internal") ? "internal" : "public",
+    non_atomic: has("nonAtomic"),
     params: parameters.map(({ name, type }) => ({
       name: name.text,
       schema: schemaOf(type.range.toString()),

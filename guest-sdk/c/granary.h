@@ -1,13 +1,17 @@
-// The Granary SDK for C. Include this header in the grain's single source file; it implements the ABI of `wit/`.
+// The Granary SDK for C, release 0.6.0. Include it in the grain's single source file; it implements the ABI of `wit/`.
 //
 //     GRAIN("counter", "One counter for each key.")   declares the grain type: name, documentation, options
 //     STATE((int64_t, value))                         declares `state.value`, which is transferred to new revisions
 //     WRITE(int64_t, add, "Adds `n`.", (int64_t, n))  defines a method: result type, name, documentation, parameters
 //     READ(int64_t, get, "The value.")                defines a read-only method
 //     INTERNAL(int64_t, reset, "Resets it.")          like WRITE, but only grains and schedules may call it
+//     NON_ATOMIC(add)                                 marks a method that is defined above as non-atomic
 //
 // A function body follows WRITE, READ and INTERNAL. Fields, parameters and results have one of the types int32_t,
 // uint32_t, int64_t, uint64_t, double, bool, `text` and `json`.
+//
+// A method and everything that it calls commit together, or not at all. A READ method must not change `state`;
+// `granary dev` checks that.
 //
 // All memory persists between turns, except for the `text` and `json` values that a method receives or creates with
 // this header: they are freed when the turn ends. To keep a string in the state, copy it with `strdup`.
@@ -39,6 +43,11 @@ typedef const struct json *json; // Points to the start of a value in validated 
 #define READ(type, name, doc, ...) GRANARY_METHOD("read", false, type, name, doc, __VA_ARGS__)
 #define INTERNAL(type, name, doc, ...) GRANARY_METHOD("write", true, type, name, doc, __VA_ARGS__)
 
+// Makes a method that is defined above non-atomic: each of its calls commits alone, and an error keeps its changes. But
+// a message or schedule that fails after a failed call or effect is undone. An atomic method cannot call it.
+#define NON_ATOMIC(name)                                                                                               \
+    __attribute__((constructor)) static void granary_mark_##name(void) { granary_method_##name.is_non_atomic = true; }
+
 // Declares the variable `state` from (type, name) pairs. For a state with arrays or structs, omit this macro and define
 // `state`, `granary_save` and `granary_load` yourself:
 //
@@ -62,8 +71,8 @@ typedef const struct json *json; // Points to the start of a value in validated 
     static const struct granary_grain granary_grain = {.name = grain_name, .doc = grain_doc, __VA_ARGS__};
 
 // Returns an application error from a method, as in FAIL(409, "Sold out.", "SoldOut"). The arguments are an HTTP status
-// from 400 to 599, a human-readable message and a machine-readable value. Returning an error does not roll back the
-// turn.
+// from 400 to 599, a human-readable message and a machine-readable value. The error undoes the method and its
+// calls, unless the method is NON_ATOMIC.
 #define FAIL(...)                                                                                                      \
     do {                                                                                                               \
         GRANARY_FAIL(__VA_ARGS__);                                                                                     \
@@ -123,7 +132,7 @@ static text granary_failed(void);   // Returns the code of the pending error tha
 static bool granary_in_doubt(void); // Returns whether the failed call may have taken effect anyway.
 static void granary_forgive(void);  // Clears the pending error.
 
-// After a failed call, returns whether the callee's turn was committed. A callee that returns an error still commits.
+// After a failed call, returns whether the callee's turn was committed. Only a non-atomic callee commits an error.
 enum granary_committed { GRANARY_COMMITTED_NO, GRANARY_COMMITTED_YES, GRANARY_COMMITTED_UNKNOWN };
 static enum granary_committed granary_committed(void);
 
@@ -180,7 +189,7 @@ struct granary_field {
 
 struct granary_method {
     text name, doc, kind;
-    bool is_internal;
+    bool is_internal, is_non_atomic;
     const struct granary_field *params;
     enum granary_type result;
     json (*run)(json args);
@@ -237,12 +246,12 @@ struct granary_grain {
         if (!granary_read_args(#method, granary_##method##_fields, &granary_args, args)) return 0;                     \
         return JSON(method(GRANARY_BEHIND_FIRST(0 GRANARY_EACH(GRANARY_ARGUMENT, , __VA_ARGS__))));                    \
     }                                                                                                                  \
+    static struct granary_method granary_method_##method = {.name = #method, .doc = method_doc, .kind = method_kind,   \
+        .is_internal = internal, .params = granary_##method##_fields, .result = GRANARY_TYPE((type){0}),               \
+        .run = granary_run_##method};                                                                                  \
     __attribute__((constructor)) static void granary_add_##method(void) {                                              \
-        static struct granary_method added = {.name = #method, .doc = method_doc, .kind = method_kind,                 \
-            .is_internal = internal,                                                                                   \
-            .params = granary_##method##_fields, .result = GRANARY_TYPE((type){0}), .run = granary_run_##method};      \
-        *granary_methods_end = &added;                                                                                 \
-        granary_methods_end = &added.next;                                                                             \
+        *granary_methods_end = &granary_method_##method;                                                               \
+        granary_methods_end = &granary_method_##method.next;                                                           \
     }                                                                                                                  \
     static type method(GRANARY_BEHIND_FIRST(0 GRANARY_EACH(GRANARY_PARAM, , __VA_ARGS__)))
 
@@ -558,8 +567,19 @@ static void granary_fault(int kind, text message) {
     granary_result = (struct granary_result){.is_fault = true, .kind = kind, .message = granary_bytes(message)};
 }
 
+// The code of the turn's last failed call or effect. It tells the host that a later error is not the method's alone.
+static struct granary_bytes granary_cause;
+
+static void granary_call_failed(struct granary_bytes code, text message) {
+    granary_fault(GRANARY_CALL, message);
+    granary_result.has_code = true;
+    granary_result.code = granary_cause = code;
+}
+
 static void granary_fail(uint16_t status, text message, json error) {
     granary_fault(GRANARY_GUEST, message);
+    granary_result.has_code = granary_cause.at;
+    granary_result.code = granary_cause;
     granary_result.has_error = granary_result.has_status = true;
     granary_result.error = granary_json_bytes(error);
     granary_result.status = status;
@@ -567,7 +587,7 @@ static void granary_fail(uint16_t status, text message, json error) {
 
 static text granary_failed(void) {
     if (!granary_result.is_fault) return 0;
-    return granary_result.has_code ? granary_result.code.at : "guest_error";
+    return granary_result.kind == GRANARY_CALL ? granary_result.code.at : "guest_error";
 }
 
 static void granary_forgive(void) { granary_result.is_fault = false; }
@@ -599,26 +619,21 @@ static void granary_call(text grain, text key, text method, json args, enum gran
     struct granary_reply reply;
     granary_invoke(grain, strlen(grain), key, strlen(key), method, strlen(method), args, strlen((text)args), &reply);
     if (reply.is_error) {
-        granary_fault(GRANARY_CALL, reply.message.at);
-        granary_result.has_code = true;
-        granary_result.code = reply.code;
+        granary_call_failed(reply.code, reply.message.at);
         granary_result.has_error = reply.has_error;
         granary_result.error = reply.error;
         return;
     }
     json value = granary_parse(reply.value.at);
     if (value && granary_read(value, type, to)) return;
-    granary_fault(GRANARY_CALL, granary_format("the reply from `%s` is not %s", method, granary_types[type].name));
-    granary_result.has_code = true;
-    granary_result.code = granary_bytes("bad_reply");
+    text message = granary_format("the reply from `%s` is not %s", method, granary_types[type].name);
+    granary_call_failed(granary_bytes("bad_reply"), message);
 }
 
 // Makes a refusal the method's failure.
 static bool granary_is_accepted(const struct granary_reply *reply) {
     if (!reply->is_error) return true;
-    granary_fault(GRANARY_CALL, reply->message.at);
-    granary_result.has_code = true;
-    granary_result.code = reply->code;
+    granary_call_failed(reply->code, reply->message.at);
     return false;
 }
 
@@ -716,6 +731,7 @@ static void granary_begin(text key, text request_id) {
     granary_key = key;
     granary_request_id = request_id;
     granary_result = (struct granary_result){0};
+    granary_cause = (struct granary_bytes){0};
 }
 
 static void granary_end(void) {
@@ -736,15 +752,13 @@ GRANARY_EXPORT(describe, void) {
             params[i] = OBJECT("name", method->params[i].name, "schema", schema, "required", (bool)true);
         }
         json result = (json)granary_types[method->result].schema;
-        // A 0 ends the list, so a public method has no `visibility`, which older hosts would reject.
-        json fields[] = {GRANARY_EACH(GRANARY_ITEM, , "name", method->name, "doc", method->doc, "kind", method->kind,
-            "params", granary_join('[', params), "result", result, "error", (json)0)
-            method->is_internal ? JSON("visibility") : 0, JSON("internal"), 0};
-        *next++ = granary_join('{', fields);
+        *next++ = OBJECT("name", method->name, "doc", method->doc, "kind", method->kind,
+            "visibility", method->is_internal ? "internal" : "public", "non_atomic", method->is_non_atomic,
+            "params", granary_join('[', params), "result", result, "error", (json)0);
     }
     *next = 0;
     const struct granary_grain *grain = &granary_grain;
-    json made = OBJECT("name", grain->name, "doc", grain->doc, "stateless", grain->stateless,
+    json made = OBJECT("edition", 3, "name", grain->name, "doc", grain->doc, "stateless", grain->stateless,
         "durability", grain->durability ? grain->durability : "committed",
         "placement", grain->placement ? grain->placement : "primary",
         "version", grain->version ? grain->version : 1, "methods", granary_join('[', methods));

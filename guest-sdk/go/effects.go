@@ -76,7 +76,7 @@ func refusal() error {
 	if reply[0]&1 == 0 {
 		return nil
 	}
-	return &CallError{Code: string(take(reply[1], reply[2])), Message: string(take(reply[3], reply[4]))}
+	return callFailure(string(take(reply[1], reply[2])), string(take(reply[3], reply[4])))
 }
 
 //go:wasmimport granary:grain/effects@0.1.0 send

@@ -1,4 +1,4 @@
-// Package granary is the Granary SDK for Go. It implements the ABI of wit/.
+// Package granary is the Granary SDK for Go, release 0.6.0. It implements the ABI of wit/.
 //
 // A grain is a struct that is registered with [Serve]. Its fields are the state and must be exported. Its exported
 // methods are the grain's methods, with their names in snake_case. A method with a value receiver is read-only, and one
@@ -6,7 +6,13 @@
 // and the state are encoded with encoding/json, and a pointer parameter is optional.
 //
 // Doc comments and parameter names become part of the type's description. Only grains and schedules may call a method
-// whose comment ends with the line //granary:internal. For messages and schedules, see [Send] and [Schedule].
+// whose comment has the line //granary:internal. For messages and schedules, see [Send] and [Schedule].
+//
+// A method and everything that it calls commit together, or not at all. With the line //granary:non_atomic in its
+// comment, each of its calls commits alone, and an error keeps its changes. But a message or schedule that fails after
+// a failed call or effect is undone. An atomic method cannot call a non-atomic one.
+//
+// A read-only method must not change the state through a map, slice or pointer; `granary dev` checks that.
 //
 // Not supported: concurrent calls, schemas for errors and structs, state that JSON cannot represent, outgoing HTTP,
 // configuration, end users, events, and listing schedules.
@@ -35,7 +41,7 @@ type Options struct {
 }
 
 // Error is an application error for a method to return. Any other error except a [CallError] gets status 422, with its
-// text as the value. Returning an error does not roll back the turn.
+// text as the value. An error undoes the method and its calls, unless the method is non-atomic.
 type Error struct {
 	Status  uint16 // an HTTP status from 400 to 599
 	Message string // a human-readable message
@@ -63,7 +69,7 @@ const (
 	CommittedUnknown Committed = "unknown"
 )
 
-// Committed reports whether the callee's turn was committed. A callee that returns an error still commits.
+// Committed reports whether the callee's turn was committed. Only a non-atomic callee commits an error.
 func (e *CallError) Committed() Committed {
 	if strings.HasPrefix(e.Message, "the callee was rolled back: ") {
 		return CommittedNo
@@ -100,15 +106,24 @@ func Call[Result any](grain, key, method string, args ...any) (result Result, er
 		address(text), len32(text), unsafe.Pointer(&reply))
 	if reply[0]&1 == 0 {
 		if err := json.Unmarshal(take(reply[1], reply[2]), &result); err != nil {
-			return result, &CallError{Code: "bad_reply", Message: fmt.Sprintf("invalid reply from %s: %v", method, err)}
+			return result, callFailure("bad_reply", fmt.Sprintf("invalid reply from %s: %v", method, err))
 		}
 		return result, nil
 	}
-	failure := &CallError{Code: string(take(reply[1], reply[2])), Message: string(take(reply[3], reply[4]))}
+	failure := callFailure(string(take(reply[1], reply[2])), string(take(reply[3], reply[4])))
 	if reply[5]&1 == 1 {
 		failure.Value = take(reply[6], reply[7])
 	}
 	return result, failure
+}
+
+// cause is the code of the turn's last failed call or effect. It tells the host that a later error is not the method's
+// alone.
+var cause string
+
+func callFailure(code, message string) *CallError {
+	cause = code
+	return &CallError{Code: code, Message: message}
 }
 
 // Level is the severity of a log record.
@@ -274,7 +289,7 @@ func describe() []byte {
 		}
 	}
 	return write(object{
-		"name": strings.ReplaceAll(snake(state.Name()), "_", "-"), "doc": doc, "methods": methods,
+		"edition": 3, "name": strings.ReplaceAll(snake(state.Name()), "_", "-"), "doc": doc, "methods": methods,
 		"durability": options.Durability, "placement": options.Placement, "version": options.Version,
 	})
 }
@@ -295,10 +310,22 @@ func describeMethod(state reflect.Type, name, doc, rest string, method reflect.T
 		params[i] = object{"name": param, "schema": schema(in), "required": in.Kind() != reflect.Pointer}
 		rest = behindComma(rest)
 	}
-	described := object{"name": snake(name), "doc": doc, "kind": kind, "params": params, "result": result, "error": nil}
-	if before, after, isInternal := strings.Cut("\n"+doc, "\ngranary:internal"); isInternal {
-		described["doc"], described["visibility"] = strings.TrimSpace(before+after), "internal"
+	described := object{"name": snake(name), "kind": kind, "params": params, "result": result, "error": nil}
+	text := ""
+	for line := range strings.Lines(doc) {
+		switch mark := strings.TrimSpace(line); {
+		case mark == "granary:internal":
+			described["visibility"] = "internal"
+		case mark == "granary:non_atomic":
+			described["non_atomic"] = true
+		case strings.HasPrefix(mark, "granary:"):
+			// A misspelled mark would leave its method public or atomic.
+			panic("method " + name + " has the unknown mark //" + mark + ": expected internal or non_atomic")
+		default:
+			text += line
+		}
 	}
+	described["doc"] = strings.TrimSpace(text)
 	return described
 }
 
@@ -409,6 +436,7 @@ func finish(value []byte, err error) unsafe.Pointer {
 	var own *Error
 	var call *CallError
 	var refused *fault
+	code := cause
 	switch {
 	case errors.As(err, &refused):
 		area[1] = refused.kind
@@ -417,10 +445,12 @@ func finish(value []byte, err error) unsafe.Pointer {
 		value = write(own.Value)
 		area[7] = 1 | uint32(own.Status)<<16
 	case errors.As(err, &call):
-		value = call.Value
-		area[1], area[8], area[9], area[10] = callFailed, 1, address([]byte(call.Code)), len32(call.Code)
+		area[1], value, code = callFailed, call.Value, call.Code
 	default:
 		value = write(message)
+	}
+	if code != "" {
+		area[8], area[9], area[10] = 1, address([]byte(code)), len32(code)
 	}
 	if value != nil {
 		area[4], area[5], area[6] = 1, address(value), len32(value)
@@ -459,7 +489,7 @@ func exportLoad(key, keyLen, id, idLen, version, saved, savedLen uint32) unsafe.
 func exportCheck(key, keyLen, id, idLen uint32) unsafe.Pointer { return finish(nil, nil) }
 
 // The host has read a result: a turn's end.
-func end() { held = nil }
+func end() { held, cause = nil, "" }
 
 //go:wasmexport cabi_post_granary:grain/handler@0.1.0#describe
 func endDescribe(uint32) { end() }

@@ -1,9 +1,11 @@
-//! The Granary SDK for Zig. This file is the root module of a grain and implements the ABI of `wit/`.
+//! The Granary SDK for Zig, release 0.6.0. This file is the root module of a grain and implements the ABI of `wit/`.
 //!
 //! Your source file is the module `grain`, and like every Zig file it is a struct. Its fields are the state and must
 //! have default values. Its public functions that take `self: *@This()` are the grain's methods, and those that take
 //! `self: *const @This()` are read-only methods. Doc comments (`//!`, `///`) and parameter names become part of the
 //! type's description. Arguments, results and the state can have any type that `std.json` reads and writes.
+//!
+//! A method and everything that it calls commit together, or not at all, unless `Options.non_atomic` lists it.
 //!
 //! All memory persists between turns, except for allocations from `turn`, which are freed when the turn ends. The
 //! strings and slices that a method receives are allocated there, so copy them with `gpa` to keep them in the state.
@@ -31,6 +33,9 @@ pub const Options = struct {
     version: u32 = 1,
     /// The methods that only grains and schedules may call.
     internal: []const []const u8 = &.{},
+    /// The methods whose calls each commit alone, and whose errors keep their changes. But a message or schedule that
+    /// fails after a failed call or effect is undone. An atomic method cannot call them.
+    non_atomic: []const []const u8 = &.{},
 };
 
 /// The allocator for memory that persists between turns.
@@ -43,8 +48,8 @@ pub var key: []const u8 = "";
 pub var request_id: []const u8 = "";
 
 /// Creates an application error for a method to return, from an HTTP status (400 to 599), a human-readable message and
-/// a machine-readable value. Any other Zig error gets status 422, with its name as the value. Returning an error does
-/// not roll back the turn.
+/// a machine-readable value. Any other Zig error gets status 422, with its name as the value. An error undoes the
+/// method and its calls, unless the method is non-atomic.
 pub fn fail(status: u16, message: []const u8, value: anytype) error{Refused} {
     fault = .{
         .kind = .guest_error,
@@ -53,6 +58,8 @@ pub fn fail(status: u16, message: []const u8, value: anytype) error{Refused} {
         .value = .of(write(value)),
         .has_status = true,
         .status = status,
+        .has_code = cause != null,
+        .code = cause orelse .{},
     };
     return error.Refused;
 }
@@ -74,15 +81,7 @@ pub fn call(
         const message = print("invalid reply from `{s}`: {t}", .{ method, wrong });
         break :blk CallFailure{ .code = .of("bad_reply"), .message = .of(message) };
     };
-    fault = .{
-        .kind = .call_failed,
-        .message = failure.message,
-        .has_value = failure.has_value,
-        .value = failure.value,
-        .has_code = true,
-        .code = failure.code,
-    };
-    return error.CallFailed;
+    return callFailed(failure);
 }
 
 /// Sends a one-way message when the turn commits: `try send("counter", "alice", "add", .{5})`. It takes effect exactly
@@ -164,7 +163,7 @@ pub fn deleteSelf() error{CallFailed}!void {
 /// Whether the callee of a failed call committed its turn.
 pub const Committed = enum { yes, no, unknown };
 
-/// Returns whether the callee of the last failed call committed its turn. A callee that returns an error still commits.
+/// Returns whether the callee of the last failed call committed its turn. Only a non-atomic one commits an error.
 pub fn committed() Committed {
     const code = fault.code.slice();
     if (std.mem.startsWith(u8, fault.message.slice(), "the callee was rolled back: ")) return .no;
@@ -324,20 +323,18 @@ fn describe() []const u8 {
             .name = name,
             .doc = comptime comment("///", source[0..place(name)]),
             .kind = if (info.param_types[0] == *const Grain) "read" else "write",
+            .visibility = if (contains(options.internal, name)) "internal" else "public",
+            .non_atomic = contains(options.non_atomic, name),
             .params = params,
             .result = Raw{ .json = comptime schema(info.return_type.?) },
             .@"error" = null,
         });
-        // Only internal methods have the field, which older hosts would reject.
-        for (options.internal) |internal| {
-            if (!std.mem.eql(u8, internal, name)) continue;
-            method.json = print("{{\"visibility\":\"internal\",{s}", .{method.json[1..]});
-        }
     }
-    // A misspelled name would leave its method public.
-    inline for (options.internal) |name| _ = comptime place(name);
+    // A misspelled name would leave its method public or atomic.
+    inline for (options.internal ++ options.non_atomic) |name| _ = comptime place(name);
     const doc = comptime comment("//!", source[0 .. std.mem.indexOf(u8, source, "\n\n") orelse 0]);
     return write(.{
+        .edition = 3,
         .name = options.name,
         .doc = doc,
         .durability = options.durability,
@@ -346,6 +343,11 @@ fn describe() []const u8 {
         .version = options.version,
         .methods = described,
     });
+}
+
+fn contains(names: []const []const u8, name: []const u8) bool {
+    for (names) |listed| if (std.mem.eql(u8, listed, name)) return true;
+    return false;
 }
 
 fn schema(comptime T: type) []const u8 {
@@ -469,8 +471,7 @@ const EffectResult = extern struct {
     fn check(self: *const EffectResult) error{CallFailed}!void {
         if (!self.is_error) return;
         const refusal = self.content.refusal;
-        fault = .{ .kind = .call_failed, .message = refusal.message, .has_code = true, .code = refusal.code };
-        return error.CallFailed;
+        return callFailed(.{ .code = refusal.code, .message = refusal.message });
     }
 };
 
@@ -501,6 +502,21 @@ const writeLog = @extern(*const fn (level: u32, text: [*]const u8, len: usize) c
 var fault: Fault = .{};
 var result_area: Result = undefined;
 var description: Bytes = .{};
+/// The code of the turn's last failed call or effect. It tells the host that a later error is not the method's alone.
+var cause: ?Bytes = null;
+
+fn callFailed(failure: CallFailure) error{CallFailed} {
+    cause = failure.code;
+    fault = .{
+        .kind = .call_failed,
+        .message = failure.message,
+        .has_value = failure.has_value,
+        .value = failure.value,
+        .has_code = true,
+        .code = failure.code,
+    };
+    return error.CallFailed;
+}
 
 fn finish(result: anyerror!Bytes) *Result {
     result_area = if (result) |value| .{ .is_fault = false, .content = .{ .value = value } } else |failure| blk: {
@@ -511,7 +527,8 @@ fn finish(result: anyerror!Bytes) *Result {
 }
 
 export fn cabi_realloc(_: ?*anyopaque, _: usize, _: usize, size: usize) [*]u8 {
-    return (turn.alloc(u8, size) catch @panic("out of memory")).ptr; // The host asks for new buffers only.
+    // The host asks for new buffers only. An empty one, as for the empty method name, would lie outside the memory.
+    return (turn.alloc(u8, @max(size, 1)) catch @panic("out of memory")).ptr;
 }
 
 export fn @"granary:grain/handler@0.1.0#describe"() *Bytes {
@@ -572,6 +589,7 @@ fn end(_: *anyopaque) callconv(.c) void {
     key = "";
     request_id = "";
     fault = .{};
+    cause = null;
     _ = arena.reset(.free_all);
     buffer_first.fixed_buffer_allocator.reset();
 }

@@ -1,22 +1,20 @@
-// Accounts that transfer money to one another by messages, which take effect exactly once. Amounts are in cents.
-import { Timing, cancel, fail, failed, forgive, json, key, object, schedule, send } from "./sdk/granary";
+// Accounts that transfer money to one another. Amounts are in cents.
+//
+// A method and everything that it calls commit together, or not at all. So no error or crash can lose or create money.
+import { Timing, call, cancel, fail, failed, json, object, schedule } from "./sdk/granary";
 
 /** One account for each key. */
 class Account {
   cents: u64 = 0;
-  /** Sent, but not yet confirmed by the recipients. */
-  centsInDoubt: u64 = 0;
 
   /** Deposits an amount and returns the new balance. */
   deposit(amount: u64): u64 {
-    // Leave room for refunds of pending transfers.
-    if (amount == 0 || amount > u64.MAX_VALUE - this.cents - this.centsInDoubt) return invalidAmount();
+    if (amount > u64.MAX_VALUE - this.cents) return fail<u64>(422, "The sum is too large.", json("Overflow"));
     return this.cents += amount;
   }
 
   /** Withdraws an amount and returns the new balance. */
   withdraw(amount: u64): u64 {
-    if (amount == 0) return invalidAmount();
     if (amount > this.cents) {
       const error = object("InsufficientFunds", object("balance", this.cents));
       return fail<u64>(409, "Insufficient funds.", error);
@@ -30,19 +28,12 @@ class Account {
     return this.cents;
   }
 
-  /** Returns the total of transfers that their recipients have not yet confirmed. */
-  @read
-  in_doubt(): u64 {
-    return this.centsInDoubt;
-  }
-
-  /** Sends money to another account and returns the remaining balance. */
+  /** Moves money to another account and returns the remaining balance. */
   transfer(to: string, amount: u64): u64 {
-    if (to == key) return fail<u64>(422, "Cannot transfer to the same account.", json("SameAccount"));
     this.withdraw(amount);
     if (failed()) return 0;
-    if (send("bank", to, "receive", [json(key), json(amount)])) this.centsInDoubt += amount;
-    else this.cents += amount; // An error does not roll back the withdrawal.
+    // If the deposit fails, this method fails too, and the withdrawal is undone.
+    call<u64>("bank", to, "deposit", [json(amount)]);
     return this.cents;
   }
 
@@ -56,28 +47,4 @@ class Account {
   cancel_standing_order(to: string): bool {
     return cancel(to);
   }
-
-  /** Credits a transfer, unless it would overflow, and notifies the sender. */
-  @internal
-  receive(from: string, amount: u64): u64 {
-    this.deposit(amount);
-    const accepted = failed() == null;
-    forgive();
-    // A trap undoes the deposit, and the host delivers the message again.
-    if (!send("bank", from, "confirm", [json(amount), json(accepted)])) throw new Error("the confirmation was refused");
-    return this.cents;
-  }
-
-  /** Completes a transfer, and refunds the money if it was not accepted. */
-  @internal
-  confirm(amount: u64, accepted: bool): u64 {
-    // An account that was deleted meanwhile has nothing in doubt.
-    this.centsInDoubt -= min(amount, this.centsInDoubt);
-    if (!accepted) this.cents += amount;
-    return this.cents;
-  }
-}
-
-function invalidAmount(): u64 {
-  return fail<u64>(422, "The amount must be positive and must not overflow the balance.", json("InvalidAmount"));
 }

@@ -1,4 +1,6 @@
-// Accounts that transfer money to one another by messages, which take effect exactly once. Amounts are in cents.
+// Accounts that transfer money to one another. Amounts are in cents.
+//
+// A method and everything that it calls commit together, or not at all. So no error or crash can lose or create money.
 package main
 
 import (
@@ -15,16 +17,9 @@ var source string
 // Bank is one account for each key.
 type Bank struct {
 	Cents uint64
-	// Sent, but not yet confirmed by the recipients.
-	CentsInDoubt uint64
 }
 
-var (
-	invalidAmount = &granary.Error{
-		Status: 422, Message: "The amount must be positive and must not overflow the balance.", Value: "InvalidAmount",
-	}
-	sameAccount = &granary.Error{Status: 422, Message: "Cannot transfer to the same account.", Value: "SameAccount"}
-)
+var overflow = &granary.Error{Status: 422, Message: "The sum is too large.", Value: "Overflow"}
 
 // InsufficientFunds is the JSON value of the error for an overdraft.
 type InsufficientFunds struct {
@@ -33,9 +28,8 @@ type InsufficientFunds struct {
 
 // Deposit deposits an amount and returns the new balance.
 func (b *Bank) Deposit(amount uint64) (uint64, error) {
-	// Leave room for refunds of pending transfers.
-	if amount == 0 || amount > math.MaxUint64-b.Cents-b.CentsInDoubt {
-		return 0, invalidAmount
+	if amount > math.MaxUint64-b.Cents {
+		return 0, overflow
 	}
 	b.Cents += amount
 	return b.Cents, nil
@@ -43,9 +37,6 @@ func (b *Bank) Deposit(amount uint64) (uint64, error) {
 
 // Withdraw withdraws an amount and returns the new balance.
 func (b *Bank) Withdraw(amount uint64) (uint64, error) {
-	if amount == 0 {
-		return 0, invalidAmount
-	}
 	if amount > b.Cents {
 		value := map[string]any{"InsufficientFunds": InsufficientFunds{b.Cents}}
 		return 0, &granary.Error{Status: 409, Message: "Insufficient funds.", Value: value}
@@ -59,25 +50,14 @@ func (b Bank) Balance() uint64 {
 	return b.Cents
 }
 
-// InDoubt returns the total of transfers that their recipients have not yet confirmed.
-func (b Bank) InDoubt() uint64 {
-	return b.CentsInDoubt
-}
-
-// Transfer sends money to another account and returns the remaining balance.
+// Transfer moves money to another account and returns the remaining balance. If the deposit fails, the withdrawal is
+// undone.
 func (b *Bank) Transfer(to string, amount uint64) (uint64, error) {
-	if to == granary.Key {
-		return 0, sameAccount
-	}
 	if _, err := b.Withdraw(amount); err != nil {
 		return 0, err
 	}
-	if err := granary.Send("bank", to, "receive", granary.Key, amount); err != nil {
-		b.Cents += amount // An error does not roll back the withdrawal.
-		return 0, err
-	}
-	b.CentsInDoubt += amount
-	return b.Cents, nil
+	_, err := granary.Call[uint64]("bank", to, "deposit", amount)
+	return b.Cents, err
 }
 
 // StandingOrder repeats a transfer at an interval, and returns the balance.
@@ -88,29 +68,6 @@ func (b *Bank) StandingOrder(to string, amount uint64, every_ms uint64) (uint64,
 // CancelStandingOrder cancels a standing order and returns whether there was one.
 func (b *Bank) CancelStandingOrder(to string) (bool, error) {
 	return granary.Cancel(to)
-}
-
-// Receive credits a transfer, unless it would overflow, and notifies the sender.
-//
-//granary:internal
-func (b *Bank) Receive(from string, amount uint64) uint64 {
-	_, refused := b.Deposit(amount)
-	if err := granary.Send("bank", from, "confirm", amount, refused == nil); err != nil {
-		panic(err) // Undoes the deposit, and the host delivers the message again.
-	}
-	return b.Cents
-}
-
-// Confirm completes a transfer, and refunds the money if it was not accepted.
-//
-//granary:internal
-func (b *Bank) Confirm(amount uint64, accepted bool) uint64 {
-	// An account that was deleted meanwhile has nothing in doubt.
-	b.CentsInDoubt -= min(amount, b.CentsInDoubt)
-	if !accepted {
-		b.Cents += amount
-	}
-	return b.Cents
 }
 
 func init() { granary.Serve(&Bank{}, source) }
