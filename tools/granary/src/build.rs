@@ -1,6 +1,6 @@
 //! `granary build`: a guest becomes a module.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -9,7 +9,8 @@ use clap::Args;
 use granary_core::id::GrainType;
 use serde_json::Value;
 
-use crate::output::{note, out};
+use crate::new::sdk_copy;
+use crate::output::out;
 use crate::workspace::{self, Builder, Guest, Package};
 use crate::{Failure, crate_types, init_hook, statics, type_name};
 
@@ -35,12 +36,6 @@ const AS_A_WHOLE: [&str; 6] = [
 /// host would need more time to compile it than rustc had saved.
 const IN_PARTS: [&str; 3] = ["-Clto=off", "-Ccodegen-units=256", "-Copt-level=1"];
 
-const EDITION_2: &str = "If a call or effect fails in a message, schedule or callback, edition 1 commits the turn and \
-    does not retry it. Edition 2 rolls it back and retries it or keeps a dead letter. It also rolls back a failed \
-    `activate` and refuses NaN in results.\n\
-    To move, add `features = [\"edition-2\"]` to granary-sdk in Cargo.toml and run `cargo test`. See \
-    docs/guides/editions.md.";
-
 /// What matters in a build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Aim {
@@ -58,6 +53,9 @@ pub(crate) struct Build {
     folder: PathBuf,
     #[command(flatten)]
     choice: Choice,
+    /// First replace the project's copy of the SDK and the clients, in `vendor/` or `sdk/`, with this release's
+    #[arg(long)]
+    update_sdk: bool,
 }
 
 /// Which crate, where a folder has several.
@@ -78,6 +76,9 @@ impl Choice {
 impl Build {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let guests = workspace::guests(&self.folder, self.choice.name())?;
+        if self.update_sdk {
+            projects(&guests).into_iter().try_for_each(sdk_copy::update)?;
+        }
         for module in modules(&guests, Aim::SmallGrains)? {
             out!("{}", module.display());
         }
@@ -87,7 +88,7 @@ impl Build {
 
 /// Builds guests and returns where their modules are, one for each grain type.
 pub(crate) fn modules(guests: &[Guest], aim: Aim) -> Result<Vec<PathBuf>, Failure> {
-    warn_of_edition_1(guests);
+    projects(guests).into_iter().try_for_each(sdk_copy::check)?;
     let (mut all, mut owners) = (Vec::new(), BTreeMap::new());
     for guest in guests {
         let modules = match &guest.builder {
@@ -111,15 +112,13 @@ pub(crate) fn modules(guests: &[Guest], aim: Aim) -> Result<Vec<PathBuf>, Failur
     Ok(all)
 }
 
-fn warn_of_edition_1(guests: &[Guest]) {
-    let old = guests.iter().filter(|guest| guest.is_rust_edition_1);
-    let names: Vec<String> = old.map(|guest| format!("`{}`", guest.name)).collect();
-    if !names.is_empty() {
-        note!(
-            "warning: building {} with edition 1 of the SDK. {EDITION_2}",
-            names.join(", ")
-        );
-    }
+/// The directories in which `granary new` may have put the guests' SDKs.
+fn projects(guests: &[Guest]) -> BTreeSet<&Path> {
+    let projects = guests.iter().filter_map(|guest| match &guest.builder {
+        Builder::Cargo(package) => sdk_copy::project_of(package.sdk.as_deref()?),
+        Builder::Command(_) => Some(guest.folder.as_path()),
+    });
+    projects.collect()
 }
 
 /// The module to deploy: `built`, or if it has an init hook, the hook's result in a directory beside it.

@@ -1,6 +1,7 @@
 //! `granary new`: a guest that builds and deploys as it is.
 
 mod language;
+pub(crate) mod sdk_copy;
 mod template;
 mod vendor;
 

@@ -21,8 +21,6 @@ pub(crate) struct Guest {
     /// The directories of the workspace's crates that it depends on, directly or not.
     pub(crate) dependencies: BTreeSet<PathBuf>,
     pub(crate) builder: Builder,
-    /// Whether it uses the Rust SDK without the feature of a later edition.
-    pub(crate) is_rust_edition_1: bool,
 }
 
 /// Who builds a guest.
@@ -40,6 +38,8 @@ pub(crate) struct Package {
     pub(crate) id: String,
     /// Its workspace's target directory.
     pub(crate) target: PathBuf,
+    /// The directory of the Rust SDK, if the package depends on it by path.
+    pub(crate) sdk: Option<PathBuf>,
 }
 
 /// The guests that `folder` stands for, one or more: a workspace's root stands for all in it. A guest comes after
@@ -54,7 +54,6 @@ pub(crate) fn guests(folder: &Path, chosen: Option<&str>) -> Result<Vec<Guest>, 
             folder,
             dependencies: BTreeSet::new(),
             builder,
-            is_rust_edition_1: false,
         }]);
     }
     let manifest = folder.join("Cargo.toml");
@@ -123,32 +122,22 @@ fn as_guest(package: &Value, packages: &[Value], target: &Path) -> Option<Guest>
     let mut targets = package["targets"].as_array()?.iter();
     // An example may be a cdylib, too.
     targets.find(|target| has(&target["crate_types"], "cdylib") && !has(&target["kind"], "example"))?;
-    let dependencies = dependencies(package, packages);
-    // Cargo unifies features, so a crate that the guest depends on can select the edition too.
-    let is_dependency = |member: &&Value| folder_of(member).is_some_and(|folder| dependencies.contains(folder));
-    let is_later = selects_later_edition(package) || packages.iter().filter(is_dependency).any(selects_later_edition);
     Some(Guest {
         name: package["name"].as_str()?.to_owned(),
         folder: folder_of(package)?.to_owned(),
-        dependencies,
+        dependencies: dependencies(package, packages),
         builder: Builder::Cargo(Package {
             id: package["id"].as_str()?.to_owned(),
             target: target.to_owned(),
+            sdk: sdk_directory(package),
         }),
-        is_rust_edition_1: sdk_dependencies(package).next().is_some() && !is_later,
     })
 }
 
-fn sdk_dependencies(package: &Value) -> impl Iterator<Item = &Value> {
-    let listed = package["dependencies"].as_array().into_iter().flatten();
-    listed.filter(|dependency| dependency["name"] == "granary-sdk" && dependency["kind"].is_null())
-}
-
-fn selects_later_edition(package: &Value) -> bool {
-    ["edition-2", "edition-3"].into_iter().any(|feature| {
-        sdk_dependencies(package).any(|sdk| has(&sdk["features"], feature))
-            || has(&package["features"]["default"], &format!("granary-sdk/{feature}"))
-    })
+fn sdk_directory(package: &Value) -> Option<PathBuf> {
+    let mut listed = package["dependencies"].as_array()?.iter();
+    let sdk = listed.find(|dependency| dependency["name"] == "granary-sdk")?;
+    sdk["path"].as_str().map(PathBuf::from)
 }
 
 fn folder_of(package: &Value) -> Option<&Path> {
@@ -234,26 +223,11 @@ mod tests {
     }
 
     #[test]
-    fn a_guest_is_on_edition_1_unless_its_build_enables_the_feature() {
-        let guest = |name, dependencies| {
-            let mut guest = package(name, &[("cdylib", "cdylib")]);
-            guest["dependencies"] = dependencies;
-            guest
-        };
-        let sdk = |features: Value, kind: Value| json!({ "name": "granary-sdk", "features": features, "kind": kind });
-        let plain = sdk(json!(["uuid"]), Value::Null);
-        let all = [
-            guest("old", json!([plain, sdk(json!(["edition-2"]), json!("dev"))])),
-            guest("new", json!([sdk(json!(["edition-2"]), Value::Null)])),
-            guest("newer", json!([sdk(json!(["edition-3"]), Value::Null)])),
-            guest("unified", json!([plain, { "path": "/w/new" }])),
-            guest("without-sdk", json!([])),
-        ];
-        let guests = all
-            .iter()
-            .filter_map(|package| as_guest(package, &all, Path::new("target")));
-        let is_edition_1: Vec<bool> = guests.map(|guest| guest.is_rust_edition_1).collect();
-        assert_eq!(is_edition_1, [true, false, false, false, false]);
+    fn the_sdk_has_a_directory_unless_it_comes_from_a_registry() {
+        let with = |sdk: Value| sdk_directory(&json!({ "dependencies": [{ "name": "own", "path": "/w/own" }, sdk] }));
+        let vendored = with(json!({ "name": "granary-sdk", "path": "/w/vendor/guest-sdk" }));
+        assert_eq!(vendored, Some("/w/vendor/guest-sdk".into()));
+        assert_eq!(with(json!({ "name": "granary-sdk" })), None);
     }
 
     #[test]

@@ -25,9 +25,8 @@ const IGNORED: &str = "*.wasm\n.zig-cache/\nnode_modules/\n";
 impl Language {
     /// The files of a project of this name; `None` if the language has no such template.
     pub(super) fn files(self, template: Template, name: &str, source: &Source) -> Option<Vec<File>> {
-        let sdk = format!("guest-sdk/{}", self.to_possible_value()?.get_name());
         let example = template.to_possible_value()?.get_name().to_owned();
-        let folder = format!("{sdk}/templates/{example}");
+        let folder = format!("{}/templates/{example}", self.sdk_directory());
         if self == Language::Typescript {
             return script_files(&folder, &example, name).map(|files| vendor::with_packages(files, source));
         }
@@ -37,10 +36,23 @@ impl Language {
         if files.is_empty() {
             return None;
         }
-        let of_sdk = embedded::below(&sdk).filter(|(path, _)| !path.contains('/'));
-        files.extend(of_sdk.map(|(path, text)| File::new(format!("sdk/{path}"), text)));
+        files.extend(self.sdk_files());
         files.push(File::new(".gitignore", IGNORED));
         Some(files)
+    }
+
+    /// The files of a project's `sdk/`, in the languages that have one.
+    pub(super) fn sdk_files(self) -> Vec<File> {
+        let directory = self.sdk_directory();
+        let files = embedded::below(&directory).filter(|(path, _)| !path.contains('/'));
+        files
+            .map(|(path, text)| File::new(format!("sdk/{path}"), text))
+            .collect()
+    }
+
+    fn sdk_directory(self) -> String {
+        let value = self.to_possible_value().expect("no language is hidden");
+        format!("guest-sdk/{}", value.get_name())
     }
 
     /// The source under the project's own name. The grain's type is called like its file, in C by a text, in Go like its

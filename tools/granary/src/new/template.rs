@@ -39,7 +39,6 @@ pub(super) struct File {
 /// Words of an example and what a new crate has instead.
 type Names = Vec<(&'static str, String)>;
 
-const EDITION: &str = "features = [\"edition-3\"]";
 /// With `rlib`, a backend can depend on the crate for its types.
 const MODULE: &str = "[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n";
 const PROFILE: &str = "[profile.dev.package.\"*\"]\n\
@@ -117,7 +116,7 @@ impl File {
 /// A crate that is a workspace of its own, so that it builds wherever it is.
 fn manifest(name: &str, sdk: &str) -> String {
     format!(
-        "{}\n{MODULE}\n[dependencies]\ngranary-sdk = {{ {sdk}, {EDITION} }}\n\n[workspace]\nexclude = [\"vendor\"]\n\n{PROFILE}",
+        "{}\n{MODULE}\n[dependencies]\ngranary-sdk = {{ {sdk} }}\n\n[workspace]\nexclude = [\"vendor\"]\n\n{PROFILE}",
         package(name)
     )
 }
@@ -148,7 +147,7 @@ fn presence(name: &str, sdk: &str) -> Vec<File> {
 fn two_crates(example: &str, [callee, caller]: [&str; 2], name: &str, sdk: &str, names: &Names) -> Vec<File> {
     let workspace = format!(
         "[workspace]\nresolver = \"3\"\nmembers = [\"{callee}\", \"{caller}\"]\nexclude = [\"vendor\"]\n\n\
-         [workspace.dependencies]\ngranary-sdk = {{ {sdk}, {EDITION} }}\n\n{PROFILE}"
+         [workspace.dependencies]\ngranary-sdk = {{ {sdk} }}\n\n{PROFILE}"
     );
     let of_callee = format!(
         "{}\n{MODULE}\n\
@@ -180,12 +179,9 @@ fn crate_of(at: &str, example: &str, names: &Names, manifest: String) -> Vec<Fil
             .iter()
             .fold(text.to_owned(), |text, (old, new)| text.replace(old, new))
     };
-    // The examples select their edition by type, since they are built with other guests. A project has one setting.
     let strict = |text: String| {
         text.replace("\n#[grain(name", "\n#[grain(deny_drops, name")
             .replace("\n#[grain(\n", "\n#[grain(\n    deny_drops,\n")
-            .replace(", edition = 3", "")
-            .replace(",\n    edition = 3\n)]", "\n)]")
     };
     let sources = embedded::below(example).map(|(path, text)| File::new(format!("{at}{path}"), strict(renamed(text))));
     let mut files = vec![File::new(format!("{at}Cargo.toml"), manifest)];
@@ -198,12 +194,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_manifest_selects_the_edition_and_every_type_denies_drops() {
+    fn no_edition_is_selected_and_every_type_denies_drops() {
         let templates = Template::value_variants().iter();
         for files in templates.filter_map(|template| template.files("shop", &Source::Registry)) {
-            assert!(files[0].text.contains(EDITION), "{}", files[0].text);
             for file in files {
-                let has_edition = (1..=3).any(|edition| file.text.contains(&format!("edition = {edition}")));
+                let has_edition = ["edition = 3", "edition-3"].iter().any(|it| file.text.contains(it));
                 assert!(!has_edition, "{}", file.text);
                 let count = |part| file.text.matches(part).count();
                 assert!(count("\n#[grain") <= count("deny_drops"), "{}", file.text);

@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 use super::template::File;
 use crate::embedded;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
-const RUST_SDK: &str = "vendor/guest-sdk";
+pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(super) const RUST_SDK: &str = "vendor/guest-sdk";
 /// Within the SDK's directory, which therefore works wherever it is copied.
 const RUST_ENGINE: &str = "vendor/guest-sdk/engine";
-const RUST_CLIENT: &str = "vendor/client";
-const NPM_CLIENT: &str = "vendor/granary-client";
+pub(super) const RUST_CLIENT: &str = "vendor/client";
+pub(super) const NPM_CLIENT: &str = "vendor/granary-client";
 
 const BLAKE3: &str = r#"blake3 = { version = "1.8", default-features = false, features = ["#;
 /// Needs no C compiler. The repository's manifests cannot say so: Cargo unifies features, so the host would lose its assembly.
@@ -96,7 +96,7 @@ pub(super) fn with_packages(mut files: Vec<File>, source: &Source) -> Vec<File> 
 }
 
 /// The package exports its TypeScript sources, which Vite and tsc read, so installing it needs no build.
-fn npm_client() -> impl Iterator<Item = File> {
+pub(super) fn npm_client() -> impl Iterator<Item = File> {
     let manifest = json!({
         "name": "granary-client",
         "version": VERSION,
