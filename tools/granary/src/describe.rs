@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::document::Document;
 use crate::output::Format;
 use crate::row_schema::Described;
-use crate::{Failure, Target, escape};
+use crate::{Failure, Target, table};
 
 /// Show a type's methods, topics and indexes, and who may use them
 #[derive(Args, Debug)]
@@ -26,12 +26,12 @@ impl Describe {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let path = format!("/v1/modules/{}", segment(&self.kind));
         let described: Document<Described> = Client::new(&self.target).get(&path)?;
-        self.format.print(&described, || table(&described));
+        self.format.print(&described, || report(&described));
         Ok(())
     }
 }
 
-fn table(described: &Described) -> String {
+fn report(described: &Described) -> String {
     let callers = |rule: &Option<UserRule>| match rule {
         Some(rule) => format!("services, and {rule}"),
         None => "services".to_owned(),
@@ -48,34 +48,27 @@ fn table(described: &Described) -> String {
             true => callers(&method.users),
             false => "internal".to_owned(),
         };
-        (kind, escape::line(&format!("{}({params})", method.name)), callers)
+        (kind, format!("{}({params})", method.name), callers)
     });
     let topics = described.details.topics.iter();
-    let topics = topics.map(|topic| ("topic", escape::line(&topic.name), callers(&topic.users)));
-    let rows: Vec<_> = methods.chain(topics).chain(row_and_indexes(described)).collect();
-    let width = rows.iter().map(|(_, name, _)| name.chars().count()).max().unwrap_or(0);
-    let lines = rows
-        .iter()
-        .map(|(kind, name, callers)| format!("{kind:<6} {name:<width$}  {callers}"));
-    Vec::from_iter(lines).join("\n")
+    let topics = topics.map(|topic| ("topic", topic.name.clone(), callers(&topic.users)));
+    let rows = methods.chain(topics).chain(row_and_indexes(described));
+    let rows = Vec::from_iter(rows.map(|(kind, name, callers)| [format!("{kind:<6} {name}"), callers]));
+    table::left(&rows).join("\n")
 }
 
 fn row_and_indexes(described: &Described) -> Vec<(&'static str, String, String)> {
     let Some(row) = &described.row else { return Vec::new() };
     let properties = described.properties().unwrap_or_default();
     let names = Vec::from_iter(properties.iter().map(|(name, _)| *name)).join(", ");
-    let first = ("row", escape::line(&format!("{{{names}}}")), "services".to_owned());
+    let first = ("row", format!("{{{names}}}"), "services".to_owned());
     let indexes = row.indexes.iter().map(|index| {
         let kind = if index.unique { "unique" } else { "index" };
         let callers = match &index.users {
-            Some(rule) => escape::line(&format!("services, and {rule}")),
+            Some(rule) => format!("services, and {rule}"),
             None => "services".to_owned(),
         };
-        (
-            kind,
-            escape::line(&format!("{}({})", index.name, index.fields.join(", "))),
-            callers,
-        )
+        (kind, format!("{}({})", index.name, index.fields.join(", ")), callers)
     });
     [first].into_iter().chain(indexes).collect()
 }

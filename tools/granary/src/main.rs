@@ -102,6 +102,7 @@ mod status;
 mod streams;
 mod supervisor;
 mod sync;
+mod table;
 mod task_result;
 mod tasks;
 mod tls;
@@ -123,7 +124,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 // Cargo.toml says why this is a dependency.
-use thiserror1 as _;
+use serde_reflection as _;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
-use granary_api::activity::{Activity, BusyGrain, Held};
+use granary_api::activity::{Activity, BusyGrain};
 
 use crate::address::segment;
 use crate::client::Client;
 use crate::document::Document;
 use crate::output::{Format, note, out};
-use crate::{Failure, Target, escape, units};
+use crate::{Failure, Target, escape, table, units};
 
 /// Show the busiest grains in the cluster
 #[derive(Args, Debug)]
@@ -40,59 +40,55 @@ impl Top {
         for host in &found.silent {
             note!("host {host} did not respond: its grains are not shown");
         }
-        let width = found
-            .grains
-            .iter()
-            .filter_map(|grain| Some(holder(grain.held.as_ref()?).len()))
-            .max();
-        if !self.format.is_json() {
-            let held = held_columns("HELD", "BY", width);
-            out!("CALLS/S     CPU  LINEAR MEM     SLOWEST  FAILED  {held}GRAIN");
-        }
-        for grain in &found.grains {
-            self.format.print(grain, || line(grain, width));
+        if self.format.is_json() {
+            found.grains.iter().for_each(|grain| out!("{grain}"));
+        } else {
+            out!("{}", lines(&found.grains).join("\n"));
         }
         Ok(())
     }
 }
 
-fn holder(held: &Held) -> String {
-    format!("{}.{}", held.r#type, escape::line(&held.method))
-}
-
-/// `width` is that of the longest holder. Without one, these columns are left out.
-fn held_columns(share: &str, holder: &str, width: Option<usize>) -> String {
-    width.map_or_else(String::new, |width| format!("{share:>7}  {holder:width$}  "))
-}
-
-fn line(grain: &BusyGrain, width: Option<usize>) -> String {
-    let (calls, cpu) = (grain.turns_per_s, grain.running_us_per_s as f64 / 10_000.0);
-    let memory = units::size(grain.memory_bytes);
-    let slowest = format!("{:.1?}", Duration::from_micros(grain.slowest_us));
-    let (failed, kind, key) = (grain.failed, &grain.r#type, escape::key(&grain.key));
-    let held = match &grain.held {
-        Some(held) => held_columns(
-            &format!("{:.1} %", held.us_per_s as f64 / 10_000.0),
-            &holder(held),
-            width,
-        ),
-        None => held_columns("-", "-", width),
+/// The columns `HELD` and `BY` are left out unless a grain was held.
+fn lines(grains: &[Document<BusyGrain>]) -> Vec<String> {
+    let is_any_held = grains.iter().any(|grain| grain.held.is_some());
+    let row = |figures: String, share: String, holder: String, grain: String| match is_any_held {
+        true => vec![figures, format!("{share:>7}"), holder, grain],
+        false => vec![figures, grain],
     };
-    format!("{calls:7.1}  {cpu:4.1} %  {memory:>10}  {slowest:>10}  {failed:6}  {held}{kind}/{key}")
+    let figures = "CALLS/S     CPU  LINEAR MEM     SLOWEST  FAILED";
+    let mut rows = vec![row(figures.into(), "HELD".into(), "BY".into(), "GRAIN".into())];
+    for grain in grains {
+        let (calls, cpu) = (grain.turns_per_s, grain.running_us_per_s as f64 / 10_000.0);
+        let (memory, failed) = (units::size(grain.memory_bytes), grain.failed);
+        let slowest = format!("{:.1?}", Duration::from_micros(grain.slowest_us));
+        let figures = format!("{calls:7.1}  {cpu:4.1} %  {memory:>10}  {slowest:>10}  {failed:6}");
+        let (share, holder) = match &grain.held {
+            Some(held) => (
+                format!("{:.1} %", held.us_per_s as f64 / 10_000.0),
+                format!("{}.{}", held.r#type, held.method),
+            ),
+            None => ("-".into(), "-".into()),
+        };
+        let name = format!("{}/{}", grain.r#type, escape::key(&grain.key));
+        rows.push(row(figures, share, holder, name));
+    }
+    table::left(&rows)
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
-    use super::line;
+    use super::lines;
     use crate::document::parsed;
 
     #[test]
     fn a_held_grain_shows_its_share_and_its_holder() {
         let held = json!({ "us_per_s": 625_000, "type": "cart", "method": "buy" });
-        let line = line(&parsed(json!({ "type": "stock", "key": "a", "held": held })), Some(9));
-        assert!(line.ends_with("0   62.5 %  cart.buy   stock/a"), "{line}");
+        let lines = lines(&[parsed(json!({ "type": "stock", "key": "a", "held": held }))]);
+        assert!(lines[0].ends_with("FAILED     HELD  BY        GRAIN"), "{lines:?}");
+        assert!(lines[1].ends_with("0   62.5 %  cart.buy  stock/a"), "{lines:?}");
     }
 
     #[test]
@@ -102,7 +98,7 @@ mod tests {
             "slowest_us": 3_230, "failed": 1,
         });
         assert_eq!(
-            line(&parsed(grain), None),
+            lines(&[parsed(grain)])[1],
             "   17.4   2.1 %   128.0 KiB       3.2ms       1  room/a b"
         );
     }
