@@ -68,27 +68,28 @@ process.on('exit', () => dev.kill());
 process.on('SIGINT', () => {});
 process.on('SIGTERM', () => dev.kill());
 
-/** Returns the URL of the application's listener, which has the handlers and serves the page too. */
-const mount = (host, ...args) => JSON.parse(run(granary, 'mount', ...args, '--json', '--host', host)).url;
-
+let host;
 let url;
 let isAnnounced = false;
+const mount = (...args) => run(granary, 'mount', ...args, '--host', host);
+
 for await (const line of createInterface({ input: dev.stdout })) {
   console.log(line);
-  if (line.startsWith('granary ready ')) url = line.split(' ')[2];
+  if (line.startsWith('granary ready ')) host = line.split(' ')[2];
+  if (line.startsWith('application at ')) url = line.split(' ')[2];
   if (isAnnounced || !line.startsWith('deployed in ')) continue;
   if (name === 'agent') {
     const { MODEL_URL, MODEL_KEY = '', MODEL_NAME = '' } = process.env;
     const model = MODEL_URL
       ? { url: MODEL_URL, key: MODEL_KEY, name: MODEL_NAME }
       : await resumeModel(join(directory, 'target/model-port'));
-    configure(model, (args, input) => execFileSync(granary, [...args, '--host', url], { input }));
+    configure(model, (args, input) => execFileSync(granary, [...args, '--host', host], { input }));
   } else if (name === 'y-websocket') {
-    url = mount(url, '/rooms/{room}', 'room/{room}');
+    mount('/rooms/{room}', 'room/{room}');
   } else if (name === 'chat') {
-    run(granary, 'config', 'set', 'chat', 'issues-user-tokens', 'true', '--host', url);
-    mount(url, '/cookie', 'chat/lobby', 'cookie');
-    url = mount(url, '/files/{room}', 'chat/{room}', 'file');
+    run(granary, 'config', 'set', 'chat', 'issues-user-tokens', 'true', '--host', host);
+    mount('/cookie', 'chat/lobby', 'cookie');
+    mount('/files/{room}', 'chat/{room}', 'file');
   }
   console.log(`\nOpen ${url} in a browser.\n`);
   isAnnounced = true;

@@ -111,7 +111,7 @@ pub(crate) async fn answer<B: Body<Data = Bytes> + Unpin>(
             };
             return exchange.run(target, body, &mut found.allowed_origin).await.map(Some);
         }
-        if let Some(page) = files::fallback(api, app, &path, parts).await? {
+        if let Some(page) = files::fallback(api, app, &path, parts).await {
             return Ok(Some(page));
         }
         found.route = Some(NO_ROUTE.into());

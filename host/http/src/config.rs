@@ -36,7 +36,7 @@ pub struct HttpConfig {
     pub user_rate: u32,
     /// Set only by `granary dev`: the host mints users' tokens, and `users` does not make tokens necessary.
     pub dev_key: Option<DevKey>,
-    /// A directory whose files are served to anybody, at the paths that are not the host's own.
+    /// A directory whose files are served to anybody, on the application's listener.
     pub static_dir: Option<PathBuf>,
     /// The listener for handlers, static files and end users.
     pub app: AppConfig,

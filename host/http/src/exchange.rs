@@ -27,7 +27,7 @@ use super::error::HttpError;
 use super::intended_wait::IntendedWait;
 use super::metrics::Metrics;
 use super::routes::{grains, invoke};
-use super::{ReplyBody, Response, app, blobs, dashboard, headers, static_files};
+use super::{ReplyBody, Response, app, blobs, dashboard, headers};
 
 /// Counts a request as long as it's worked on, also when its client goes away.
 struct InFlight<'a>(&'a Metrics);
@@ -226,12 +226,7 @@ where
     }
     // Before admission: a client would take another cluster's `forbidden` for its call's result.
     headers::check_expected_host(&parts.headers, &api.host)?;
-    let static_dir = api
-        .config
-        .static_dir
-        .as_deref()
-        .filter(|_| static_files::is_wanted(parts));
-    let purpose = static_dir.map_or_else(|| purpose(parts, ends.entrance), |_| Purpose::Page);
+    let purpose = purpose(parts, ends.entrance);
     let pass = api.admit(parts, (address, ends), purpose).await;
     // Without CORS headers, a page could not tell a 401 from a network error.
     let pass = pass.inspect_err(|_| found.allowed_origin = api.security.listed_origin(&parts.headers))?;
@@ -240,9 +235,6 @@ where
         return Ok(preflight_reply(&parts.headers));
     }
     headers::refuse_compressed(&parts.headers)?;
-    if let Some(root) = static_dir {
-        return Box::pin(static_files::serve(root, path, parts)).await;
-    }
     let caller = Caller::new((id, span), (address, ends), pass.by, pass.rights);
     if let Some(grain) = path.strip_prefix(path::PREFIX) {
         return match path::parse(grain)? {

@@ -1,4 +1,4 @@
-//! Serves the directory of `--static`. Its files are public: no token is asked for.
+//! Serves the directory of `--static` on the application's listener. Its files are public: no token is asked for.
 
 mod cache;
 
@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{Method, Request, StatusCode, header};
-use granary_core::api::Code;
+use axum::http::{Request, StatusCode, header};
 use granary_services::apps::contents::{is_hidden, media_type};
 use http_body_util::Either;
 use tower::ServiceExt;
@@ -18,20 +17,10 @@ use self::cache::Opened;
 use crate::Response;
 use crate::arguments::percent;
 use crate::blobs::range::{self, Wanted};
-use crate::error::HttpError;
 use crate::file_response::{self, REVALIDATED, bodiless};
 
-/// The first path segments that stay the host's.
-const RESERVED: [&str; 5] = ["v1", "dashboard", "healthz", "readyz", "metrics"];
-
-/// Whether a request is for a static file, given that the host serves some.
-pub(super) fn is_wanted(parts: &Parts) -> bool {
-    let first = parts.uri.path().split('/').nth(1).unwrap_or_default();
-    matches!(parts.method, Method::GET | Method::HEAD) && !RESERVED.contains(&first)
-}
-
-/// Answers with the file at a URL's path.
-pub(super) async fn serve(root: &Path, path: &str, parts: &Parts) -> Result<Response, HttpError> {
+/// Answers with the file at a URL's path, if there is one.
+pub(super) async fn serve(root: &Path, path: &str, parts: &Parts) -> Option<Response> {
     let (root, path) = (root.to_owned(), path.to_owned());
     let opened = tokio::task::spawn_blocking(move || match find(&root, &path) {
         Some(Found::File(file)) => cache::open(file).map(Some),
@@ -39,15 +28,14 @@ pub(super) async fn serve(root: &Path, path: &str, parts: &Parts) -> Result<Resp
         None => Err(io::ErrorKind::NotFound.into()),
     });
     match opened.await.unwrap_or_else(|error| Err(error.into())) {
-        Ok(Some(Opened::Loaded(contents))) => Ok(file_response::send(parts, &contents, REVALIDATED)),
-        Ok(Some(Opened::Streamed(file, version, size))) => Ok(stream(&file, (&version, size), parts).await),
-        Ok(None) => Ok(file_response::to_directory(parts)),
+        Ok(Some(Opened::Loaded(contents))) => Some(file_response::send(parts, &contents, REVALIDATED)),
+        Ok(Some(Opened::Streamed(file, version, size))) => Some(stream(&file, (&version, size), parts).await),
+        Ok(None) => Some(file_response::to_directory(parts)),
         Err(error) => {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(%error, "cannot read a file of the static directory");
             }
-            let detail = "the static directory has no such file; the dashboard is at /dashboard";
-            Err(HttpError::new(Code::NotFound, detail))
+            None
         }
     }
 }

@@ -39,7 +39,7 @@ pub(crate) struct Dev {
     /// Origin allowed to make cross-origin (CORS) requests
     #[arg(long, env = "GRANARY_ALLOW_ORIGIN", value_name = "ORIGIN", value_delimiter = ',')]
     allow_origin: Vec<String>,
-    /// Serve the files in this directory at `/`; the dashboard stays at `/dashboard`
+    /// Serve the files in this directory on the application's listener
     #[arg(long = "static", env = "GRANARY_STATIC", value_name = "DIR")]
     static_dir: Option<PathBuf>,
     /// Stop when the process that started this one ends, even if that is killed
@@ -69,12 +69,10 @@ impl Dev {
             let mut settings = Up::alone(&listen, &data)
                 .allowing_origins(allow_origin)
                 .serving_files(static_dir)
-                .serving_app(app_listen)
+                .serving_app(app_listen, app_address)
                 .settings_with(config_text)?;
             settings.log = Form::Short;
             settings.config.checks_reads = true;
-            let api = settings.config.listen;
-            settings.config.http.app.listen.get_or_insert_with(|| app_address(api));
             // Never from a configured key, which a host in production may have too.
             let key = key::beside(&data)?;
             settings.config.http.dev_key = Some(DevKey(key.derive_key("granary dev user tokens 1")));

@@ -5,14 +5,19 @@ use std::path::{Path, PathBuf, absolute};
 use granary_host::config::HostConfig;
 use granary_host::http::KeySource;
 
-/// Refuses a directory that is missing, or that would publish the host's data or keys. `key_files` are those whose
-/// paths `config` no longer has.
+/// Refuses a directory that is missing, has no listener, or would publish the host's data or keys. `key_files` are those
+/// whose paths `config` no longer has.
 pub(crate) fn check(config: &HostConfig, key_files: &[Option<PathBuf>]) -> Result<(), String> {
     let http = &config.http;
     let Some(directory) = &http.static_dir else {
         return Ok(());
     };
     let invalid = |why: &dyn std::fmt::Display| format!("invalid --static {}: {why}", directory.display());
+    if http.app.listen.is_none() {
+        return Err(invalid(
+            &"files are served only on the application's listener: add --app-listen ADDR",
+        ));
+    }
     directory.read_dir().map_err(|error| invalid(&error))?;
     let user_secrets = http.users.iter().map(|users| match &users.keys {
         KeySource::Secret(path) => Some(path),

@@ -6,6 +6,7 @@
 mod file_tests;
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, Parser};
@@ -57,7 +58,7 @@ pub(crate) struct Up {
     /// PEM certificates to trust for the trace collector and the identity provider, in addition to the system's
     #[arg(long, env = "GRANARY_CA_FILE", value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Serve the files in this directory to anybody, at `/`; the dashboard stays at `/dashboard`
+    /// Serve the files in this directory to anybody, on the application's listener; needs --app-listen
     #[arg(long = "static", env = "GRANARY_STATIC", value_name = "DIR")]
     static_dir: Option<PathBuf>,
     /// Disable the dashboard at `/`
@@ -132,6 +133,9 @@ pub(crate) struct Up {
     /// Host configuration file [default: granary.toml, if it exists]
     #[arg(long, env = "GRANARY_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Makes the application's address from the API's, if no setting gives one.
+    #[arg(skip)]
+    default_app_listen: Option<fn(SocketAddr) -> SocketAddr>,
 }
 
 impl Up {
@@ -155,8 +159,9 @@ impl Up {
         Up { static_dir, ..self }
     }
 
-    /// The same flags with this `--app-listen`.
-    pub(crate) fn serving_app(mut self, listen: Option<String>) -> Up {
+    /// The same flags with this `--app-listen`, and a default for it.
+    pub(crate) fn serving_app(mut self, listen: Option<String>, default: fn(SocketAddr) -> SocketAddr) -> Up {
+        self.default_app_listen = Some(default);
         self.app.listen = listen;
         self
     }
@@ -200,7 +205,13 @@ impl Up {
             self.cluster.secret_file.clone(),
             file.cluster.secret_file.clone(),
         ];
+        let default_app_listen = self.default_app_listen;
         let mut config = self.config(file).map_err(usage)?;
+        config.http.app.listen = config
+            .http
+            .app
+            .listen
+            .or_else(|| Some(default_app_listen?(config.listen)));
         static_dir::check(&config, &key_files).map_err(usage)?;
         config
             .http

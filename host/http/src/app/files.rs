@@ -2,7 +2,6 @@
 
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
-use granary_core::api::Code;
 use granary_services::apps::Package;
 use granary_services::apps::contents::Contents;
 
@@ -35,44 +34,33 @@ pub(super) async fn find(
             return Ok(Some(send(app, &file, true, parts)));
         }
     }
-    of_directory(api, parts.uri.path(), parts).await
+    Ok(of_directory(api, parts.uri.path(), parts).await)
 }
 
 /// The page for a navigation that nothing else answers. A missing script or image stays a 404.
-pub(super) async fn fallback(
-    api: &Api,
-    app: Option<&Package>,
-    path: &str,
-    parts: &Parts,
-) -> Result<Option<Response>, HttpError> {
+pub(super) async fn fallback(api: &Api, app: Option<&Package>, path: &str, parts: &Parts) -> Option<Response> {
     if !file_response::is_navigation(parts) || path.starts_with("/v1/") || path.starts_with("/.") {
-        return Ok(None);
+        return None;
     }
     if let Some(app) = app {
         let page = app.fallback().filter(|_| !app.declared.is_immutable(path));
-        return Ok(page.map(|page| send(app, page, false, parts)));
+        return page.map(|page| send(app, page, false, parts));
     }
     // Conditions and ranges would be about the page that is missing.
     let mut plain = parts.clone();
     plain.headers.clear();
-    match of_directory(api, "/404.html", &plain).await? {
+    match of_directory(api, "/404.html", &plain).await {
         Some(mut page) => {
             *page.status_mut() = StatusCode::NOT_FOUND;
             page.headers_mut().remove(header::ETAG);
-            Ok(Some(page))
+            Some(page)
         }
         None => of_directory(api, "/index.html", parts).await,
     }
 }
 
-async fn of_directory(api: &Api, path: &str, parts: &Parts) -> Result<Option<Response>, HttpError> {
-    let Some(root) = &api.config.static_dir else {
-        return Ok(None);
-    };
-    match static_files::serve(root, path, parts).await {
-        Err(error) if error.code() == Code::NotFound => Ok(None),
-        served => served.map(Some),
-    }
+async fn of_directory(api: &Api, path: &str, parts: &Parts) -> Option<Response> {
+    static_files::serve(api.config.static_dir.as_deref()?, path, parts).await
 }
 
 fn send(app: &Package, file: &Contents, is_immutable: bool, parts: &Parts) -> Response {

@@ -110,6 +110,17 @@ fn an_error_names_the_key_its_line_and_the_cause() {
     }
 }
 
+const APP_LISTENER: &str = "[app]\nlisten = '127.0.0.1:0'";
+
+#[test]
+fn static_files_need_the_application_s_listener() {
+    let directory = tempfile::tempdir().unwrap();
+    let text = format!("static = {:?}", directory.path());
+    let refusal = load(&text).err().unwrap();
+    assert!(refusal.contains("add --app-listen"), "{refusal}");
+    load(&format!("{text}\n{APP_LISTENER}")).unwrap();
+}
+
 #[test]
 fn static_files_never_include_the_archive_or_a_key() {
     let directory = tempfile::tempdir().unwrap();
@@ -122,7 +133,9 @@ fn static_files_never_include_the_archive_or_a_key() {
         format!("[outgoing]\nsecret-key-file = {key:?}"),
         format!("[cluster]\nseed = ['granary']\nsize = 3\nsecret-file = {key:?}"),
     ] {
-        let refusal = load(&format!("static = {page:?}\n{private}")).err().unwrap();
+        let refusal = load(&format!("static = {page:?}\n{private}\n{APP_LISTENER}"))
+            .err()
+            .unwrap();
         assert!(refusal.contains("it would publish"), "{private}: {refusal}");
     }
 }
