@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 
 use granary_base::audit::{self, Audit};
 use granary_base::clock::Clock;
-use granary_base::process_log;
+use granary_base::log_output;
 use granary_base::spans::Spans;
 use granary_base::telemetry::Metrics;
 use granary_base::threads::Background;
@@ -42,7 +42,6 @@ use granary_cluster::{ClusterMember, Handle, channel_to_task};
 pub use granary_cluster::{ask_to_replace, certified_host};
 use granary_core::id::ModuleHash;
 use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, Server, Sockets};
-use granary_protocol::format_level::FormatLevel;
 pub use granary_runtime::activation::machine_memory;
 use granary_runtime::activation::{
     Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, MemoryMonitor, Meter, Parts,
@@ -230,10 +229,6 @@ impl Host {
     async fn serve(self, mut shutdown: HostFuture<()>) -> Ended {
         let (mut running, mut restarts, modules) = (self.running, self.restarts, self.modules);
         let (services, member) = (running.services.clone(), running.member.clone());
-        // Not before the start has succeeded: a failed restart goes back to the previous binary.
-        if modules.format_level() >= FormatLevel::ALIGNED {
-            running.storage.align_log();
-        }
         running.start_timed_work(&self.data);
         let catalog = services.calls.catalog.clone();
         let is_alone = || catalog.parts.cluster().is_none();
@@ -415,6 +410,7 @@ async fn open_parts(
     memory_bytes: u64,
     before: Option<(&Handover, Manifest)>,
 ) -> Result<Arc<Parts>, StartError> {
+    database::upgrade_first(config).await.map_err(StartError::Refused)?;
     let (storage, checked) = open_storage(config).await?;
     let configs = open_configs(config)?;
     let metrics = Arc::new(Metrics::new());
@@ -440,7 +436,7 @@ async fn open_parts(
     metrics.watch(&STORAGE_FIGURES, move || watched.stats());
     let watched = storage.clone();
     metrics.watch(&DUE_FIGURES, move || watched.clone());
-    metrics.watch(&LOG_FIGURES, process_log::dropped);
+    metrics.watch(&LOG_FIGURES, log_output::dropped);
     let watched = modules.clone();
     metrics.watch(&UPGRADE_FIGURES, move || watched.failed_upgrades());
     let budget = open_budget(config, memory_bytes, &engine, &metrics)?;

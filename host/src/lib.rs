@@ -10,7 +10,7 @@ pub mod host;
 pub mod restore;
 
 pub use granary_archive as archive;
-pub use granary_base::{audit, duration, process_log, spans, telemetry, text_file, tls};
+pub use granary_base::{audit, duration, log_output, spans, telemetry, text_file, tls};
 #[doc(hidden)]
 pub use granary_base::{clock, threads};
 pub use granary_http as http;

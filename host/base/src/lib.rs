@@ -9,7 +9,7 @@ pub mod clock;
 pub mod disk_waits;
 pub mod duration;
 pub mod fair_permits;
-pub mod process_log;
+pub mod log_output;
 pub mod random;
 pub mod spans;
 pub mod syncs;

@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 pub use self::background::{Background, run_until_promoted};
-use crate::process_log;
+use crate::log_output;
 
 /// The exit code of a host that a fault of its own, or of its disk, ends. In sysexits.h the code is "internal software
 /// error", which supervisors treat as any failure.
@@ -37,14 +37,14 @@ impl Drop for FailStop {
 
 /// Ends the process at once because of a fault, once its log has the reason or had a moment to take it.
 pub fn exit_on_fault() -> ! {
-    process_log::flush_before_fatal_exit();
+    log_output::flush_before_fatal_exit();
     std::process::exit(EXIT_CODE);
 }
 
 /// Ends the process because its data directory is outdated, or replaces it as [`on_outdated`] has arranged.
 pub fn exit_as_outdated(why: &str) -> ! {
     if let Some(replace) = ON_OUTDATED.get() {
-        process_log::flush_before_fatal_exit();
+        log_output::flush_before_fatal_exit();
         replace(why);
     }
     exit_on_fault()
@@ -59,7 +59,7 @@ static ON_OUTDATED: OnceLock<fn(&str)> = OnceLock::new();
 
 /// Ends the process like [`exit_on_fault`], where not even the code that usually runs at a process' end may run any more.
 pub fn abort() -> ! {
-    process_log::flush_before_fatal_exit();
+    log_output::flush_before_fatal_exit();
     std::process::abort();
 }
 

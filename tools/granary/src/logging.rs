@@ -16,7 +16,7 @@ use std::os::fd::AsFd;
 use std::panic::PanicHookInfo;
 use std::time::{Duration, SystemTime};
 
-use granary_host::process_log::{self, ProcessLog};
+use granary_host::log_output::{self, LogOutput};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::{Context, SubscriberExt};
@@ -48,7 +48,7 @@ pub(crate) fn start(form: Form) -> Output {
     let log = Writer::start("log", descriptor(&io::stderr()), move |dropped| missing(form, dropped));
     let notice = |dropped| format!("{dropped} lines were dropped");
     let out = Writer::start("stdout", descriptor(&io::stdout()), notice);
-    process_log::register(log.clone());
+    log_output::register(log.clone());
     let lines = Lines { form, log: log.clone() };
     let panics = Lines { form, log: log.clone() };
     std::panic::set_hook(Box::new(move |panic| panics.panic(panic)));

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use granary_host::process_log::ProcessLog;
+use granary_host::log_output::LogOutput;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder};
 
 /// The most lines that wait to be written.
@@ -89,7 +89,7 @@ impl Writer {
     }
 }
 
-impl ProcessLog for Writer {
+impl LogOutput for Writer {
     fn dropped(&self) -> u64 {
         self.shared.counts().dropped
     }

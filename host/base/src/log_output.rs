@@ -6,10 +6,10 @@ use std::time::Duration;
 /// How long a fatal exit waits for the log. The last line says why the process ends, but a stalled log must not keep it alive.
 const FATAL_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
-static LOG: OnceLock<Box<dyn ProcessLog>> = OnceLock::new();
+static LOG: OnceLock<Box<dyn LogOutput>> = OnceLock::new();
 
 /// A log that is written in the background.
-pub trait ProcessLog: Send + Sync {
+pub trait LogOutput: Send + Sync {
     /// The number of records dropped so far.
     fn dropped(&self) -> u64;
 
@@ -18,7 +18,7 @@ pub trait ProcessLog: Send + Sync {
 }
 
 /// Registers the process's log. Only the first call has an effect.
-pub fn register(log: impl ProcessLog + 'static) {
+pub fn register(log: impl LogOutput + 'static) {
     LOG.get_or_init(|| Box::new(log));
 }
 
