@@ -86,6 +86,7 @@ pub fn pin(boot_ms: Option<i64>) {
 const UNPINNED: i64 = i64::MIN;
 static PINNED: AtomicI64 = AtomicI64::new(UNPINNED);
 
+#[expect(clippy::disallowed_methods, reason = "the one place that reads the wall clock")]
 fn system_wall() -> SystemTime {
     match BENT.get() {
         None => SystemTime::now(),

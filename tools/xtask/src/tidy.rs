@@ -4,13 +4,12 @@
 //! **Not here:** format and lints; `cargo xtask check` asks rustfmt and clippy for those.
 
 mod circles;
-mod clocks;
 mod code;
 mod documents;
+mod editions;
 mod files;
 mod manifests;
 mod targets;
-mod unsafety;
 mod versions;
 
 use std::path::{Path, PathBuf};
@@ -68,9 +67,8 @@ fn findings(workspace: &Workspace, sources: &[Source]) -> Result<Vec<Finding>, S
     let mut findings = files::check(sources);
     findings.extend(files::check_top_level(&top_level(&workspace.root)?));
     findings.extend(circles::check(sources));
-    findings.extend(clocks::check(sources));
     findings.extend(documents::check(&workspace.root, sources)?);
-    findings.extend(unsafety::check(sources));
+    findings.extend(editions::check(&workspace.root)?);
     findings.extend(manifests::check(workspace)?);
     findings.extend(targets::check(workspace, sources));
     findings.extend(versions::check(workspace)?);
@@ -89,15 +87,22 @@ fn top_level(root: &Path) -> Result<Vec<String>, String> {
 
 /// Reads every Rust file of the tree, in order. Generated code is left out.
 fn read_sources(root: &Path) -> Result<Vec<Source>, String> {
+    let is_source = |name: &str| name.ends_with(".rs") && name != "generated.rs";
+    read_files(root, &["host", "guest-sdk", "examples", "tests", "tools"], is_source)
+}
+
+/// Reads the files below `folders` whose name is wanted, in order.
+fn read_files(root: &Path, folders: &[&str], is_wanted: fn(&str) -> bool) -> Result<Vec<Source>, String> {
     let mut paths = Vec::new();
-    for folder in ["host", "guest-sdk", "examples", "tests", "tools"] {
-        collect(&root.join(folder), &mut paths).map_err(|error| format!("{folder}: {error}"))?;
+    for folder in folders {
+        collect(&root.join(folder), is_wanted, &mut paths).map_err(|error| format!("{folder}: {error}"))?;
     }
     paths.sort();
     paths
         .into_iter()
         .map(|path| {
-            let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+            let bytes = std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+            let text = String::from_utf8_lossy(&bytes).into_owned();
             let path = path
                 .strip_prefix(root)
                 .unwrap_or(&path)
@@ -108,15 +113,15 @@ fn read_sources(root: &Path) -> Result<Vec<Source>, String> {
         .collect()
 }
 
-fn collect(folder: &Path, paths: &mut Vec<PathBuf>) -> std::io::Result<()> {
+fn collect(folder: &Path, is_wanted: fn(&str) -> bool, paths: &mut Vec<PathBuf>) -> std::io::Result<()> {
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
-            if !["target", "golden", "vendor"].contains(&name.as_str()) && !name.starts_with('.') {
-                collect(&path, paths)?;
+            if !["target", "golden", "vendor", "node_modules"].contains(&name.as_str()) && !name.starts_with('.') {
+                collect(&path, is_wanted, paths)?;
             }
-        } else if name.ends_with(".rs") && name != "generated.rs" {
+        } else if is_wanted(&name) {
             paths.push(path);
         }
     }

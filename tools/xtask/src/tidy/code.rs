@@ -97,21 +97,16 @@ fn escaped_len(text: &str, quote: char) -> Option<usize> {
     None
 }
 
-/// The words of stripped code with their line numbers.
-pub(super) fn words(stripped: &str) -> impl Iterator<Item = (usize, &str)> {
-    stripped.lines().enumerate().flat_map(|(number, line)| {
-        line.split(|c: char| !c.is_alphanumeric() && c != '_')
-            .filter(|word| !word.is_empty())
-            .map(move |word| (number + 1, word))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn words_of(text: &str) -> Vec<String> {
-        words(&strip(text)).map(|(_, word)| word.to_owned()).collect()
+        let code = strip(text);
+        let words = code
+            .split(|c: char| !c.is_alphanumeric())
+            .filter(|word| !word.is_empty());
+        words.map(str::to_owned).collect()
     }
 
     #[test]
@@ -134,6 +129,6 @@ mod tests {
     #[test]
     fn lines_keep_their_numbers() {
         assert_eq!(strip("\"a\nb\"\nc").lines().count(), 3);
-        assert_eq!(words(&strip("/* a\n b */\nc")).collect::<Vec<_>>(), [(3, "c")]);
+        assert_eq!(strip("/* a\n b */\nc"), "    \n     \nc");
     }
 }

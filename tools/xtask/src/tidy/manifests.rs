@@ -19,7 +19,17 @@ const ONLY: &[(&str, &[&str])] = &[
             "thiserror",
         ],
     ),
-    ("granary-schema", &["blake3", "granary-core", "serde", "serde_json"]),
+    (
+        "granary-schema",
+        &[
+            "blake3",
+            "granary-core",
+            "serde",
+            "serde_ignored",
+            "serde_json",
+            "serde_path_to_error",
+        ],
+    ),
     // croner and jiff compute schedules from a given time and bundled time zones.
     (
         "granary-grain",

@@ -6,10 +6,14 @@ use crate::workspace::Workspace;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// A file, and the text before and after the version in it.
-const PLACES: [(&str, &str, &str); 12] = [
+const PLACES: [(&str, &str, &str); 16] = [
     ("guest-sdk/Cargo.toml", "\nversion = \"", "\""),
     ("guest-sdk/macros/Cargo.toml", "\nversion = \"", "\""),
     ("guest-sdk/testkit/Cargo.toml", "\nversion = \"", "\""),
+    ("guest-sdk/c/granary.h", ", release ", "."),
+    ("guest-sdk/zig/granary.zig", ", release ", "."),
+    ("guest-sdk/go/granary.go", ", release ", "."),
+    ("guest-sdk/assemblyscript/granary.ts", ", release ", "."),
     ("host/core/Cargo.toml", "\nversion = \"", "\""),
     ("host/grain/Cargo.toml", "\nversion = \"", "\""),
     ("host/local/Cargo.toml", "\nversion = \"", "\""),
