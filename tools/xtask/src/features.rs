@@ -15,6 +15,10 @@ const WITHOUT_WASMTIME: [&str; 2] = ["granary-storage", "granary-cluster"];
 /// What only the SDK's test host needs. All other crates of the engine depend on `granary-core`.
 const NOT_IN_GUESTS: [&str; 2] = ["granary-core ", "corosensei "];
 
+/// Only the tests' stateright enables its feature `default`. That compiles OpenTelemetry and the binary twice, but no crate
+/// of the host, and the remedy would be to depend on an outdated release.
+const MAY_DIFFER: &str = "rand v0.9.";
+
 /// Their dependencies are not linked into tests.
 const WITHOUT_MACROS: [&str; 2] = ["--exclude=granary-macros", "--exclude=granary-sdk-macros"];
 
@@ -97,7 +101,7 @@ fn name(line: &str) -> &str {
 fn differing(host: &BTreeSet<String>, tests: &BTreeSet<String>, needed: &BTreeSet<String>) -> Vec<String> {
     let differs = host.symmetric_difference(tests);
     differs
-        .filter(|line| needed.contains(name(line)))
+        .filter(|line| needed.contains(name(line)) && !line.starts_with(MAY_DIFFER))
         .map(|line| format!("  {}: {line}", if host.contains(line) { "host" } else { "tests" }))
         .collect()
 }
