@@ -8,7 +8,6 @@ use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::message::Token;
 use granary_core::time::Time;
 use granary_protocol::cluster::{Cluster, Input, Output};
-use granary_protocol::format_level::FormatLevel;
 use granary_protocol::replication::messages::{Accepted, CommitHash};
 use granary_protocol::routing::{ForwardState, Routing};
 use granary_protocol::slot::Slot;
@@ -63,10 +62,6 @@ pub(crate) struct Replicated {
 
 impl Backend for Replicated {
     fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) {
-        if matches!(input, Input::FormatLevel(level) if level >= FormatLevel::ALIGNED) {
-            self.files.storage.align_log();
-            self.files.journal.align();
-        }
         self.cluster.handle(now, input, &mut self.files, out);
     }
 

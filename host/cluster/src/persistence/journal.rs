@@ -6,8 +6,7 @@
 //! body:   length (4 bytes, little-endian)  record, and so on
 //! ```
 //!
-//! Zeros follow the first line and each group up to the next sector, so that an append touches no durable data. Format 2
-//! lacks them, and is written until [`Journal::align`].
+//! Zeros follow the first line and each group up to the next sector, so that an append touches no durable data.
 //!
 //! One thread writes the waiting records as one group, as the commit log does, and syncs before it begins the next.
 //! Commits don't pass through here: an accepted commit is its own record in the commit log. A file that has grown much
@@ -20,7 +19,9 @@
 //! A group has one sum because a disk that loses power keeps any part of the unsynced bytes. With sums of their own,
 //! the second of two records could be sound without the first.
 //!
-//! **Not here:** what the records say (`granary_protocol::cluster`).
+//! **Not here:** what the records say (`granary_protocol::cluster`); formats 1 and 2 ([`earlier`]).
+
+mod earlier;
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -38,10 +39,7 @@ use crate::wire;
 
 /// Name of the journal's file in the cluster's folder.
 pub(crate) const NAME: &str = "journal";
-const FIRST_LINE: &[u8] = b"granary cluster journal 2\n";
-const ALIGNED_FIRST_LINE: &[u8] = b"granary cluster journal 3\n";
-/// First line of files in which each record has a sum of its own.
-const FIRST_LINE_OF_1: &[u8] = b"granary cluster journal 1\n";
+const FIRST_LINE: &[u8] = b"granary cluster journal 3\n";
 const LINE_LIMIT: u64 = 256;
 const HEADER: usize = 12;
 /// Bytes of the length before each record of a group.
@@ -61,36 +59,7 @@ const SLOW: Duration = Duration::from_secs(1);
 /// Orders to the journal's thread.
 enum Order {
     Write { mark: u64, record: Vec<u8> },
-    Rewrite(Box<dyn Iterator<Item = Vec<u8>> + Send>, Layout),
-}
-
-/// Where the groups of a file start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Layout {
-    Packed,
-    Aligned,
-}
-
-impl Layout {
-    /// Bytes of zeros behind a first line or a group of `len` bytes.
-    fn padding(self, len: usize) -> usize {
-        match self {
-            Layout::Packed => 0,
-            Layout::Aligned => len.next_multiple_of(SECTOR) - len,
-        }
-    }
-
-    fn pad(self, mut bytes: Vec<u8>) -> Vec<u8> {
-        bytes.resize(bytes.len() + self.padding(bytes.len()), 0);
-        bytes
-    }
-
-    fn header(self) -> Vec<u8> {
-        self.pad(match self {
-            Layout::Packed => FIRST_LINE.to_vec(),
-            Layout::Aligned => ALIGNED_FIRST_LINE.to_vec(),
-        })
-    }
+    Rewrite(Box<dyn Iterator<Item = Vec<u8>> + Send>),
 }
 
 /// What the journal's thread has written since the last rewrite.
@@ -108,9 +77,6 @@ pub(crate) struct Journal {
     /// Bytes of records that were ordered since the last rewriting.
     appended: u64,
     written: Arc<Written>,
-    /// The layout once all orders are carried out, and the one that the next rewrite has.
-    layout: Layout,
-    wanted: Layout,
     /// Bytes of records that the thread hasn't synced yet.
     waiting: Arc<AtomicU64>,
 }
@@ -128,19 +94,19 @@ impl Journal {
         let path = dir.join(NAME);
         let opened = OpenOptions::new().read(true).append(true).create(true).open(&path);
         let mut file = opened.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
-        let (base, layout) = match replay(&path, &file, visit)? {
+        let base = match replay(&path, &file, visit)? {
             Found::Nothing => {
-                file.set_len(0)?;
-                file.write_all(FIRST_LINE)?;
-                (FIRST_LINE.len() as u64, Layout::Packed)
+                // Through a rename, because a torn write may leave noise in the whole sector.
+                file = replace(dir, std::iter::empty())?;
+                file.metadata()?.len()
             }
-            Found::Sound(end, layout) => {
+            Found::Sound(end) => {
                 file.set_len(end as u64)?;
-                (end as u64, layout)
+                end as u64
             }
-            Found::OfForm1(records) => {
-                file = replace(dir, records.into_iter(), Layout::Packed)?;
-                (file.metadata()?.len(), Layout::Packed)
+            Found::Earlier(records) => {
+                file = replace(dir, records.into_iter())?;
+                file.metadata()?.len()
             }
         };
         file.sync_all()?;
@@ -157,7 +123,7 @@ impl Journal {
         written.base.store(base, Ordering::Relaxed);
         let counted = written.clone();
         let thread = threads::start("cluster-journal", move || {
-            if let Err(error) = write(&folder, (file, layout), &ordered, &counted, &durable) {
+            if let Err(error) = write(&folder, file, &ordered, &counted, &durable) {
                 fatal(&format!("cannot write cluster/journal: {error}"));
             }
         })?;
@@ -166,8 +132,6 @@ impl Journal {
             thread: Some(thread),
             appended: 0,
             written,
-            layout,
-            wanted: layout,
             waiting,
         })
     }
@@ -181,24 +145,19 @@ impl Journal {
         self.order(Order::Write { mark, record });
     }
 
-    /// Asks for a rewrite in format 3, which releases before format level 4 cannot read.
-    pub(crate) fn align(&mut self) {
-        self.wanted = Layout::Aligned;
-    }
-
     /// Returns whether the records should be written anew.
     pub(crate) fn needs_rewrite(&self) -> bool {
         let base = self.written.base.load(Ordering::Relaxed);
         let appended = self.appended + self.written.padding.load(Ordering::Relaxed);
-        self.layout != self.wanted || (base + appended > REWRITE_LEAST && appended > 3 * base)
+        base + appended > REWRITE_LEAST && appended > 3 * base
     }
 
     /// Replaces all records that were appended so far with `records`. The journal's thread consumes the iterator: there
     /// is a record for every grain, and encoding them would stall the caller.
     pub(crate) fn rewrite(&mut self, records: impl Iterator<Item = Vec<u8>> + Send + 'static) {
-        (self.appended, self.layout) = (0, self.wanted);
+        self.appended = 0;
         self.written.padding.store(0, Ordering::Relaxed);
-        self.order(Order::Rewrite(Box::new(records), self.layout));
+        self.order(Order::Rewrite(Box::new(records)));
     }
 
     /// Counts the bytes of records that were ordered and aren't durable yet.
@@ -243,7 +202,7 @@ pub(crate) fn is_damaged(dir: &Path) -> bool {
         // A group that is appended meanwhile would make the torn one before it look like damage.
         let len = file.metadata().ok()?.len();
         match replay(&path, file.take(len), &mut |_| Ok(())) {
-            Ok(Found::Sound(end, _)) => Some((end, len as usize)),
+            Ok(Found::Sound(end)) => Some((end, len as usize)),
             _ => None,
         }
     };
@@ -283,6 +242,16 @@ fn group(records: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
+/// Bytes of zeros behind a first line or a group of `len` bytes.
+fn padding(len: usize) -> usize {
+    len.next_multiple_of(SECTOR) - len
+}
+
+fn pad(mut bytes: Vec<u8>) -> Vec<u8> {
+    bytes.resize(bytes.len() + padding(bytes.len()), 0);
+    bytes
+}
+
 fn sum(body: &[u8]) -> [u8; 8] {
     let mut sum = [0; 8];
     sum.copy_from_slice(&blake3::hash(body).as_bytes()[..8]);
@@ -294,9 +263,9 @@ enum Found {
     /// The file was never written to.
     Nothing,
     /// The sound groups end at this offset.
-    Sound(usize, Layout),
-    /// All records of a file of the earlier form.
-    OfForm1(Vec<Vec<u8>>),
+    Sound(usize),
+    /// All records of a file in an earlier format.
+    Earlier(Vec<Vec<u8>>),
 }
 
 /// Returns the body behind a length and a sum at the start of `bytes`, if it's sound.
@@ -307,15 +276,17 @@ fn sound(bytes: &[u8]) -> Option<&[u8]> {
     is_sound.then_some(body)
 }
 
-/// Splits a group into records; `None` when the lengths don't fit, which nobody writes.
-fn records(mut body: &[u8]) -> Option<Vec<&[u8]>> {
+/// Splits a group into records. Fails if the lengths don't fit, which nobody writes.
+fn records<'a>(path: &Path, mut body: &'a [u8]) -> Result<Vec<&'a [u8]>, StorageError> {
     let mut found = Vec::new();
     while !body.is_empty() {
-        let length = u32::from_le_bytes(body.get(..LENGTH)?.try_into().ok()?) as usize;
-        found.push(body.get(LENGTH..LENGTH.checked_add(length)?)?);
-        body = &body[LENGTH + length..];
+        let split = body.split_first_chunk::<LENGTH>();
+        let split = split.and_then(|(length, rest)| rest.split_at_checked(u32::from_le_bytes(*length) as usize));
+        let (record, rest) = split.ok_or_else(|| damaged(path, "invalid record lengths in a group"))?;
+        found.push(record);
+        body = rest;
     }
-    Some(found)
+    Ok(found)
 }
 
 /// Hands all records of a file to `visit`.
@@ -326,34 +297,24 @@ fn replay(
 ) -> Result<Found, StorageError> {
     let (mut file, mut bytes) = (BufReader::new(file), Vec::new());
     (&mut file).take(LINE_LIMIT).read_until(b'\n', &mut bytes)?;
-    if bytes == FIRST_LINE_OF_1 {
-        let mut all = Vec::new();
-        each_sound(path, file, Layout::Packed, &mut |record| {
-            all.push(record.to_vec());
-            visit(record)
-        })?;
-        return Ok(Found::OfForm1(all));
+    if let Some(records) = earlier::read(path, &bytes, &mut file)? {
+        records.iter().try_for_each(|record| visit(record))?;
+        return Ok(Found::Earlier(records));
     }
-    if bytes != FIRST_LINE && bytes != ALIGNED_FIRST_LINE {
-        if FIRST_LINE.starts_with(&bytes) {
+    if bytes != FIRST_LINE {
+        if FIRST_LINE.starts_with(&bytes) || earlier::is_torn_first_line(&bytes) {
             return Ok(Found::Nothing);
         }
-        if let Some(newer) = NewerFormat::in_first_line("cluster journal", &bytes, ALIGNED_FIRST_LINE) {
+        if let Some(newer) = NewerFormat::in_first_line("cluster journal", &bytes, FIRST_LINE) {
             return Err(newer.error(path));
         }
         return Err(damaged(path, "invalid header line"));
     }
-    let layout = if bytes == FIRST_LINE {
-        Layout::Packed
-    } else {
-        Layout::Aligned
-    };
-    skip(&mut file, layout.padding(bytes.len()))?;
-    let end = each_sound(path, file, layout, &mut |body| {
-        let records = records(body).ok_or_else(|| damaged(path, "invalid record lengths in a group"))?;
-        records.into_iter().try_for_each(&mut *visit)
+    skip(&mut file, padding(bytes.len()))?;
+    let end = each_sound(path, file, padding, &mut |body| {
+        records(path, body)?.into_iter().try_for_each(&mut *visit)
     })?;
-    Ok(Found::Sound(layout.header().len() + end, layout))
+    Ok(Found::Sound(SECTOR + end))
 }
 
 fn skip(file: impl Read, bytes: usize) -> io::Result<()> {
@@ -364,7 +325,7 @@ fn skip(file: impl Read, bytes: usize) -> io::Result<()> {
 fn each_sound(
     path: &Path,
     mut file: impl Read,
-    layout: Layout,
+    padding: fn(usize) -> usize,
     visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>,
 ) -> Result<usize, StorageError> {
     let (mut end, mut bytes) = (0, Vec::new());
@@ -375,7 +336,7 @@ fn each_sound(
         (&mut file).take(length.into()).read_to_end(&mut bytes)?;
         let Some(body) = sound(&bytes) else { break };
         visit(body)?;
-        let padding = layout.padding(bytes.len());
+        let padding = padding(bytes.len());
         skip(&mut file, padding)?;
         end += bytes.len() + padding;
     }
@@ -397,7 +358,7 @@ fn damaged(path: &Path, what: &str) -> StorageError {
 /// Writes ordered records until the journal is dropped.
 fn write(
     dir: &Path,
-    (mut file, mut layout): (File, Layout),
+    mut file: File,
     ordered: &mpsc::Receiver<Order>,
     written: &Written,
     durable: &dyn Fn(&[u64], u64),
@@ -412,10 +373,10 @@ fn write(
                     records.push(record);
                     marks.push(mark);
                 }
-                Order::Rewrite(all, next) => {
+                Order::Rewrite(all) => {
                     // These records stand for all before, written or not.
                     records.clear();
-                    (file, layout) = (replace(dir, all, next)?, next);
+                    file = replace(dir, all)?;
                     written.base.store(file.metadata()?.len(), Ordering::Relaxed);
                 }
             }
@@ -427,9 +388,10 @@ fn write(
         }
         if !records.is_empty() {
             let (began, group) = (Instant::now(), group(&records));
-            let padding = layout.padding(group.len());
-            written.padding.fetch_add(padding as u64, Ordering::Relaxed);
-            file.write_all(&layout.pad(group))?;
+            written
+                .padding
+                .fetch_add(padding(group.len()) as u64, Ordering::Relaxed);
+            file.write_all(&pad(group))?;
             syncs::timed(|| file.sync_data())?;
             if began.elapsed() > SLOW {
                 let took_ms = began.elapsed().as_millis() as u64;
@@ -447,16 +409,16 @@ fn write(
     Ok(())
 }
 
-fn replace(dir: &Path, records: impl Iterator<Item = Vec<u8>>, layout: Layout) -> io::Result<File> {
+fn replace(dir: &Path, records: impl Iterator<Item = Vec<u8>>) -> io::Result<File> {
     let path: PathBuf = dir.join(format!("{NAME}.new"));
     let mut file = File::create(&path)?;
-    file.write_all(&layout.header())?;
+    file.write_all(&pad(FIRST_LINE.to_vec()))?;
     let (mut records, mut some, mut length) = (records.peekable(), Vec::new(), 0);
     while let Some(record) = records.next() {
         length += record.len();
         some.push(record);
         if length >= REWRITTEN_GROUP || records.peek().is_none() {
-            file.write_all(&layout.pad(group(&std::mem::take(&mut some))))?;
+            file.write_all(&pad(group(&std::mem::take(&mut some))))?;
             length = 0;
         }
     }

@@ -37,7 +37,7 @@ fn records_are_there_at_the_next_start_in_their_order() {
     assert_eq!(written(dir.path()), [[1; 5], [2; 5], [3; 5]]);
 }
 
-/// A file of two groups, of which the second has two records.
+/// A file of two groups, of which the second has two records and lacks its padding.
 fn two_groups(dir: &Path) -> (PathBuf, Vec<u8>) {
     drop(open(dir).unwrap());
     let path = dir.join(NAME);
@@ -45,7 +45,8 @@ fn two_groups(dir: &Path) -> (PathBuf, Vec<u8>) {
         group(&[b"first".to_vec()]),
         group(&[b"second".to_vec(), b"third".to_vec()]),
     ];
-    let whole = [FIRST_LINE, &groups.concat()].concat();
+    let [first, second] = groups;
+    let whole = [pad(FIRST_LINE.to_vec()), pad(first), second].concat();
     std::fs::write(&path, &whole).unwrap();
     (path, whole)
 }
@@ -54,7 +55,7 @@ fn two_groups(dir: &Path) -> (PathBuf, Vec<u8>) {
 fn a_torn_tail_is_cut_wherever_it_is_torn() {
     let dir = tempfile::tempdir().unwrap();
     let (path, whole) = two_groups(dir.path());
-    let first = FIRST_LINE.len() + HEADER + LENGTH + 5;
+    let first = 2 * SECTOR;
     for at in first..whole.len() {
         std::fs::write(&path, &whole[..at]).unwrap();
         assert_eq!(written(dir.path()), [b"first"], "cut at {at}");
@@ -67,7 +68,7 @@ fn a_torn_tail_is_cut_wherever_it_is_torn() {
 fn a_group_that_was_written_in_part_is_cut_whichever_part_it_is() {
     let dir = tempfile::tempdir().unwrap();
     let (path, whole) = two_groups(dir.path());
-    let first = FIRST_LINE.len() + HEADER + LENGTH + 5;
+    let first = 2 * SECTOR;
     for at in first..whole.len() - 1 {
         let mut torn = whole.clone();
         torn[first..=at].fill(0);
@@ -81,7 +82,7 @@ fn a_group_that_was_written_in_part_is_cut_whichever_part_it_is() {
 fn damage_before_a_sound_group_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (path, whole) = two_groups(dir.path());
-    for at in [0, FIRST_LINE.len(), FIRST_LINE.len() + 6, FIRST_LINE.len() + HEADER + 2] {
+    for at in [0, SECTOR, SECTOR + 6, SECTOR + HEADER + 2] {
         let mut bytes = whole.clone();
         bytes[at] ^= 1;
         std::fs::write(&path, &bytes).unwrap();
@@ -94,7 +95,8 @@ fn damage_before_a_sound_group_is_refused() {
 fn a_newer_format_or_record_is_refused_and_left_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let (dir, path) = (dir.path(), dir.path().join(NAME));
-    let unknown_record = [FIRST_LINE, &group(&[vec![127]]), b"torn tail"].concat();
+    let unknown_record = [FIRST_LINE.to_vec(), group(&[vec![127]]), b"torn tail".to_vec()];
+    let unknown_record = unknown_record.map(pad).concat();
     for bytes in [
         &b"granary cluster journal 4\n\xff"[..],
         b"granary cluster journal 10\n",
@@ -124,21 +126,43 @@ fn an_invalid_version_is_damage() {
 }
 
 #[test]
-fn a_file_of_the_earlier_form_is_read_and_written_anew() {
+fn files_of_formats_1_and_2_are_converted_without_their_torn_tails() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join(NAME);
-    let framed = |record: &[u8]| [&(record.len() as u32).to_le_bytes(), &sum(record)[..], record].concat();
-    let earlier = [FIRST_LINE_OF_1, &framed(b"first"), &framed(b"second")].concat();
-    std::fs::write(&path, &earlier).unwrap();
-    let (mut journal, seen, _) = open(dir.path()).unwrap();
-    assert_eq!(seen, [b"first".to_vec(), b"second".to_vec()]);
-    journal.append(1, b"third");
-    drop(journal);
-    assert!(std::fs::read(&path).unwrap().starts_with(FIRST_LINE));
-    assert_eq!(
-        written(dir.path()),
-        [b"first".to_vec(), b"second".to_vec(), b"third".to_vec()]
-    );
+    let records = [
+        b"first".to_vec(),
+        b"second".to_vec(),
+        b"third".to_vec(),
+        b"new".to_vec(),
+    ];
+    let framed = |record: &Vec<u8>| [&(record.len() as u32).to_le_bytes(), &sum(record)[..], record].concat();
+    for (line, body) in [
+        (
+            "granary cluster journal 1\n",
+            records[..3].iter().flat_map(framed).collect(),
+        ),
+        (
+            "granary cluster journal 2\n",
+            [group(&records[..1]), group(&records[1..3])].concat(),
+        ),
+    ] {
+        let mut bytes = [line.as_bytes(), &body, b"torn tail"].concat();
+        std::fs::write(&path, &bytes).unwrap();
+        let (mut journal, seen, _) = open(dir.path()).unwrap();
+        assert_eq!(seen, records[..3], "{line}");
+        journal.append(1, &records[3]);
+        drop(journal);
+        assert!(std::fs::read(&path).unwrap().starts_with(FIRST_LINE));
+        assert_eq!(written(dir.path()), records, "{line}");
+
+        bytes[line.len() + HEADER] ^= 1;
+        std::fs::write(&path, &bytes).unwrap();
+        assert!(matches!(open(dir.path()), Err(StorageError::Corrupt(_))), "{line}");
+        assert_eq!(std::fs::read(&path).unwrap(), bytes);
+
+        std::fs::write(&path, line.trim_end()).unwrap();
+        assert!(written(dir.path()).is_empty(), "{line}");
+    }
 }
 
 #[test]
@@ -177,13 +201,7 @@ fn what_is_written_anew_stands_for_all_before() {
 fn noise_in_the_sectors_being_written_loses_no_durable_record() {
     let (dir, mut rng) = (tempfile::tempdir().unwrap(), granary_core::rng::Rng::new(1));
     let (dir, path, mut durable) = (dir.path(), dir.path().join(NAME), vec![b"first".to_vec()]);
-    let (mut journal, ..) = open(dir).unwrap();
-    assert!(!journal.needs_rewrite());
-    journal.align();
-    assert!(journal.needs_rewrite());
-    journal.rewrite(durable.clone().into_iter());
-    assert!(!journal.needs_rewrite());
-    drop(journal);
+    open(dir).unwrap().0.append(1, &durable[0]);
     for round in 0..40 {
         let record = vec![round; 1 + rng.draw() as usize % (2 * SECTOR)];
         open(dir).unwrap().0.append(1, &record);
@@ -212,6 +230,6 @@ fn a_record_whose_sync_fails_is_not_reported_as_durable() {
     drop(orders);
     let durable = |marks: &[u64], _| panic!("{marks:?} are reported without a sync");
     let dir = Path::new("unused");
-    let result = write(dir, (file, Layout::Aligned), &ordered, &Written::default(), &durable);
+    let result = write(dir, file, &ordered, &Written::default(), &durable);
     assert_eq!(result.unwrap_err().kind(), io::ErrorKind::InvalidInput);
 }
