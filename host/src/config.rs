@@ -33,7 +33,7 @@ pub struct HostConfig {
     /// The CPU time of each `save`, `load` and `check`, for every 4 MiB of the grain's memory. Stops an endless loop from
     /// keeping the grain's callers waiting.
     pub upgrade_timeout: Duration,
-    /// Whether a read of edition 3 fails if it changes the saved state. Each such read then copies and saves its grain twice.
+    /// Whether a read fails if it changes the saved state. Each such read then copies and saves its grain twice.
     pub checks_reads: bool,
     /// How changed pages are found.
     pub snapshot: SnapshotConfig,
@@ -155,8 +155,6 @@ impl HostConfig {
         self.storage.log_grains = self.storage.log_grains.min(budget / 8 / LOG_GRAIN_BYTES);
         // sled counts its cache in bytes on disk and evicts late, so it takes much more memory than this.
         self.storage.cache_bytes = self.storage.cache_bytes.min(budget / 32);
-        // A host that may join an existing cluster has to learn its format level first.
-        self.storage.aligns_new_log = (self.cluster.as_ref()).is_none_or(|it| it.join.is_none() && it.secret.is_none());
         self.memory.waiting_bytes.get_or_insert(budget / 8);
         if self.database.is_some() {
             // The log stays empty, and the folder holds only caches.

@@ -63,7 +63,7 @@ fn newer_storage_files_are_refused_and_left_unchanged() {
     let data = host.data();
     let mirror = fs::read_dir(data.join("copy")).unwrap().next().unwrap().unwrap().path();
     for (file, header) in [
-        (data.join("identity"), "granary data folder 2\n"),
+        (data.join("identity"), "granary data folder 3\n"),
         (data.join("log/segments"), "granary log 2\nnew fields\n"),
         (host.fullest_segment(), "GRANLOG3 new fields"),
         (mirror, "GRANCPY2 new fields"),
@@ -81,7 +81,7 @@ fn slow_a_newer_member_is_refused_and_a_damaged_journal_is_still_damage() {
     let host = &mut cluster.hosts[0];
     let (journal, identity) = (host.data().join("cluster/journal"), host.data().join("identity"));
     assert_refused(host, &journal, "granary cluster journal 4\n");
-    assert_refused(host, &identity, "granary data folder 2\n");
+    assert_refused(host, &identity, "granary data folder 3\n");
 
     let mut bytes = fs::read(&journal).unwrap();
     bytes[0] ^= 1;

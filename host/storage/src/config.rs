@@ -45,8 +45,6 @@ pub struct StorageConfig {
     pub ballast_bytes: u64,
     /// How often the free space is looked up. Default 1 s: bounds by how much writes can go below the reserve.
     pub space_interval: Duration,
-    /// Whether a new log starts as after [`Storage::align_log`](crate::Storage::align_log). Default false.
-    pub aligns_new_log: bool,
     /// Faults that tests switch on.
     pub sabotage: Sabotage,
 }
@@ -68,7 +66,6 @@ impl Default for StorageConfig {
             reserve_bytes: 256 << 20,
             ballast_bytes: 64 << 20,
             space_interval: Duration::from_secs(1),
-            aligns_new_log: false,
             sabotage: Sabotage::default(),
         }
     }

@@ -10,6 +10,7 @@ mod checkpoint;
 pub mod config;
 mod damage;
 mod due;
+mod earlier;
 mod fatal;
 mod files;
 mod folder;
@@ -44,6 +45,7 @@ use granary_protocol::stall::Pending;
 pub use self::config::StorageConfig;
 pub use self::damage::Damage;
 pub use self::due::{DueGrains, Muted};
+pub use self::earlier::is_earlier_directory;
 pub use self::files::SECTOR;
 pub use self::folder::modules::read_module;
 pub use self::folder::type_config;
@@ -359,9 +361,6 @@ pub trait Storage: Send + Sync {
     fn probe(&self) -> Result<(), StorageError> {
         Ok(())
     }
-
-    /// Starts each later group of the log in a [`SECTOR`] of its own. Releases before format level 4 cannot read that.
-    fn align_log(&self) {}
 
     /// Waits until all commits are durable. False when the disk failed.
     fn settle(&self) -> bool;

@@ -112,8 +112,6 @@ struct LogState {
     next_file: u64,
     /// The segments that hold records, the one that is being filled included.
     live: BTreeMap<Incarnation, Arc<Segment>>,
-    /// Whether new uses of segments start each group in a sector of its own.
-    is_aligned: bool,
     /// The newest incarnation that holds or held records. A segment that is being freed has left `live`, but a crash
     /// may find its records still there. So later records must come behind them all the same.
     newest: Incarnation,
@@ -157,8 +155,6 @@ impl CommitLog {
         let nonces = Nonces::draw()?;
         let found = replay::replay(&*files, config, visit)?;
         let live_bytes = found.live.values().map(|segment| segment.live_bytes()).sum();
-        let is_aligned = (config.aligns_new_log && found.registered.is_empty())
-            || (found.live.values().chain(&found.free)).any(|segment| segment.header.is_aligned);
         let shared = Arc::new(Shared {
             register: Register::new(Arc::clone(&files), found.registered),
             files,
@@ -171,10 +167,10 @@ impl CommitLog {
                 next_lsn: found.next_lsn,
                 next_incarnation: found.next_incarnation,
                 next_file: found.next_file,
-                is_aligned,
                 newest: found.live.last_key_value().map_or(0, |(incarnation, _)| *incarnation),
                 live: found.live,
-                tail: found.tail,
+                // A segment of format 1 gets no more groups.
+                tail: found.tail.filter(|tail| tail.header.is_aligned),
                 free: found.free,
                 groups: VecDeque::new(),
                 writing: None,
@@ -214,14 +210,6 @@ impl CommitLog {
     pub(crate) fn set_sink(&self, sink: Arc<dyn DurableSink>) {
         // A second sink would be a mistake of the host's start, not of a grain: the first goes on hearing.
         self.shared.sink.set(sink).ok();
-    }
-
-    /// Starts each later group in a sector of its own, also after a restart.
-    pub(crate) fn align(&self) {
-        let mut state = self.shared.lock();
-        state.is_aligned = true;
-        state.tail.take_if(|tail| !tail.header.is_aligned);
-        self.shared.taken.notify_one();
     }
 
     /// Puts a record behind all others. `hash` is the commit's.

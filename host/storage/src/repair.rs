@@ -100,8 +100,9 @@ impl Repair {
 
     /// Repairs, and makes sure that storage opens the folder. Returns the folder of everything that was given up.
     pub fn mend(mut self, config: StorageConfig, whose: Whose) -> Result<PathBuf, StorageError> {
+        crate::earlier::raise_version(&*self.files)?;
         match whose {
-            // First of all: a repair that is cut off later may have given things up, too.
+            // Before the repair itself: one that is cut off later may have given things up, too.
             Whose::Members if self.report().loses() => {
                 let report = self.report().to_string();
                 write_atomically(&*self.files, "", DATA_LOSS_MARKER, report.as_bytes())?;

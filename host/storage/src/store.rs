@@ -313,10 +313,6 @@ impl Storage for SledStorage {
         Ok(file.sync()?)
     }
 
-    fn align_log(&self) {
-        self.log.align();
-    }
-
     fn save_tape(&self) {
         if self.log.drain() {
             self.tape.save(&*self.files, (self.incarnation(), self.log.durable()));

@@ -1,7 +1,7 @@
 //! Whose data folder this is, and the lock that keeps two hosts from using it at once.
 //!
 //! ```text
-//! granary data folder 1
+//! granary data folder 2
 //! host 0123456789abcdef0123456789abcdef
 //! incarnation 7
 //! check 0123456789abcdef
@@ -17,15 +17,16 @@ use std::time::{Duration, Instant};
 use granary_core::id::HostId;
 
 use super::private;
-use crate::StorageError;
 use crate::files::{File, Files, read_all, write_atomically};
 use crate::repair::copy;
 use crate::version::{NewerFormat, read_header};
+use crate::{StorageError, earlier};
 
 /// The identity file in the data directory.
 pub(crate) const IDENTITY: &str = "identity";
 const LOCK: &str = "lock";
-const FIRST_LINE: &str = "granary data folder 1";
+/// Its number is the version of the whole directory.
+const FIRST_LINE: &str = "granary data folder 2";
 
 /// The host of a data folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,20 +42,20 @@ impl Identity {
         self.incarnation == 1
     }
 
-    fn text(&self) -> String {
-        let lines = format!("{FIRST_LINE}\nhost {}\nincarnation {}\n", self.host, self.incarnation);
+    pub(crate) fn text(&self, first_line: &str) -> String {
+        let lines = format!("{first_line}\nhost {}\nincarnation {}\n", self.host, self.incarnation);
         let check = blake3::hash(lines.as_bytes()).to_hex();
         format!("{lines}check {}\n", &check[..16])
     }
 
     /// Whether the file has this identity.
     pub(crate) fn is_kept(&self, files: &dyn Files) -> bool {
-        read_all(files, IDENTITY).is_ok_and(|bytes| bytes == self.text().as_bytes())
+        read_all(files, IDENTITY).is_ok_and(|bytes| bytes == self.text(FIRST_LINE).as_bytes())
     }
 
     /// Makes the identity last. Done when all else is open: a folder with an identity has all that belongs to one.
     pub(crate) fn keep(&self, files: &dyn Files) -> Result<(), StorageError> {
-        let text = self.text();
+        let text = self.text(FIRST_LINE);
         Ok(write_atomically(files, "", IDENTITY, text.as_bytes())?)
     }
 }
@@ -63,7 +64,8 @@ impl Identity {
 pub(crate) fn next(files: &dyn Files) -> Result<Identity, StorageError> {
     match read_all(files, IDENTITY) {
         Ok(bytes) => {
-            let old = parse(&bytes).ok_or_else(|| unreadable(&bytes))?;
+            let old = parse(&bytes, FIRST_LINE).or_else(|| earlier::parse_identity(&bytes));
+            let old = old.ok_or_else(|| unreadable(&bytes))?;
             Ok(Identity {
                 incarnation: old.incarnation + 1,
                 ..old
@@ -114,16 +116,16 @@ pub(crate) fn missing() -> StorageError {
     ))
 }
 
-fn parse(bytes: &[u8]) -> Option<Identity> {
+pub(crate) fn parse(bytes: &[u8], first_line: &str) -> Option<Identity> {
     let mut lines = std::str::from_utf8(bytes).ok()?.lines();
-    if lines.next()? != FIRST_LINE {
+    if lines.next()? != first_line {
         return None;
     }
     let host = lines.next()?.strip_prefix("host ")?.parse().ok()?;
     let incarnation = lines.next()?.strip_prefix("incarnation ")?.parse().ok()?;
     let identity = Identity { host, incarnation };
     // Whole and unchanged: a lower incarnation would use ballots again.
-    (incarnation < u32::MAX && identity.text().as_bytes() == bytes).then_some(identity)
+    (incarnation < u32::MAX && identity.text(first_line).as_bytes() == bytes).then_some(identity)
 }
 
 fn new_host() -> io::Result<HostId> {
@@ -174,8 +176,8 @@ mod tests {
             host: HostId([0xab; 16]),
             incarnation: 7,
         };
-        let good = identity.text();
-        assert_eq!(parse(good.as_bytes()), Some(identity));
+        let good = identity.text(FIRST_LINE);
+        assert_eq!(parse(good.as_bytes(), FIRST_LINE), Some(identity));
         for bad in [
             "",
             "x",
@@ -184,7 +186,7 @@ mod tests {
             &good.replace("incarnation 7", "incarnation 6"),
             &format!("{good}x"),
         ] {
-            assert_eq!(parse(bad.as_bytes()), None, "{bad:?}");
+            assert_eq!(parse(bad.as_bytes(), FIRST_LINE), None, "{bad:?}");
         }
     }
 

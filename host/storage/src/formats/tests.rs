@@ -132,8 +132,8 @@ fn a_flipped_bit_in_a_version_is_not_a_newer_format() {
     let first_commit = 4096 + 56 + 16;
     for (magic, at) in [
         ("granary log 1", 12),
-        ("GRANLOG1", 7),
-        ("GRANLOG1", first_commit),
+        ("GRANLOG2", 7),
+        ("GRANLOG2", first_commit),
         ("GRANCPY1", 7),
         ("IMG1", 3),
     ] {
@@ -142,7 +142,8 @@ fn a_flipped_bit_in_a_version_is_not_a_newer_format() {
             let good = fs::read(&path).unwrap();
             if good.starts_with(magic.as_bytes()) && at < good.len() {
                 let mut bad = good.clone();
-                bad[at] ^= 2;
+                // The digit 2 becomes 3, and 1 becomes 3.
+                bad[at] ^= if good[at] == b'2' { 1 } else { 2 };
                 fs::write(&path, bad).unwrap();
                 check_formats(dir.path()).unwrap();
                 fs::write(&path, good).unwrap();

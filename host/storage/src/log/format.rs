@@ -8,7 +8,7 @@
 //! record  = length: u32, 0: u32, hash of the body: 8, body, zeros up to the next multiple of 8
 //! ```
 //!
-//! In format 2, zeros follow each group up to the next sector. In format 1, the next group follows at once.
+//! Zeros follow each group up to the next sector, except in format 1 ([`crate::earlier`]).
 //!
 //! Numbers are little-endian. A group is what one sync made durable. Its check is blake3 over the segment's nonce, the
 //! group's header, and the lengths and hashes of its records. Each hash is the first half of the commit's own. So the
@@ -20,6 +20,7 @@
 use granary_core::commit::Commit;
 use granary_core::id::Lsn;
 
+use crate::earlier::UNALIGNED_MAGIC;
 use crate::files::SECTOR;
 
 /// Where groups start: the header has a page of its own, so that rewriting it can't tear a group.
@@ -33,7 +34,6 @@ pub(super) const RECORD_HEADER_LEN: usize = 16;
 
 /// The first bytes of a segment; the digit is the format version.
 pub(super) const SEGMENT_MAGIC: [u8; 8] = *b"GRANLOG2";
-pub(super) const UNALIGNED_MAGIC: [u8; 8] = *b"GRANLOG1";
 const GROUP_MAGIC: [u8; 4] = *b"GRP1";
 
 /// The number of a segment file's use, counted over all files of a log. Segments are used in this order.
@@ -50,7 +50,7 @@ pub(super) struct SegmentHeader {
     pub(super) lsn_floor: Lsn,
     /// The length of the file.
     pub(super) file_len: u64,
-    /// Whether the segment has format 2.
+    /// False only for a segment of format 1, which gets no more groups.
     pub(super) is_aligned: bool,
 }
 

@@ -3,10 +3,11 @@
 use granary_core::commit::COMMIT_FORMAT;
 
 use super::format::{
-    BODY_START, GROUP_HEADER_LEN, GroupView, RecordView, SEGMENT_HEADER_LEN, SEGMENT_MAGIC, SegmentHeader,
-    UNALIGNED_MAGIC, claimed_len, read_record, record_len,
+    BODY_START, GROUP_HEADER_LEN, GroupView, RecordView, SEGMENT_HEADER_LEN, SEGMENT_MAGIC, SegmentHeader, claimed_len,
+    read_record, record_len,
 };
 use super::scan::STRETCH;
+use crate::earlier::UNALIGNED_MAGIC;
 use crate::files::File;
 use crate::version::{NewerFormat, read_header};
 

@@ -174,11 +174,9 @@ impl LogState {
         Some(Arc::new(self.next_use(shared, &segment)))
     }
 
-    /// Where the first spare with the log's format is.
+    /// Where the first spare with the current format is.
     fn current_spare(&self) -> Option<usize> {
-        self.free
-            .iter()
-            .position(|free| free.header.is_aligned == self.is_aligned)
+        self.free.iter().position(|free| free.header.is_aligned)
     }
 
     /// Whether a segment with durable records stays.
@@ -194,7 +192,7 @@ impl LogState {
             nonce: shared.nonces.nonce(incarnation),
             lsn_floor: shared.lsn_floor(),
             file_len,
-            is_aligned: self.is_aligned,
+            is_aligned: true,
         }
     }
 }

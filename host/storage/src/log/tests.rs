@@ -288,7 +288,7 @@ fn a_lost_tail_that_a_newer_segment_knew_of_is_corruption() {
 #[test]
 fn a_first_group_that_was_blanked_is_corruption() {
     // In the oldest segment, in one in the middle, and in the only one.
-    for (count, which) in [(30, 0), (30, 15), (4, 0)] {
+    for (count, which) in [(30, 0), (30, 15), (3, 0)] {
         let files = disk();
         let log = open(&files);
         let positions = log.append_groups(&(0..count).map(|i| body(1700, i)).collect::<Vec<_>>());

@@ -499,11 +499,11 @@ fn a_repair_that_is_cut_off_at_any_step_can_be_run_again() {
 fn a_folder_of_a_newer_form_is_refused_and_left_alone() {
     let world = World::new();
     let identity = world.dir.path().join("identity");
-    let text = "granary data folder 2\nwhatever comes with it\n";
+    let text = "granary data folder 3\nwhatever comes with it\n";
     fs::write(&identity, text).unwrap();
     let refused = SledStorage::open(world.dir.path(), config()).err().unwrap().to_string();
     assert!(
-        refused.contains("format 2") && refused.contains("newer release"),
+        refused.contains("format 3") && refused.contains("newer release"),
         "{refused}"
     );
     let refused = Repair::examine(world.dir.path()).err().unwrap().to_string();

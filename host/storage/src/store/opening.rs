@@ -26,7 +26,7 @@ use crate::log::{CommitLog, LOG_DIR, Replayed, register};
 use crate::repair::opening::{self, is_empty};
 use crate::repair::panics::Serving;
 use crate::repair::reserve_file::ReserveFile;
-use crate::{Damage, DueGrains, LocalRows, Storage, StorageConfig, StorageError, Tape, check_formats};
+use crate::{Damage, DueGrains, LocalRows, Storage, StorageConfig, StorageError, Tape, check_formats, earlier};
 
 impl SledStorage {
     /// Opens the data folder, or makes it, and replays the log.
@@ -71,6 +71,7 @@ impl SledStorage {
         fatal: Fatal,
     ) -> Result<SledStorage, StorageError> {
         check_config(&config)?;
+        earlier::raise_version(&*files)?;
         let identity = identity::next(&*files)?;
         files.make_dir(LOG_DIR)?;
         check_log(&*files, identity)?;

@@ -41,8 +41,6 @@ struct World {
     power: Arc<Power>,
     sabotage: Sabotage,
     faults: Faults,
-    /// From how many power cuts on the log is aligned.
-    aligned_from: usize,
     histories: Vec<Vec<Step>>,
     /// The last place that was reported durable.
     reported: Lsn,
@@ -69,7 +67,6 @@ impl World {
             power,
             sabotage: Sabotage::default(),
             faults: Faults::default(),
-            aligned_from: POWERS,
             histories: vec![Vec::new(); GRAINS],
             reported: Lsn(0),
             died: Arc::default(),
@@ -351,7 +348,7 @@ fn scribble(memory: &mut [u8], noise: &mut Noise) -> Delta {
 fn live(seed: u64, set_up: impl Fn(&mut World)) -> Result<(), String> {
     let mut world = World::new(seed);
     set_up(&mut world);
-    for cuts in 0..POWERS {
+    for _ in 0..POWERS {
         // Sometimes so short that it ends in the middle of recovery.
         let operations = match world.noise.below(4) {
             0 => -1,
@@ -361,9 +358,6 @@ fn live(seed: u64, set_up: impl Fn(&mut World)) -> Result<(), String> {
         world.cut(operations);
         match world.open() {
             Ok(storage) => {
-                if cuts >= world.aligned_from {
-                    storage.align_log();
-                }
                 world.check(&storage)?;
                 let commits = world.noise.below(400);
                 world.work(&storage, commits);
@@ -380,7 +374,7 @@ fn live(seed: u64, set_up: impl Fn(&mut World)) -> Result<(), String> {
 #[test]
 fn nothing_durable_is_lost_and_nothing_else_is_made_up() {
     for seed in 0..150 {
-        if let Err(wrong) = live(seed, |world| world.aligned_from = seed as usize % (2 * POWERS)) {
+        if let Err(wrong) = live(seed, |_| ()) {
             panic!("seed {seed}: {wrong}");
         }
     }
@@ -390,15 +384,10 @@ fn nothing_durable_is_lost_and_nothing_else_is_made_up() {
 #[test]
 fn noise_in_the_sectors_being_written_loses_nothing_durable() {
     for seed in 0..125 {
-        if let Err(wrong) = live(seed, |world| (world.faults.garbles, world.aligned_from) = (true, 0)) {
+        if let Err(wrong) = live(seed, |world| world.faults.garbles = true) {
             panic!("seed {seed}: {wrong}");
         }
     }
-}
-
-#[test]
-fn groups_that_share_a_sector_are_noticed() {
-    assert!(caught(|world| world.faults.garbles = true).is_some());
 }
 
 /// The first of some seeds that finds something wrong.
