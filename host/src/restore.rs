@@ -4,7 +4,7 @@
 
 use granary_archive::{Archive, ArchiveError, RecoveryPoint, Restored};
 use granary_cluster::{encode, table_id};
-use granary_postgres::{Postgres, Restore};
+use granary_postgres::Restore;
 use granary_runtime::modules::Table;
 use granary_runtime::type_config::TypeConfigs;
 
@@ -23,8 +23,7 @@ pub async fn into_database(
     let (records, currents) = catalog.types()?;
     let mut images = archive.images(point, &catalog).await?;
 
-    let database = Postgres::open(url).await.map_err(failed)?;
-    let mut restore = Restore::begin(database).await.map_err(failed)?;
+    let mut restore = Restore::begin(url).await.map_err(failed)?;
     for record in &records {
         restore
             .put_module(&archive.module(&record.module).await?)

@@ -323,13 +323,13 @@ fn a_deploy_deletes_old_modules_that_no_revision_names(postgres: &Postgres) {
     host.deploy("counter");
     postgres.sql(
         &database,
-        "INSERT INTO granary.modules VALUES ('unused', ''); \
-         UPDATE granary.modules SET stored_at = now() - interval '2 hours'; \
-         INSERT INTO granary.modules VALUES ('being deployed', '')",
+        "INSERT INTO granary.wasm_modules VALUES ('unused', ''); \
+         UPDATE granary.wasm_modules SET stored_at = now() - interval '2 hours'; \
+         INSERT INTO granary.wasm_modules VALUES ('being deployed', '')",
     );
     redeploy(&mut host.client(), "counter");
     let left = "SELECT count(*) FILTER (WHERE bytes <> ''), string_agg(hash, ',') FILTER (WHERE bytes = '') = 'being deployed' \
-                FROM granary.modules";
+                FROM granary.wasm_modules";
     wait::until_equal("only the unused module is gone", "2|t".to_owned(), || {
         postgres.sql(&database, left)
     });

@@ -89,7 +89,7 @@ fn a_deploy_that_a_failover_has_lost_is_stored_again_and_a_copy_stays_apart() {
     standby.start_again();
     standby.promote();
     wait::until_equal("the module is back", "2".to_owned(), || {
-        standby.sql(&database, "SELECT count(*) FROM granary.modules")
+        standby.sql(&database, "SELECT count(*) FROM granary.wasm_modules")
     });
     host.served("counter/a/add", "[0]");
     host.kill();

@@ -140,9 +140,6 @@ fn rows_from_before_their_tables_are_found_once_the_owner_has_created_those() {
     worker.stop();
     worker.start_again();
     assert_eq!(team(&worker, "red").len(), 3);
-    // Hosts of earlier releases refuse any other.
-    let version = postgres.sql(&database, "SELECT max(version) FROM granary.migrations");
-    assert_eq!(version, "1");
 }
 
 #[test]

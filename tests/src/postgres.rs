@@ -169,8 +169,8 @@ impl Postgres {
     pub fn remove_fence(&self, database: &str) {
         self.sql(
             database,
-            "CREATE OR REPLACE FUNCTION granary.may_append(stored_ballot bigint, stored_hash bytea, ballot bigint, \
-             prev_hash bytea, hash bytea) RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT true'; \
+            "CREATE OR REPLACE FUNCTION granary.may_append_v2(stored_ballot bigint, stored_hash bytea, \
+             ballot bigint, prev_hash bytea, hash bytea) RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT true'; \
              ALTER TABLE granary.chunks DROP CONSTRAINT chunks_pkey; CREATE INDEX ON granary.chunks (id, seq)",
         );
     }
@@ -234,7 +234,8 @@ impl Postgres {
         }
     }
 
-    fn try_sql(&self, database: &str, statements: &str) -> Ended {
+    /// Like [`Postgres::sql`], for statements that may fail.
+    pub fn try_sql(&self, database: &str, statements: &str) -> Ended {
         let mut command = Command::new(binary("psql"));
         command
             .env_clear()

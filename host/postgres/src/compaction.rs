@@ -39,7 +39,7 @@ pub(crate) struct Compactor {
     behind: RwLock<HashSet<GrainId>>,
 }
 
-/// The arguments of `granary.compact`.
+/// The arguments of `granary.compact_v2`.
 #[derive(Default)]
 struct Images {
     ids: Vec<[u8; 16]>,
@@ -83,7 +83,7 @@ impl Compactor {
             if outcome.is_ok() && collected.elapsed() >= COLLECT_EVERY {
                 collected = Instant::now();
                 let collect =
-                    |client: Arc<Client>| async move { Ok(client.batch_execute("SELECT granary.collect()").await?) };
+                    |client: Arc<Client>| async move { Ok(client.batch_execute("SELECT granary.collect_v2()").await?) };
                 outcome = pool.run(Class::Other, collect).await.and(outcome);
             }
             match &outcome {
@@ -124,7 +124,7 @@ async fn compact(client: Arc<Client>, ids: Vec<[u8; 16]>) -> Result<u64, Error> 
     let merged = off_thread(move || merge(loaded)).await?;
     client
         .query_typed(
-            "SELECT granary.compact($1, $2, $3, $4, $5, $6)",
+            "SELECT granary.compact_v2($1, $2, $3, $4, $5, $6)",
             &[
                 (&slices(&merged.ids), Type::BYTEA_ARRAY),
                 (&merged.ballots, Type::INT8_ARRAY),

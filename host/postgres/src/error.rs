@@ -17,16 +17,19 @@ pub enum Error {
     /// The database cannot be used as it is set up; the text says why.
     #[error("{0}")]
     Refused(String),
+    /// The schema cannot be upgraded yet, and is unchanged; the text says what is in the way. Try again later.
+    #[error("{0}")]
+    UpgradeBlocked(String),
     /// Stored bytes are damaged.
     #[error("{0}")]
     Corrupt(String),
 }
 
 impl Error {
-    /// Whether the server is unreachable or starting, as opposed to refusing this host.
+    /// Whether the server is unreachable, starting or not yet free for an upgrade, as opposed to refusing this host.
     pub fn is_transient(&self) -> bool {
         let Error::Postgres(error) = self else {
-            return matches!(self, Error::Unresponsive(_));
+            return matches!(self, Error::Unresponsive(_) | Error::UpgradeBlocked(_));
         };
         let is_network = |error: &std::io::Error| error.kind() != std::io::ErrorKind::InvalidData;
         match error.code() {

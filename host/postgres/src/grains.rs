@@ -23,15 +23,15 @@ const INLINE_BYTES: u64 = 64 << 10;
 /// The same for all states of one request.
 const INLINE_TOTAL_BYTES: u64 = 2 << 20;
 
-const APPEND: &str = "SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
+const APPEND: &str = "SELECT * FROM granary.append_v2($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
 /// Appends nothing if the tables for rows exist. The inner, empty append locks `granary.grains` first, under that
 /// function's `lock_timeout`. So the transaction that creates the tables commits either before the test, or after the
 /// outer append.
-const APPEND_BEFORE_ROWS: &str = "SELECT * FROM granary.append((\
+const APPEND_BEFORE_ROWS: &str = "SELECT * FROM granary.append_v2((\
         SELECT CASE WHEN count(*) = 0 AND to_regclass('granary.row_schema') IS NULL THEN $1 END \
-        FROM granary.append(NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL)\
+        FROM granary.append_v2(NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL)\
     ), $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
-const APPEND_ROWS: &str = "SELECT * FROM granary.append_rows($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, \
+const APPEND_ROWS: &str = "SELECT * FROM granary.append_rows_v2($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, \
     $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22)";
 
 /// A connection on behalf of one start of a host.
@@ -128,7 +128,7 @@ impl Session<'_> {
         let found = self
             .client
             .query_typed(
-                "SELECT * FROM granary.acquire($1, $2, $3, $4, $5, $6, $7)",
+                "SELECT * FROM granary.acquire_v2($1, $2, $3, $4, $5, $6, $7)",
                 &[
                     (&&self.host.0[..], Type::BYTEA),
                     (&i64::from(self.incarnation), Type::INT8),
@@ -206,7 +206,7 @@ impl Session<'_> {
 
     async fn release(&self, grains: &[(GrainId, u64)]) -> Result<(), Error> {
         let (ids, ballots): (Vec<_>, Vec<_>) = grains.iter().map(|(id, ballot)| (&id.0[..], *ballot as i64)).unzip();
-        let statement = "SELECT * FROM granary.release($1, $2)";
+        let statement = "SELECT * FROM granary.release_v2($1, $2)";
         let long = (self.client)
             .query_typed(statement, &[(&ids, Type::BYTEA_ARRAY), (&ballots, Type::INT8_ARRAY)])
             .await?;

@@ -5,8 +5,8 @@
 //! names the indexes that it is in. So a host that is behind a deploy can leave an index unbuilt for a moment, but
 //! never wrong.
 //!
-//! The tables are created when the first type gets a row. That needs format level 3, so hosts of earlier releases never
-//! meet them, and a cluster without rows pays nothing. They are in `schema/row_tables.sql`.
+//! The tables are created when the first type gets a row, so a cluster without rows pays nothing. They are in
+//! `schema/row_tables.sql`.
 //!
 //! **Not here:** encoding entries and merging pages (`granary_protocol::rows`).
 
@@ -108,7 +108,7 @@ impl Indexes {
             self.install(pool, &mut failure).await?;
             let mut arguments = table_of(kind, layout);
             arguments.push(ids(index_ids(layout)));
-            request(pool, "SELECT granary.use_rows($1, $2, $3, false)", arguments).await?;
+            request(pool, "SELECT granary.use_rows_v2($1, $2, $3, false)", arguments).await?;
             self.hurry(kind);
         }
         let mut definitions = self.definitions.write().expect(UNPOISONED);
@@ -129,7 +129,7 @@ impl Indexes {
         if self.probe_in(pool).await? {
             let [index, first] = [index.0, first].map(|it| number(it.cast_signed()));
             let arguments = vec![argument(kind.to_string(), Type::TEXT), index, first];
-            request(pool, "SELECT granary.void_checks($1, $2, $3)", arguments).await?;
+            request(pool, "SELECT granary.void_checks_v2($1, $2, $3)", arguments).await?;
         }
         Ok(())
     }

@@ -9,6 +9,7 @@
 mod chunk;
 mod compaction;
 mod config;
+mod earlier;
 mod error;
 mod grains;
 mod indexes;

@@ -2,16 +2,20 @@
 //!
 //! **Not here:** rows, which the first host loads from the grains' states, as it does for any type without a table.
 
+use std::sync::Arc;
+
 use granary_base::boxed;
 use granary_core::commit::Commit;
 use granary_core::id::{Ballot, GrainId};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::chunk;
+use crate::config::Config;
 use crate::error::Error;
+use crate::pool::{Class, Pool};
 use crate::rows::{self, Heads};
 use crate::store::{PUT_MODULE, Postgres};
+use crate::{chunk, earlier};
 
 const BATCH_GRAINS: usize = 4096;
 const BATCH_BYTES: usize = 8 << 20;
@@ -30,12 +34,27 @@ pub struct Restore {
 impl Restore {
     /// Fails if a host or a restore has ever used the database. Hosts that start meanwhile wait.
     #[boxed]
-    pub async fn begin(database: Postgres) -> Result<Restore, Error> {
-        let client = database.pool.clone().dedicated().await?;
-        client.batch_execute("BEGIN; SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0; LOCK granary.tables").await?;
-        if !client.query_typed("SELECT FROM granary.tables", &[]).await?.is_empty() {
+    pub async fn begin(config: &Config) -> Result<Restore, Error> {
+        let used = || {
             let why = "it already holds a cluster: restore into a new database, or stop its hosts and drop the schema granary";
-            return Err(Error::Refused(why.to_owned()));
+            Error::Refused(why.to_owned())
+        };
+        // Opening would upgrade the schema, and a refused restore must not lock the database's own hosts out.
+        let probe = |client: Arc<Client>| async move { earlier::holds_cluster(&client).await };
+        if Pool::start(config)?.run(Class::Other, probe).await? {
+            return Err(used());
+        }
+        let database = Postgres::open(config).await?;
+        let client = database.pool.clone().dedicated().await?;
+        let begin = "BEGIN; SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0; \
+            LOCK granary.metadata";
+        client.batch_execute(begin).await?;
+        if !client
+            .query_typed("SELECT FROM granary.metadata", &[])
+            .await?
+            .is_empty()
+        {
+            return Err(used());
         }
         Ok(Restore {
             client,
@@ -60,7 +79,7 @@ impl Restore {
     /// Stores the first version of a table.
     #[boxed]
     pub async fn put_table(&self, table: GrainId, bytes: &[u8]) -> Result<(), Error> {
-        let (statement, id) = ("INSERT INTO granary.tables VALUES ($1, 1, $2)", &table.0[..]);
+        let (statement, id) = ("INSERT INTO granary.metadata VALUES ($1, 1, $2)", &table.0[..]);
         self.client
             .query_typed(statement, &[(&id, Type::BYTEA), (&bytes, Type::BYTEA)])
             .await?;

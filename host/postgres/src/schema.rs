@@ -3,31 +3,24 @@
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
+use crate::earlier;
 use crate::error::Error;
 
-/// Migration N brings the schema to version N + 1. Released ones never change. Hosts of the previous release keep
-/// running during an upgrade, so a migration must leave their statements working.
-const MIGRATIONS: [&str; 1] = [concat!(
-    include_str!("schema/tables.sql"),
-    include_str!("schema/functions.sql")
-)];
-/// The tables for rows, which are created on first use, each with their names: those that 0.4.0 has, and those added since.
+/// The version in `granary.migrations`. Hosts read it only at their start.
+const VERSION: i32 = 2;
+const TABLES: &str = include_str!("schema/tables.sql");
+const FUNCTIONS: &str = include_str!("schema/functions.sql");
+/// The tables for rows, which are created on first use, each script with the names that it creates.
 const ROW_TABLES: (&str, &str) = (
     include_str!("schema/row_tables.sql"),
     "granary.row_schema, granary.row_tables, granary.row_indexes, granary.rows, granary.row_entries, granary.row_unclaimed",
 );
-const NEWER_ROW_TABLES: (&str, &str) = (include_str!("schema/row_built.sql"), "granary.row_built");
-/// Hosts of 0.4.0 call these too, so their signatures never change.
+pub(crate) const ROW_BUILT: (&str, &str) = (include_str!("schema/row_built.sql"), "granary.row_built");
 const ROW_FUNCTIONS: [&str; 3] = [
     include_str!("schema/rows.sql"),
     include_str!("schema/row_reads.sql"),
     include_str!("schema/row_upkeep.sql"),
 ];
-/// Waits for the commits that run the old functions. The first lock holds up no commit, and makes an autovacuum give way.
-const AWAIT_COMMITS: &str = "SET LOCAL lock_timeout = '2s'; LOCK granary.grains IN SHARE UPDATE EXCLUSIVE MODE; \
-    SET LOCAL lock_timeout = '500ms'; LOCK granary.grains IN SHARE MODE";
-/// The version in `granary.row_schema`.
-const ROWS_VERSION: i32 = 1;
 /// The settings of the functions that access grains. The lock timeout keeps repeated requests from piling up on the
 /// server behind one that waits for a standby.
 const INDEX_PLANS: &str = "SET plan_cache_mode = force_generic_plan SET enable_seqscan = off \
@@ -41,42 +34,37 @@ const OLDEST_SERVER: i32 = 130_000;
 /// Makes the database ready for this release, and logs the settings that endanger it.
 pub(crate) async fn prepare(client: &Client) -> Result<(), Error> {
     check_server(client).await?;
-    if version(client).await? < MIGRATIONS.len() {
+    if version(client).await? < VERSION {
         client.batch_execute(LOCK).await?;
-        for (done, migration) in MIGRATIONS.iter().enumerate().skip(version(client).await?) {
-            if done == 0 {
-                create(client).await?;
+        // Another host may have done the work while this one waited for the lock.
+        let found = version(client).await?;
+        if found < VERSION {
+            match found {
+                0 => create(client).await?,
+                _ => earlier::upgrade(client).await?,
             }
-            client
-                .batch_execute(&migration.replace("{index_plans}", INDEX_PLANS))
-                .await?;
-            let record = format!("INSERT INTO granary.migrations (version) VALUES ({})", done + 1);
+            let record = format!("INSERT INTO granary.migrations (version) VALUES ({VERSION})");
             client.batch_execute(&record).await?;
-            tracing::info!(version = done + 1, "migrated the database schema");
+            tracing::info!(version = VERSION, "migrated the database schema");
         }
         client.batch_execute("COMMIT").await?;
     }
-    check_rights(client).await?;
-    allow_publications(client).await
+    check_rights(client).await
 }
 
 /// Whether the tables for rows exist.
 pub(crate) async fn has_rows(client: &Client) -> Result<bool, Error> {
-    let exists = "SELECT FROM pg_tables WHERE schemaname = 'granary' AND tablename = 'row_schema'";
-    if client.query_typed(exists, &[]).await?.is_empty() {
-        return Ok(false);
-    }
-    let newest = "SELECT coalesce(max(version), 0) FROM granary.row_schema";
-    match client.query_typed_one(newest, &[]).await?.get::<_, i32>(0) {
-        ROWS_VERSION => Ok(true),
-        version => Err(Error::Refused(format!(
-            "its tables for rows have version {version}, but this release only knows version {ROWS_VERSION}: use the \
-             release that wrote them"
-        ))),
-    }
+    has_table(client, "row_schema").await
 }
 
-/// Creates them, or fails if they exist. As one request it is one transaction, which no frozen host can hold open.
+/// Not by `to_regclass`, whose cache may not yet show a table that was created while this host waited for a lock.
+pub(crate) async fn has_table(client: &Client, name: &str) -> Result<bool, Error> {
+    let exists = "SELECT FROM pg_tables WHERE schemaname = 'granary' AND tablename = $1";
+    Ok(!client.query_typed(exists, &[(&name, Type::TEXT)]).await?.is_empty())
+}
+
+/// Creates the tables for rows, or fails if they exist. As one request it is one transaction, which no frozen host can
+/// hold open.
 pub(crate) async fn create_rows(client: &Client) -> Result<(), Error> {
     // The server would log the whole script with each refusal.
     let may = "SELECT has_schema_privilege('granary', 'CREATE') AND has_table_privilege('granary.grains', 'TRIGGER')";
@@ -85,75 +73,36 @@ pub(crate) async fn create_rows(client: &Client) -> Result<(), Error> {
         return Err(Error::Refused(why.to_owned()));
     }
     let start = include_str!("schema/row_start.sql").to_owned();
-    let script = [granted(ROW_TABLES), granted(NEWER_ROW_TABLES), row_functions(), start];
+    let script = [granted(ROW_TABLES), granted(ROW_BUILT), row_functions(), start];
     client.batch_execute(&script.concat()).await?;
     tracing::info!("created the database's tables for rows");
     Ok(())
 }
 
-/// Brings tables for rows that 0.4.0 has created up to date, in one transaction. It fails if another host does so at the
-/// same time. The version stays, because hosts of both releases work with either set of functions.
-pub(crate) async fn update_rows(client: &Client) -> Result<(), Error> {
-    let state = "SELECT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'granary' AND tablename = 'row_built'), \
-        has_schema_privilege('granary', 'CREATE') AND pg_has_role(relowner, 'USAGE') \
-        FROM pg_class WHERE oid = 'granary.rows'::regclass";
-    let state = client.query_typed_one(state, &[]).await?;
-    if state.get(0) {
-        return Ok(());
-    }
-    if !state.get::<_, bool>(1) {
-        let why = "the role may not update the functions for rows, so long transactions still delay lookups and the \
-            change feed: start one host as the owner of granary.rows";
-        return Err(Error::Refused(why.to_owned()));
-    }
-    let functions = row_functions().replace("CREATE FUNCTION", "CREATE OR REPLACE FUNCTION");
-    let script = [&granted(NEWER_ROW_TABLES), &functions, AWAIT_COMMITS];
-    client.batch_execute(&script.concat()).await?;
-    tracing::info!("updated the database's functions for rows");
-    Ok(())
-}
-
 /// Creates tables with the privileges of `granary.grains`.
-fn granted((script, names): (&str, &str)) -> String {
+pub(crate) fn granted((script, names): (&str, &str)) -> String {
     script.to_owned() + &include_str!("schema/row_grants.sql").replace("{tables}", names)
 }
 
-fn row_functions() -> String {
+pub(crate) fn functions() -> String {
+    FUNCTIONS.replace("{index_plans}", INDEX_PLANS)
+}
+
+pub(crate) fn row_functions() -> String {
     ROW_FUNCTIONS.concat().replace("{index_plans}", INDEX_PLANS)
 }
 
-/// A publication of all tables makes every update of a table without a key fail. This is no migration, because hosts of
-/// earlier releases refuse a newer schema.
-async fn allow_publications(client: &Client) -> Result<(), Error> {
-    let lacks_identity = "SELECT FROM pg_class WHERE oid = 'granary.cluster'::regclass AND relreplident = 'd'";
-    if client.query_typed(lacks_identity, &[]).await?.is_empty() {
-        return Ok(());
-    }
-    // Heartbeats queue behind the wait for this lock.
-    let statement = "ALTER TABLE granary.cluster REPLICA IDENTITY FULL";
-    if let Err(error) = client
-        .batch_execute(&format!("SET LOCAL lock_timeout = '500ms'; {statement}"))
-        .await
-    {
-        let error = Error::from(error);
-        tracing::warn!(%error, "a publication of all tables would stop the cluster; as the schema's owner, run: {statement}");
-    }
-    Ok(())
-}
-
-async fn version(client: &Client) -> Result<usize, Error> {
-    // Not `to_regclass`, whose cache may not yet show a table that was created while this host waited for the lock.
-    let exists = "SELECT FROM pg_tables WHERE schemaname = 'granary' AND tablename = 'migrations'";
-    if client.query_typed(exists, &[]).await?.is_empty() {
+/// The schema's version, or 0 if there is no schema. Fails if it is newer than ours.
+async fn version(client: &Client) -> Result<i32, Error> {
+    if !has_table(client, "migrations").await? {
         return Ok(0);
     }
     let newest = "SELECT coalesce(max(version), 0) FROM granary.migrations";
-    let version = client.query_typed_one(newest, &[]).await?.get::<_, i32>(0) as usize;
-    if version > MIGRATIONS.len() {
+    let version = client.query_typed_one(newest, &[]).await?.get(0);
+    if version > VERSION {
         return Err(Error::Refused(format!(
-            "its schema has version {version}, but this release only knows version {}: use the newer release that \
-             wrote it",
-            MIGRATIONS.len()
+            "its schema has version {version}, but this release only knows version {VERSION}: use the newer release \
+             that wrote it"
         )));
     }
     Ok(version)
@@ -166,7 +115,9 @@ async fn create(client: &Client) -> Result<(), Error> {
         client.batch_execute("CREATE SCHEMA granary").await?;
     }
     let table = "CREATE TABLE granary.migrations (version int PRIMARY KEY, applied_at timestamptz DEFAULT now())";
-    Ok(client.batch_execute(table).await?)
+    Ok(client
+        .batch_execute(&format!("{table}; {TABLES}{}", functions()))
+        .await?)
 }
 
 async fn check_rights(client: &Client) -> Result<(), Error> {

@@ -130,7 +130,7 @@ impl SharedStore for Postgres {
         let (me, statement) = (
             member.host,
             "SELECT *, (extract(epoch FROM clock_timestamp()) * 1000)::bigint AS o_now_ms \
-             FROM granary.heartbeat($1, $2, $3, $4, $5, $6, $7, $8, $9)",
+             FROM granary.heartbeat_v2($1, $2, $3, $4, $5, $6, $7, $8, $9)",
         );
         let arguments = vec![
             argument(me.0.to_vec(), Type::BYTEA),
@@ -153,7 +153,7 @@ impl SharedStore for Postgres {
     }
 
     fn table(&self, table: GrainId) -> StoreFuture<(u64, Option<Vec<u8>>)> {
-        let statement = "SELECT version, bytes FROM granary.tables WHERE id = $1";
+        let statement = "SELECT version, bytes FROM granary.metadata WHERE id = $1";
         self.request(statement, vec![argument(table.0.to_vec(), Type::BYTEA)], |found| {
             let table = |row| (rows::number(row, "version"), Some(row.get("bytes")));
             Ok(found.first().map_or((0, None), table))
@@ -161,7 +161,7 @@ impl SharedStore for Postgres {
     }
 
     fn replace_table(&self, table: GrainId, version: u64, bytes: Vec<u8>) -> StoreFuture<bool> {
-        let statement = "INSERT INTO granary.tables AS t VALUES ($1, $2 + 1, $3) \
+        let statement = "INSERT INTO granary.metadata AS t VALUES ($1, $2 + 1, $3) \
             ON CONFLICT (id) DO UPDATE SET version = $2 + 1, bytes = $3 WHERE t.version = $2 RETURNING version";
         let arguments = vec![
             argument(table.0.to_vec(), Type::BYTEA),
@@ -177,15 +177,15 @@ impl SharedStore for Postgres {
     }
 
     fn module(&self, module: ModuleHash) -> StoreFuture<Option<Vec<u8>>> {
-        let statement = "SELECT bytes FROM granary.modules WHERE hash = $1";
+        let statement = "SELECT bytes FROM granary.wasm_modules WHERE hash = $1";
         self.request(statement, vec![argument(module.0.to_vec(), Type::BYTEA)], |found| {
             Ok(found.first().map(|row| row.get(0)))
         })
     }
 
     fn retain_modules(&self, table: GrainId, version: u64, named: Vec<ModuleHash>) -> StoreFuture<()> {
-        let statement = "DELETE FROM granary.modules WHERE hash <> ALL ($3) AND stored_at < now() - interval '1 hour' \
-            AND EXISTS (SELECT FROM granary.tables WHERE id = $1 AND version = $2)";
+        let statement = "DELETE FROM granary.wasm_modules WHERE hash <> ALL ($3) AND stored_at < now() - interval '1 hour' \
+            AND EXISTS (SELECT FROM granary.metadata WHERE id = $1 AND version = $2)";
         let named = Vec::from_iter(named.iter().map(|module| module.0.to_vec()));
         let arguments = vec![
             argument(table.0.to_vec(), Type::BYTEA),
@@ -250,7 +250,7 @@ impl SharedStore for Postgres {
 }
 
 /// Deploying a module again repairs a damaged one.
-pub(crate) const PUT_MODULE: &str = "INSERT INTO granary.modules VALUES ($1, $2) \
+pub(crate) const PUT_MODULE: &str = "INSERT INTO granary.wasm_modules VALUES ($1, $2) \
     ON CONFLICT (hash) DO UPDATE SET bytes = $2, stored_at = now()";
 
 fn roster(found: &[Row], me: HostId) -> Result<Roster, Error> {

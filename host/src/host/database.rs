@@ -10,11 +10,12 @@ use granary_base::telemetry::Figure;
 use granary_cluster::{ClusterConfig, Link, has_shared_store};
 use granary_postgres::{Postgres, Stats};
 use granary_runtime::activation::Parts;
-use granary_storage::SharedStore;
+use granary_storage::{SharedStore, is_earlier_directory};
 
 use crate::config::{DatabaseConfig, HostConfig};
 
-/// How long a new process waits for a database that may be starting at the same time.
+/// How long a new process waits for a database that may be starting at the same time, or for the heartbeats of older
+/// hosts to expire.
 const START_WAIT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(250);
 /// A grain's image and commits are read as one value, which PostgreSQL limits to 1 GB.
@@ -86,6 +87,15 @@ pub(super) fn check(config: &HostConfig) -> Result<(), String> {
         _ => return Ok(()),
     };
     Err(refusal)
+}
+
+/// Upgrades the database before the data directory of an earlier release. So a host that is refused because older ones
+/// still run can go back to its previous binary.
+pub(super) async fn upgrade_first(config: &HostConfig) -> Result<(), String> {
+    match (&config.database, &config.cluster) {
+        (Some(url), Some(cluster)) if is_earlier_directory(&config.data) => open(url, cluster, false).await.map(drop),
+        _ => Ok(()),
+    }
 }
 
 /// Connects to the database, if the host has one. A planned restart waits for it indefinitely, as the process that it

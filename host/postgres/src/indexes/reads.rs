@@ -28,7 +28,7 @@ const OUTDATED_RECORDS: usize = 2000;
 /// being 0.
 const CHANGES: &str = "SELECT o_list # start AS o_list, o_next, o_keys, o_unread_ms, o_is_lost \
     FROM (SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1e6)::bigint << 1 AS start) server, \
-    granary.changed_rows($1, $2, CASE WHEN $3 = 0 THEN 0 ELSE $3 # start END, $4, $5)";
+    granary.changed_rows_v2($1, $2, CASE WHEN $3 = 0 THEN 0 ELSE $3 # start END, $4, $5)";
 
 impl Postgres {
     /// Runs a statement whose arguments are the type, its first revision, and `more`. Returns no rows for a type that
@@ -161,7 +161,7 @@ impl RowSource for Postgres {
     fn update_check(&self, kind: &GrainType, index: IndexId, update: CheckUpdate) -> Result<(), StorageError> {
         let (statement, more) = match update {
             CheckUpdate::Begin { number, fence } => (
-                "SELECT granary.begin_check($1, $2, $3, $4, $5)",
+                "SELECT granary.begin_check_v2($1, $2, $3, $4, $5)",
                 vec![index.0, number, fence],
             ),
             CheckUpdate::Void(version) => {
@@ -171,7 +171,10 @@ impl RowSource for Postgres {
                 return Ok(self.block_on(void)?);
             }
             // All hosts read the same state, so only a result can be news.
-            CheckUpdate::Learn(state) => ("SELECT granary.pass_check($1, $2, $3, $4)", vec![index.0, state.passed]),
+            CheckUpdate::Learn(state) => (
+                "SELECT granary.pass_check_v2($1, $2, $3, $4)",
+                vec![index.0, state.passed],
+            ),
         };
         self.ask(kind, statement, |_| {
             more.iter().map(|it| number(it.cast_signed())).collect()

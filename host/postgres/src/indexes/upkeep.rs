@@ -19,8 +19,8 @@ use super::{Indexes, UNPOISONED, ids, index_ids, number, request, table_of};
 use crate::error::Error;
 use crate::load::{load, off_thread};
 use crate::pool::{Class, Pool};
+use crate::rows;
 use crate::statement::argument;
-use crate::{rows, schema};
 
 /// Well within the time after which `granary.is_unused` lets other hosts drop an index.
 const ROUND: Duration = Duration::from_secs(5);
@@ -41,8 +41,6 @@ struct Upkeep {
     started: Instant,
     /// When each type is looked at next. `None` stands for the dropped tables.
     due: BTreeMap<Option<GrainType>, Instant>,
-    /// When to try to update the database's functions. `None` once they are current.
-    update_at: Option<Instant>,
     /// The last failure that was logged.
     failure: String,
 }
@@ -62,7 +60,6 @@ impl Indexes {
             worker: RandomState::new().hash_one(0).cast_signed(),
             started: Instant::now(),
             due: BTreeMap::new(),
-            update_at: Some(Instant::now()),
             failure: String::new(),
         };
         while let Some(pool) = pool.upgrade() {
@@ -79,7 +76,6 @@ impl Indexes {
 impl Upkeep {
     /// Takes one step for everything that is due, and returns when the next is.
     async fn round(&mut self, pool: &Arc<Pool>) -> Instant {
-        self.update_functions(pool).await;
         let now = Instant::now();
         let urgent = std::mem::take(&mut *self.indexes.urgent());
         self.due.extend(urgent.into_iter().map(|kind| (Some(kind), now)));
@@ -99,18 +95,6 @@ impl Upkeep {
             self.due.insert(kind, Instant::now() + pause);
         }
         self.due.values().copied().min().unwrap_or(now + ROUND)
-    }
-
-    async fn update_functions(&mut self, pool: &Arc<Pool>) {
-        if !self.indexes.is_installed() || self.update_at.is_none_or(|at| at > Instant::now()) {
-            return;
-        }
-        let update = |client: Arc<Client>| async move { schema::update_rows(&client).await };
-        let failure = pool.run(Class::Other, update).await.err();
-        // Each attempt may hold up commits for a moment.
-        self.update_at = failure
-            .inspect(|error| self.report(error))
-            .map(|_| Instant::now() + ROUND);
     }
 
     fn report(&mut self, error: &Error) {
@@ -135,7 +119,7 @@ impl Upkeep {
             number(DELETION_KEPT_MS.cast_signed()),
             number(DELETIONS_KEPT.cast_signed()),
         ]);
-        let statement = "SELECT * FROM granary.next_chore(granary.use_rows($1, $2, $3, $4), $3, $5, $6, $7)";
+        let statement = "SELECT * FROM granary.next_chore_v2(granary.use_rows_v2($1, $2, $3, $4), $3, $5, $6, $7)";
         let found = request(pool, statement, arguments).await?;
         let Some(chore) = found.first() else { return Ok(ROUND) };
         let table = || Table {
@@ -177,7 +161,7 @@ impl Upkeep {
             argument(known, Type::TEXT_ARRAY),
             argument(self.started.elapsed() >= OLD_AFTER, Type::BOOL),
         ];
-        let found = request(pool, "SELECT granary.sweep_rows($1, $2, $3)", arguments).await?;
+        let found = request(pool, "SELECT granary.sweep_rows_v2($1, $2, $3)", arguments).await?;
         let has_more = found.first().is_some_and(|row| row.get(0));
         Ok(if has_more { PAUSE } else { ROUND })
     }
@@ -207,7 +191,7 @@ impl Table {
         let mut arguments: Vec<(&(dyn ToSql + Sync), Type)> =
             vec![(&id, Type::INT8), (&after, Type::BYTEA), (&last, Type::BYTEA)];
         arguments.extend(edits.arguments());
-        let statement = "SELECT granary.load_rows($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)";
+        let statement = "SELECT granary.load_rows_v2($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)";
         client.query_typed(statement, &arguments).await?;
         Ok(())
     }
@@ -277,7 +261,7 @@ impl Table {
             (&entries, Type::TEXT_ARRAY),
             (&unique, Type::INT8_ARRAY),
         ];
-        let statement = "SELECT granary.index_rows($1, $2, $3, $4, $5, $6)";
+        let statement = "SELECT granary.index_rows_v2($1, $2, $3, $4, $5, $6)";
         Ok(client.query_typed_one(statement, &arguments).await?.get(0))
     }
 }

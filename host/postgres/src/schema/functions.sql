@@ -1,5 +1,13 @@
+-- The functions that every database has. Those through which a host writes, here and for rows, have the schema's version
+-- in their names. So a host of a release with an older schema can write nothing, even if it was frozen during the upgrade.
+
+-- The number in the first eight bytes. Only rows use it. It is here because the script with which a host of version 1
+-- creates the tables for rows also creates this function, and so fails.
+CREATE FUNCTION granary.leading_number(bytea) RETURNS bigint LANGUAGE sql IMMUTABLE
+AS $$ SELECT ('x' || encode(substr($1, 1, 8), 'hex'))::bit(64)::bigint $$;
+
 -- The fence. The second hash lets a host repeat an append whose outcome it does not know.
-CREATE FUNCTION granary.may_append(stored_ballot bigint, stored_hash bytea, ballot bigint, prev_hash bytea, hash bytea)
+CREATE FUNCTION granary.may_append_v2(stored_ballot bigint, stored_hash bytea, ballot bigint, prev_hash bytea, hash bytea)
 RETURNS boolean LANGUAGE sql IMMUTABLE
 AS 'SELECT stored_ballot = ballot AND (stored_hash = prev_hash OR stored_hash = hash)';
 
@@ -9,7 +17,7 @@ AS 'SELECT stored_ballot = ballot AND (stored_hash = prev_hash OR stored_hash = 
 
 -- Returns the accepted grains. The UPDATE is what fences: a plain SELECT of the ballot would take no lock, and so let
 -- the old owner commit what the new one never sees. A repeat writes too, so that its commit waits for the standbys.
-CREATE FUNCTION granary.append(
+CREATE FUNCTION granary.append_v2(
     p_ids bytea[], p_hashes bytea[], p_seqs bigint[], p_revisions bigint[], p_states smallint[], p_dues bigint[],
     p_dead_letters boolean[], p_heads bytea[], p_chunks bytea[], p_ballots bigint[], p_prev_hashes bytea[]
 ) RETURNS TABLE (o_id bytea, o_compact_bytes bigint) LANGUAGE plpgsql {index_plans} AS $$
@@ -24,7 +32,7 @@ BEGIN
         FROM unnest(p_ids, p_ballots, p_prev_hashes, p_hashes, p_seqs, p_revisions, p_states, p_dues, p_dead_letters,
                     p_heads, p_chunks)
             AS i (id, ballot, prev_hash, hash, seq, revision, state, due_ms, has_dead_letters, head, chunk)
-        WHERE g.id = ANY (ARRAY[i.id]) AND granary.may_append(g.ballot, g.hash, i.ballot, i.prev_hash, i.hash)
+        WHERE g.id = ANY (ARRAY[i.id]) AND granary.may_append_v2(g.ballot, g.hash, i.ballot, i.prev_hash, i.hash)
         RETURNING g.id, g.seq, g.is_repeat, g.log_bytes, g.image_bytes, i.chunk
     ), stored AS (
         INSERT INTO granary.chunks (id, seq, bytes) SELECT a.id, a.seq, a.chunk FROM accepted a WHERE NOT a.is_repeat
@@ -35,7 +43,7 @@ END $$;
 
 -- Returns all the grains, whoever owns them now. Their chunks must be read by a later statement, because this one's
 -- snapshot may lack those of an append that it waits for.
-CREATE FUNCTION granary.acquire(
+CREATE FUNCTION granary.acquire_v2(
     p_host bytea, p_incarnation bigint, p_ids bytea[], p_kinds text[], p_keys bytea[], p_preempted bigint[],
     p_losers bytea[]
 ) RETURNS SETOF granary.grains LANGUAGE plpgsql {index_plans} AS $$
@@ -53,7 +61,7 @@ BEGIN
 END $$;
 
 -- Returns the grains that are worth compacting before they rest. A lost release is harmless, so it waits for no disk.
-CREATE FUNCTION granary.release(p_ids bytea[], p_ballots bigint[])
+CREATE FUNCTION granary.release_v2(p_ids bytea[], p_ballots bigint[])
 RETURNS TABLE (o_id bytea, o_compact_bytes bigint) LANGUAGE plpgsql {index_plans} AS $$
 BEGIN
     SET LOCAL synchronous_commit = off;
@@ -73,7 +81,7 @@ BEGIN
 END $$;
 
 -- Deletes the empty grains that dead hosts have not released.
-CREATE FUNCTION granary.collect() RETURNS void LANGUAGE plpgsql {index_plans} AS $$
+CREATE FUNCTION granary.collect_v2() RETURNS void LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     gone bytea[];
 BEGIN
@@ -116,7 +124,7 @@ BEGIN
 END $$;
 
 -- Replaces the chunks up to p_seqs by an image, unless the grain was acquired or compacted since they were read.
-CREATE FUNCTION granary.compact(
+CREATE FUNCTION granary.compact_v2(
     p_ids bytea[], p_ballots bigint[], p_image_seqs bigint[], p_log_bytes bigint[], p_seqs bigint[], p_images bytea[]
 ) RETURNS void LANGUAGE plpgsql {index_plans} AS $$
 BEGIN
@@ -152,7 +160,7 @@ BEGIN
 END $$;
 
 -- Returns one row per host, or one without a host if there is none.
-CREATE FUNCTION granary.heartbeat(
+CREATE FUNCTION granary.heartbeat_v2(
     p_host bytea, p_incarnation bigint, p_address text, p_weight bigint, p_zone text, p_is_member boolean,
     p_is_first boolean, p_expiry_ms bigint, p_version bigint
 ) RETURNS TABLE (
@@ -188,7 +196,7 @@ BEGIN
         SET LOCAL synchronous_commit = off;
     END IF;
     RETURN QUERY
-    SELECT c.version, (SELECT coalesce(sum(t.version), 0)::bigint FROM granary.tables t),
+    SELECT c.version, (SELECT coalesce(sum(t.version), 0)::bigint FROM granary.metadata t),
         h.host, h.incarnation, h.address, h.weight, h.zone, h.epoch
     FROM granary.cluster c LEFT JOIN granary.hosts h ON true ORDER BY h.host;
 END $$;

@@ -3,6 +3,4 @@
 --
 -- A host first names the indexes, behind the barrier. From then on, whoever stores a row without one of them takes it out
 -- of the list in the same transaction. A later search that finds no other such row confirms the list.
---
--- 0.4.0 lacks this table. Its hosts follow the rule all the same, because they write only through the functions.
 CREATE TABLE granary.row_built (tab bigint PRIMARY KEY, indexes bigint[] NOT NULL, is_confirmed boolean NOT NULL);

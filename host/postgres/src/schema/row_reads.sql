@@ -272,7 +272,7 @@ BEGIN
 END $$;
 
 -- p_list is NULL to ask only for the end of the list. Returns nothing unless the table is loaded.
-CREATE FUNCTION granary.changed_rows(p_kind text, p_since bigint, p_list bigint, p_after bigint[], p_limit bigint)
+CREATE FUNCTION granary.changed_rows_v2(p_kind text, p_since bigint, p_list bigint, p_after bigint[], p_limit bigint)
 RETURNS TABLE (o_list bigint, o_next bigint[], o_keys bytea[], o_unread_ms bigint, o_is_lost boolean)
 LANGUAGE plpgsql {index_plans} AS $$
 BEGIN

@@ -1,6 +1,6 @@
 -- Grains' rows and their index entries. All of it can be made again from the grains.
 
--- One row. It is apart from granary.migrations, because hosts of earlier releases refuse a higher version there.
+-- One row, which exists once these tables do. granary.migrations has the version of the whole schema.
 CREATE TABLE granary.row_schema (version int PRIMARY KEY);
 INSERT INTO granary.row_schema VALUES (1);
 

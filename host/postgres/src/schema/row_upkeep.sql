@@ -8,7 +8,7 @@ CREATE FUNCTION granary.is_unused(used_at timestamptz) RETURNS boolean LANGUAGE 
 AS $$ SELECT used_at < now() - interval '20 s' $$;
 
 -- Without its index, turns no longer claim a value, so an earlier check for duplicates says nothing.
-CREATE FUNCTION granary.void_checks(p_kind text, p_index bigint, p_first bigint)
+CREATE FUNCTION granary.void_checks_v2(p_kind text, p_index bigint, p_first bigint)
 RETURNS void LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     own bigint;
@@ -19,7 +19,7 @@ BEGIN
 END $$;
 
 -- Raises the table's fence, and removes an index's marks if the check is a new one.
-CREATE FUNCTION granary.begin_check(p_kind text, p_since bigint, p_index bigint, p_number bigint, p_fence bigint)
+CREATE FUNCTION granary.begin_check_v2(p_kind text, p_since bigint, p_index bigint, p_number bigint, p_fence bigint)
 RETURNS void LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     t granary.row_tables;
@@ -37,7 +37,7 @@ BEGIN
 END $$;
 
 -- Records a check that has found no duplicates, unless it has been overtaken or forgotten.
-CREATE FUNCTION granary.pass_check(p_kind text, p_since bigint, p_index bigint, p_number bigint)
+CREATE FUNCTION granary.pass_check_v2(p_kind text, p_since bigint, p_index bigint, p_number bigint)
 RETURNS void LANGUAGE plpgsql {index_plans} AS $$
 BEGIN
     UPDATE granary.row_indexes SET passed = p_number WHERE id = p_index AND begun = p_number
@@ -46,7 +46,7 @@ END $$;
 
 -- Notes that a host uses these indexes, and returns the locked table; NULL if the host should ask again later.
 -- p_is_settled says that the host has had its layout for long enough to drop what others used before.
-CREATE FUNCTION granary.use_rows(p_kind text, p_since bigint, p_indexes bigint[], p_is_settled boolean)
+CREATE FUNCTION granary.use_rows_v2(p_kind text, p_since bigint, p_indexes bigint[], p_is_settled boolean)
 RETURNS bigint LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     t granary.row_tables;
@@ -148,7 +148,7 @@ END $$;
 
 -- Says what a host should do for a table that it has locked: 'load', 'index', 'wait' for another host, ask 'again', or
 -- 'rest'.
-CREATE FUNCTION granary.next_chore(p_tab bigint, p_indexes bigint[], p_worker bigint, p_kept_ms bigint, p_kept bigint)
+CREATE FUNCTION granary.next_chore_v2(p_tab bigint, p_indexes bigint[], p_worker bigint, p_kept_ms bigint, p_kept bigint)
 RETURNS TABLE (o_tab bigint, o_chore text, o_loaded_to bytea) LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     t granary.row_tables;
@@ -183,7 +183,7 @@ END $$;
 
 -- Stores the rows that were read from the grains between two keys, ordered by ID. Every commit since the table was
 -- created has left a record if it changed the row, so what was read is still right for a grain without one.
-CREATE FUNCTION granary.load_rows(
+CREATE FUNCTION granary.load_rows_v2(
     p_tab bigint, p_from bytea, p_to bytea, p_ids bytea[], p_versions bigint[], p_modules bigint[],
     p_contents smallint[], p_shapes bigint[], p_jsons bytea[], p_indexes text[], p_entries text[], p_wanted text[],
     p_unique text[]
@@ -224,7 +224,7 @@ END $$;
 
 -- Enters rows into p_indexes, unless they have changed since they were read, and takes them out of dropped indexes.
 -- They stay in those of other hosts. p_unique has the unique ones of p_indexes. Returns how many rows were written.
-CREATE FUNCTION granary.index_rows(
+CREATE FUNCTION granary.index_rows_v2(
     p_tab bigint, p_indexes bigint[], p_keys bytea[], p_versions bigint[], p_entries text[], p_unique bigint[]
 ) RETURNS bigint LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
@@ -265,7 +265,7 @@ END $$;
 
 -- Drops the unused tables of p_without, which are types that this host knows to have no row, and with p_is_old those of
 -- types that it has never heard of. Then deletes some rows of a dropped table, and returns whether there was one.
-CREATE FUNCTION granary.sweep_rows(p_without text[], p_known text[], p_is_old boolean) RETURNS boolean
+CREATE FUNCTION granary.sweep_rows_v2(p_without text[], p_known text[], p_is_old boolean) RETURNS boolean
 LANGUAGE plpgsql {index_plans} AS $$
 DECLARE
     dropped bigint;

@@ -5,10 +5,6 @@
 
 -- Functions without settings of their own are called only by others, and inherit theirs.
 
--- The number in the first eight bytes.
-CREATE FUNCTION granary.leading_number(bytea) RETURNS bigint LANGUAGE sql IMMUTABLE
-AS $$ SELECT ('x' || encode(substr($1, 1, 8), 'hex'))::bit(64)::bigint $$;
-
 -- Waits for the commits that have looked their types' tables up, and holds back the next ones until this transaction
 -- ends. Without it, a commit that found no table could become visible after the table's load has read its grain.
 CREATE FUNCTION granary.raise_barrier() RETURNS void LANGUAGE plpgsql SET lock_timeout = '1s' AS $$
@@ -127,9 +123,9 @@ BEGIN
     END IF;
 END $$;
 
--- granary.append for a batch in which the grains p_edited change their rows. The arrays of text hold arrays, because
+-- granary.append_v2 for a batch in which the grains p_edited change their rows. The arrays of text hold arrays, because
 -- those differ in length. p_table_versions is NULL where a row is only repeated.
-CREATE FUNCTION granary.append_rows(
+CREATE FUNCTION granary.append_rows_v2(
     p_ids bytea[], p_hashes bytea[], p_seqs bigint[], p_revisions bigint[], p_states smallint[], p_dues bigint[],
     p_dead_letters boolean[], p_heads bytea[], p_chunks bytea[], p_ballots bigint[], p_prev_hashes bytea[],
     p_edited bytea[], p_versions bigint[], p_modules bigint[], p_contents smallint[], p_shapes bigint[],
@@ -152,7 +148,7 @@ BEGIN
         END LOOP;
     END IF;
     PERFORM set_config('granary.edited', string_agg(encode(e, 'hex'), ' '), true) FROM unnest(p_edited) e;
-    SELECT array_agg(a.o_id), array_agg(a.o_compact_bytes) INTO accepted, sizes FROM granary.append(
+    SELECT array_agg(a.o_id), array_agg(a.o_compact_bytes) INTO accepted, sizes FROM granary.append_v2(
         p_ids, p_hashes, p_seqs, p_revisions, p_states, p_dues, p_dead_letters, p_heads, p_chunks, p_ballots,
         p_prev_hashes
     ) a;

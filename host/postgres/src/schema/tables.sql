@@ -3,6 +3,8 @@ CREATE SEQUENCE granary.ballots;
 
 -- One row. The version rises whenever the list of hosts changes.
 CREATE TABLE granary.cluster (version bigint NOT NULL);
+-- Without this, a publication of all tables would make every update of a table without a key fail.
+ALTER TABLE granary.cluster REPLICA IDENTITY FULL;
 INSERT INTO granary.cluster VALUES (0);
 
 CREATE TABLE granary.hosts (
@@ -17,9 +19,13 @@ CREATE TABLE granary.hosts (
 );
 
 -- The revisions, the types' configuration and the certificate authority.
-CREATE TABLE granary.tables (id bytea PRIMARY KEY, version bigint NOT NULL, bytes bytea NOT NULL);
+CREATE TABLE granary.metadata (id bytea PRIMARY KEY, version bigint NOT NULL, bytes bytea NOT NULL);
 
-CREATE TABLE granary.modules (hash bytea PRIMARY KEY, bytes bytea NOT NULL, stored_at timestamptz NOT NULL DEFAULT now());
+CREATE TABLE granary.wasm_modules (
+    hash bytea PRIMARY KEY,
+    bytes bytea NOT NULL,
+    stored_at timestamptz NOT NULL DEFAULT now()
+);
 
 -- Each grain's owner and last commit. Most commits change no indexed column, and the free space keeps them HOT updates.
 CREATE TABLE granary.grains (
