@@ -38,6 +38,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use granary_core::resident::EncodedGrain;
+pub use granary_protocol::format_level::FULL_STOP_UPGRADE;
 use rustix::fs::{FileType, MemfdFlags, fstat, memfd_create};
 use rustix::net::sockopt::socket_acceptconn;
 
@@ -69,10 +70,9 @@ pub struct Handover {
     program: OwnedFd,
     arguments: OwnedFd,
     connections: Mutex<Vec<OwnedFd>>,
-    /// The application's listener. It follows the connections in the socket, where older releases ignore it.
+    /// The application's listener. It follows the connections in the socket.
     app: Option<OwnedFd>,
-    /// The text of the configuration file that `program` started with. Older releases send none. It follows the
-    /// connections in the socket, where those releases ignore it.
+    /// The text of the configuration file that `program` started with. It comes last in the socket.
     config_text: OnceLock<OwnedFd>,
     /// Whether this program got everything back after another one had failed.
     is_last: bool,
@@ -105,11 +105,7 @@ impl Handover {
     /// the host was started by.
     pub fn take() -> io::Result<Option<Handover>> {
         let handover = Handover::receive()?;
-        start_path::remember(
-            handover
-                .as_ref()
-                .is_some_and(|handover| !handover.is_from_older_release()),
-        );
+        start_path::remember(handover.is_some());
         Ok(handover)
     }
 
@@ -151,12 +147,6 @@ impl Handover {
     /// Whether another program was to take over, and has failed to start.
     pub fn is_back(&self) -> bool {
         self.is_last
-    }
-
-    /// Whether the previous binary is of a release that neither passes on its start path and configuration nor unblocks
-    /// signals at startup.
-    pub fn is_from_older_release(&self) -> bool {
-        self.config_text.get().is_none()
     }
 
     /// After a fallback, the text of the configuration file that this binary last served with. The file itself may be

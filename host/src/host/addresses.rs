@@ -10,7 +10,7 @@ use tokio::net::TcpSocket;
 
 use crate::config::HostConfig;
 
-/// The addresses of the running host. Empty if that host is of an older release.
+/// The addresses of the running host.
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
     /// The HTTP listener, which stays open during the restart.
@@ -22,7 +22,7 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    /// The lines that describe a host's addresses. Older releases skip them, because they are not module hashes.
+    /// The lines that describe a host's addresses.
     pub(super) fn lines(
         (http, app): (SocketAddr, Option<SocketAddr>),
         cluster: impl IntoIterator<Item = SocketAddr>,
@@ -48,14 +48,11 @@ impl Addresses {
 
     /// Binds and releases each address of `config` that the running host does not provide.
     pub(super) fn check(&self, config: &HostConfig) -> Result<(), String> {
-        // An older host does not list its ports, so any conflict may be with that host itself.
-        let is_unknown = self.http.is_none();
         let is_in_use = |error: &io::Error| error.kind() == ErrorKind::AddrInUse;
         let listen = config.listen;
         let mut failures = Vec::new();
         if !self.http.is_some_and(|bound| Addresses::satisfies(bound, listen))
             && let Err(error) = TcpListener::bind(listen)
-            && !(is_in_use(&error) && is_unknown)
         {
             let remedy = match self.http {
                 Some(bound) if is_in_use(&error) && bound.port() == listen.port() => {
@@ -73,7 +70,7 @@ impl Addresses {
         }
         if let Some(listen) = config.cluster.as_ref().map(|cluster| cluster.listen)
             && let Err(error) = UdpSocket::bind(listen)
-            && !(is_in_use(&error) && (is_unknown || self.cluster_ports.contains(&listen.port())))
+            && !(is_in_use(&error) && self.cluster_ports.contains(&listen.port()))
         {
             failures.push(cluster_failure(listen, &error));
         }
@@ -142,7 +139,5 @@ mod tests {
         }
         let both = running.check(&config(other_http, other_cluster)).unwrap_err();
         assert!(both.contains("--listen") && both.contains("--cluster-listen"), "{both}");
-        let older_release = Addresses::from_lines(&[]);
-        assert_eq!(older_release.check(&config(own_http, own_cluster)), Ok(()));
     }
 }

@@ -38,11 +38,6 @@ pub struct Restart {
 }
 
 impl Restart {
-    /// Whether [`Restart::run`] may be called with signals blocked.
-    pub fn unblocks_signals(&self) -> bool {
-        self.next.unblocks_signals
-    }
-
     /// Replaces the program. Returns only if neither the new one nor this one can be run. `config_text` is the
     /// configuration file as this host read it, which it gets back if the new binary fails to start.
     pub fn run(&self, config_text: &str) -> io::Error {

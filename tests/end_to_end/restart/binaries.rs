@@ -125,25 +125,12 @@ fn slow_signals_between_two_binaries_reach_the_new_one() {
     assert!(host.log().contains("stopped"), "{}", host.log());
 }
 
-/// Older releases do not unblock signals, so they would ignore SIGTERM forever.
 #[test]
-fn slow_an_older_binary_inherits_no_blocked_signals() {
+fn a_binary_of_an_earlier_release_is_rejected() {
     let host = Host::start();
-    let check = "cat >/dev/null; echo 'granary format level 4'; echo 'granary hand-over 1'; exit";
-    let show_mask =
-        r#"while read -r name mask; do [ "$name" != SigBlk: ] || echo "blocked $mask" >&2; done </proc/$$/status"#;
-    host.order_restart(Some(&wrapper(&host.scratch().join("granary"), check, show_mask)))
-        .expect(202);
-    until_started(&host, 2);
-    assert!(host.log().contains("blocked 0000000000000000"), "{}", host.log());
-}
-
-#[test]
-fn a_binary_below_the_format_level_is_rejected() {
-    let host = Host::start();
-    let check = "cat >/dev/null; echo 'granary hand-over 1'; exit";
+    let check = "cat >/dev/null; echo 'granary format level 4'; echo 'granary hand-over 2'; exit";
     let older = wrapper(&host.scratch().join("granary"), check, ":");
     let rejected = cli::granary(&host, &["restart", "--binary", &older]);
     let said = &rejected.expect(1).stderr;
-    assert!(said.contains("only supports format level 1"), "{said}");
+    assert!(said.contains("is of release 0.5.0 or earlier"), "{said}");
 }

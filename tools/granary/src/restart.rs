@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use granary_api::cluster::{BinaryStatus, HostStatus, RestartRequest, Restarting};
+use granary_host::restart::FULL_STOP_UPGRADE;
+use serde_json::Value;
 use ureq::http::Method;
 
 use crate::client::Client;
@@ -30,6 +32,7 @@ impl Restart {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let binary = absolute(self.binary)?;
         let client = Client::new(&self.target);
+        refuse_earlier_release(&client)?;
         let request = RestartRequest { host: None, binary };
         let progress = Progress::new("checking the new binary and restarting");
         let requested = Instant::now();
@@ -51,6 +54,25 @@ impl Restart {
         out!("restarted in {took_ms} ms: {memories}");
         Ok(())
     }
+}
+
+/// Fails if the host is of a release from which no planned restart leads to this one. Such a host has only hosts of those
+/// releases in its cluster.
+pub(crate) fn refuse_earlier_release(client: &Client) -> Result<(), Failure> {
+    // Only this field, because the rest of an earlier release's status may differ from ours.
+    let status: Value = client.get("/v1/cluster")?;
+    match status["version"].as_str().filter(|version| is_earlier(version)) {
+        Some(version) => Err(Failure::Refused(format!(
+            "no host was restarted: the host runs granary {version}, which cannot hand over to 0.6.0 or later, nor run \
+             beside it: {FULL_STOP_UPGRADE}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn is_earlier(version: &str) -> bool {
+    let mut numbers = version.split('.').map(str::parse::<u32>);
+    matches!((numbers.next(), numbers.next()), (Some(Ok(0)), Some(Ok(..=5))))
 }
 
 /// Waits until the host runs a binary that started after `requested`, and returns the host's ID.
@@ -76,4 +98,15 @@ fn until_restarted(client: &Client, requested: Instant) -> Result<String, Failur
 pub(crate) fn absolute(binary: Option<PathBuf>) -> Result<Option<PathBuf>, Failure> {
     let binary = binary.map(std::path::absolute).transpose();
     binary.map_err(|error| Failure::Usage(format!("--binary: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_releases_before_0_6_are_earlier() {
+        assert!(["0.1.0", "0.4.0", "0.5.0", "0.5.9"].into_iter().all(is_earlier));
+        assert!(!["0.6.0", "0.10.0", "1.0.0", "1.5.0"].into_iter().any(is_earlier));
+    }
 }

@@ -50,7 +50,9 @@ pub(crate) fn run(
 ) -> Result<(), Failure> {
     if restart::asked() {
         signals::unblock();
-        return confirm(&settings(None)?);
+        // First, so that an older host hears of the way to upgrade, whatever else is wrong with its settings.
+        let inventory = restart::inventory().map_err(|error| Failure::Refused(error.to_string()))?;
+        return confirm(&settings(None)?, inventory);
     }
     signals::block();
     let guard = ExecGuard::install().map_err(|error| Failure::Refused(format!("cannot handle signals: {error}")))?;
@@ -60,7 +62,7 @@ pub(crate) fn run(
     let config_text = config_text.transpose().map_err(unusable)?.flatten();
     let ended = settings(config_text).and_then(|settings| start(settings, &guard, &mut before, when_ready));
     match (ended, before) {
-        (Err(failure), Some(before)) if !before.is_back() && guard.may_exec(!before.is_from_older_release()) => {
+        (Err(failure), Some(before)) if !before.is_back() && guard.may_exec() => {
             note!("granary: {failure}; falling back to the previous binary and settings");
             Err(unreplaced(&before.give_back()))
         }
@@ -163,7 +165,7 @@ async fn serve(
         Ended::Restart(restart) => {
             supervisor::tell(State::Restarting);
             output.flush();
-            match guard.may_exec(restart.unblocks_signals()) {
+            match guard.may_exec() {
                 true => Err(unreplaced(&restart.run(&settings.config_text))),
                 false => Ok(()),
             }
@@ -213,9 +215,8 @@ async fn start_unless_stopped(
 }
 
 /// Gets ready what a host with these settings would need to take over from the one that asks, and tells it so.
-fn confirm(settings: &Settings) -> Result<(), Failure> {
+fn confirm(settings: &Settings, inventory: Vec<String>) -> Result<(), Failure> {
     let _output = logging::start(settings.log);
-    let inventory = restart::inventory().map_err(|error| Failure::Refused(error.to_string()))?;
     let prepared = runtime()?.block_on(prepare(&settings.config, inventory));
     prepared.map_err(|error| Failure::Refused(settings.sources.explain(&error.to_string())))?;
     restart::confirm().map_err(|error| Failure::Refused(error.to_string()))

@@ -81,14 +81,8 @@ impl ExecGuard {
     }
 
     /// Sets the main thread's mask for `exec`, and returns false if the host was told to stop instead.
-    ///
-    /// A binary that does not unblock signals must not inherit them blocked, or it could never be stopped.
-    pub(crate) fn may_exec(&self, next_unblocks_signals: bool) -> bool {
-        if next_unblocks_signals {
-            block();
-        } else {
-            unblock();
-        }
+    pub(crate) fn may_exec(&self) -> bool {
+        block();
         !self.is_stopped.load(Ordering::SeqCst)
     }
 }

@@ -1,22 +1,14 @@
 //! The list of what one program of a host leaves to the next.
 //!
 //! ```text
-//! granary hand-over 1
-//! host (16 bytes), memory limit, instances
-//! connections: their number, then for each the bytes that were read and not used
-//! grains: their number, then a [`ResidentGrain`] each, in the order of their slots
-//! blake3 of all that (32 bytes)
-//! ```
-//!
-//! With parked grains that list is wrapped in a second format. Without any it stands alone, so that older releases can
-//! read it and keep the connections.
-//!
-//! ```text
-//! granary hand-over 2
-//! the offset of the index (8 bytes, little-endian), padded to 64 bytes with the line
-//! the parked grains' records
-//! index: the list above behind its length; the number of parked grains, then id, offset and length of each
-//! blake3 of the index (32 bytes)
+//! granary hand-over 3
+//! the offset of the list (8 bytes, little-endian)
+//! the records of parked grains, from byte 64 on, if there are any
+//! list: host (16 bytes), memory limit, instances
+//!       connections: their number, then for each the bytes that were read and not used
+//!       grains: their number, then a [`ResidentGrain`] each, in the order of their slots
+//!       parked grains: their number, then id, offset and length of each
+//! blake3 of the list (32 bytes)
 //! ```
 //!
 //! A program that doesn't find exactly this starts from the disk.
@@ -33,10 +25,10 @@ use granary_core::resident::{EncodedGrain, ResidentGrain};
 use super::in_memory;
 use super::parked_records::{ParkedRecords, Place};
 
-/// The first line of the list.
-const LIST_LINE: &str = "granary hand-over 1\n";
-/// The first line of a manifest with parked grains. The two programs compare it before one leaves.
-pub(super) const NEWEST_LINE: &str = "granary hand-over 2\n";
+/// The two programs compare this line before one leaves.
+pub(super) const FIRST_LINE: &str = "granary hand-over 3\n";
+/// The first line and the offset of the list.
+const HEADER_LEN: usize = FIRST_LINE.len() + 8;
 /// The most bytes of grains' records. Grains beyond are read from the disk when they're called.
 const GRAINS_LIMIT: usize = 256 << 20;
 
@@ -71,27 +63,18 @@ pub enum ManifestError {
 impl Manifest<EncodedGrain> {
     /// Writes the list into a file in memory.
     pub(super) fn write(&self) -> io::Result<OwnedFd> {
-        let Some(ParkedRecords { file, places }) = &self.parked else {
-            return in_memory("granary-manifest", &self.encode());
+        let file = match &self.parked {
+            Some(parked) => parked.file.try_clone()?,
+            None => in_memory("granary-manifest", &[0; HEADER_LEN])?.into(),
         };
-        let mut index = Vec::new();
-        put_bytes(&mut index, &self.encode());
-        put_varint(&mut index, places.len() as u64);
-        for (id, place) in places {
-            index.extend_from_slice(&id.0);
-            put_varint(&mut index, place.offset);
-            put_varint(&mut index, place.len);
-        }
-        let hash = blake3::hash(&index);
-        index.extend_from_slice(hash.as_bytes());
         let offset = file.metadata()?.len();
-        file.write_all_at(&index, offset)?;
-        file.write_all_at(&[NEWEST_LINE.as_bytes(), &offset.to_le_bytes()].concat(), 0)?;
-        Ok(file.try_clone()?.into())
+        file.write_all_at(&self.encode(), offset)?;
+        file.write_all_at(&[FIRST_LINE.as_bytes(), &offset.to_le_bytes()].concat(), 0)?;
+        Ok(file.into())
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut out = LIST_LINE.as_bytes().to_vec();
+        let mut out = Vec::new();
         out.extend_from_slice(&self.host.0);
         put_varint(&mut out, self.memory_limit);
         put_varint(&mut out, self.instances);
@@ -107,6 +90,13 @@ impl Manifest<EncodedGrain> {
         }
         put_varint(&mut out, count);
         out.append(&mut grains);
+        let places = self.parked.as_ref().map_or(&[][..], |parked| &parked.places);
+        put_varint(&mut out, places.len() as u64);
+        for (id, place) in places {
+            out.extend_from_slice(&id.0);
+            put_varint(&mut out, place.offset);
+            put_varint(&mut out, place.len);
+        }
         let hash = blake3::hash(&out);
         out.extend_from_slice(hash.as_bytes());
         out
@@ -116,36 +106,21 @@ impl Manifest<EncodedGrain> {
 impl Manifest {
     /// Reads the list that another program has written.
     pub(super) fn read(file: OwnedFd) -> Result<Manifest, ManifestError> {
-        let (file, mut header) = (File::from(file), [0; NEWEST_LINE.len() + 8]);
+        let (file, mut header) = (File::from(file), [0; HEADER_LEN]);
         file.read_exact_at(&mut header, 0)?;
         let mut header = Reader::new(&header);
-        let line = header.take(NEWEST_LINE.len())?;
-        if line == LIST_LINE.as_bytes() {
-            return Ok(Manifest::decode(&super::read(file.into())?)?);
-        }
-        if line != NEWEST_LINE.as_bytes() {
-            return Err(header.error("`granary hand-over 1` or `2`").into());
+        if header.take(FIRST_LINE.len())? != FIRST_LINE.as_bytes() {
+            return Err(header.error("this release's first line").into());
         }
         let offset = u64::from_le_bytes(header.array()?);
-        let mut index = vec![0; file.metadata()?.len().saturating_sub(offset) as usize];
-        file.read_exact_at(&mut index, offset)?;
-        let mut reader = Reader::new(verified(&index)?);
-        let mut manifest = Manifest::decode(reader.bytes()?)?;
-        let mut places = Vec::new();
-        for _ in 0..reader.varint::<u64>()? {
-            let (id, offset, len) = (GrainId(reader.array()?), reader.varint()?, reader.varint()?);
-            places.push((id, Place { offset, len }));
-        }
-        reader.finish()?;
-        manifest.parked = Some(ParkedRecords { file, places });
-        Ok(manifest)
+        let mut list = vec![0; file.metadata()?.len().saturating_sub(offset) as usize];
+        file.read_exact_at(&mut list, offset)?;
+        Ok(Manifest::decode(&list, file)?)
     }
 
-    fn decode(bytes: &[u8]) -> Result<Manifest, DecodeError> {
+    /// Decodes the list of `file`, which also holds the records of parked grains.
+    fn decode(bytes: &[u8], file: File) -> Result<Manifest, DecodeError> {
         let mut reader = Reader::new(verified(bytes)?);
-        if reader.take(LIST_LINE.len())? != LIST_LINE.as_bytes() {
-            return Err(reader.error("`granary hand-over 1`"));
-        }
         let (host, memory_limit, instances) = (HostId(reader.array()?), reader.varint()?, reader.varint()?);
         let mut unread = Vec::new();
         for _ in 0..reader.varint::<u64>()? {
@@ -155,6 +130,11 @@ impl Manifest {
         for _ in 0..reader.varint::<u64>()? {
             grains.push(ResidentGrain::decode(&mut reader)?);
         }
+        let mut places = Vec::new();
+        for _ in 0..reader.varint::<u64>()? {
+            let (id, offset, len) = (GrainId(reader.array()?), reader.varint()?, reader.varint()?);
+            places.push((id, Place { offset, len }));
+        }
         reader.finish()?;
         Ok(Manifest {
             host,
@@ -162,7 +142,7 @@ impl Manifest {
             instances,
             unread,
             grains,
-            parked: None,
+            parked: (!places.is_empty()).then_some(ParkedRecords { file, places }),
         })
     }
 }
@@ -237,7 +217,7 @@ mod tests {
         assert_eq!(format!("{found:?}"), format!("{:?}", manifest(grains())));
         assert_eq!(parked.places, places);
         assert_eq!(&*second.read(&parked.file).unwrap(), b"second");
-        let header = 0..NEWEST_LINE.len() as u64 + 8;
+        let header = 0..HEADER_LEN as u64;
         for at in header.chain(second.offset + u64::from(second.len)..file.metadata().unwrap().len()) {
             let mut byte = [0];
             file.read_exact_at(&mut byte, at).unwrap();
@@ -249,14 +229,15 @@ mod tests {
 
     #[test]
     fn a_damaged_cut_or_foreign_one_is_refused() {
-        let good = written().encode();
-        assert!(Manifest::decode(&good).is_ok());
+        let good = crate::restart::read(written().write().unwrap()).unwrap();
+        let is_read = |bytes: &[u8]| Manifest::read(in_memory("manifest", bytes).unwrap()).is_ok();
+        assert!(is_read(&good));
         for at in 0..good.len() {
-            assert!(Manifest::decode(&good[..at]).is_err(), "cut at {at}");
+            assert!(!is_read(&good[..at]), "cut at {at}");
             let mut bad = good.clone();
             bad[at] ^= 1;
-            assert!(Manifest::decode(&bad).is_err(), "flipped at {at}");
+            assert!(!is_read(&bad), "flipped at {at}");
         }
-        assert!(Manifest::decode(&[&good[..], b"x"].concat()).is_err());
+        assert!(!is_read(&[&good[..], b"x"].concat()));
     }
 }
