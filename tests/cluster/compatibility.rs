@@ -1,6 +1,7 @@
-//! Released data directories in a cluster, and rolling upgrades from a release. See docs/compatibility.md.
+//! Released data directories in a cluster, and upgrades under load. See docs/compatibility.md.
 
-use std::cell::Cell;
+mod full_stop_upgrade;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -66,10 +67,21 @@ fn released_clusters_open_whole() {
 }
 
 #[test]
-fn rolling_upgrade_by_rollout() {
-    let done = upgrade_under_load(|cluster, current, _| {
-        cli::granary(&cluster.hosts[0], &["rollout", "--binary", current.to_str().unwrap()]).ok();
-    });
+fn a_rollout_takes_every_host_to_the_new_binary_under_load() {
+    // A copy has its own path, so the switch is visible. `cp` makes it because a file that this process had open for
+    // writing during another thread's fork cannot be executed.
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let copy = directory.path().canonicalize().unwrap().join("granary");
+    cli::run(Command::new("cp").arg(built::granary()).arg(&copy)).ok();
+    let current = built::granary().canonicalize().unwrap();
+    let cluster = start_on(&copy, &[]);
+    assert_eq!(executables(&cluster), [copy.as_path(); 3]);
+
+    let mut load = Load::start(&cluster);
+    cli::granary(&cluster.hosts[0], &["rollout", "--binary", current.to_str().unwrap()]).ok();
+    load.serve(&cluster);
+    assert_eq!(executables(&cluster), [current.as_path(); 3]);
+    let done = load.check(&cluster);
     // Listeners stay open during a rollout, so on an idle machine clients do not even have to retry.
     soak::measured(
         &format!("{} retries during the rollout", done.repeats),
@@ -77,66 +89,55 @@ fn rolling_upgrade_by_rollout() {
     );
 }
 
-#[test]
-fn slow_rolling_upgrade_by_stop_and_start() {
-    upgrade_under_load(|cluster, current, serve| {
-        for at in 0..cluster.hosts.len() {
-            let host = &mut cluster.hosts[at];
-            assert!(host.stop().success());
-            host.set_binary(current);
-            host.start_again();
-            serve(cluster);
-        }
-    });
+/// Clients that keep writing during an upgrade, with and without idempotency keys.
+struct Load {
+    targets: Arc<Targets>,
+    repeaters: Repeaters,
+    writers: Writers,
+    rounds: usize,
 }
 
-/// Runs `upgrade` on three hosts of the previous release, and checks that every keyed call succeeds exactly once.
-///
-/// `upgrade` receives the current binary and a function that waits until the cluster has settled and served more calls.
-fn upgrade_under_load(upgrade: impl FnOnce(&mut Cluster, &Path, &dyn Fn(&Cluster))) -> Done {
-    // A copy has its own path, so the switch is visible even if both binaries are the same. `cp` makes it because a
-    // file that this process had open for writing during another thread's fork cannot be executed.
-    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let previous = directory.path().canonicalize().unwrap().join("granary");
-    cli::run(Command::new("cp").arg(built::previous()).arg(&previous)).ok();
-    let current = built::granary().canonicalize().unwrap();
-    let mut cluster = start_on(&previous);
-    assert_eq!(executables(&cluster), [previous.as_path(); 3]);
+impl Load {
+    /// Returns once the cluster has served some calls.
+    fn start(cluster: &Cluster) -> Load {
+        let mut random = Random::new(seed::of_this_run());
+        let targets = Arc::new(Targets::new(cluster));
+        let mut load = Load {
+            // A call waits throughout a full stop.
+            repeaters: Repeaters::start(&targets, (4, 6), 4 * wait::PATIENCE, &mut random),
+            writers: Writers::start_at(targets.clone(), 1, 6, &mut random),
+            targets,
+            rounds: 0,
+        };
+        load.serve(cluster);
+        load
+    }
 
-    let mut random = Random::new(seed::of_this_run());
-    let targets = Arc::new(Targets::new(&cluster));
-    let repeaters = Repeaters::start(&targets, (4, 6), wait::PATIENCE, &mut random);
-    let writers = Writers::start_at(targets.clone(), 1, 6, &mut random);
-    // A cluster of 8bdc53f has no format level, and refuses these features until its last host is upgraded.
-    let has_features = cluster.hosts[0].view()["cluster"]["format_level"].is_u64();
-    let rounds = Cell::new(0);
-    let serve = |cluster: &Cluster| {
-        targets.take(cluster);
+    /// Waits until the hosts that run now have settled and served more calls.
+    fn serve(&mut self, cluster: &Cluster) {
+        self.targets.take(cluster);
         cluster.settle();
-        writers.until_acknowledged(soak::or(30, 1_000));
-        // The previous release ran this call. Every later mix of binaries must return its cached reply.
+        self.writers.until_acknowledged(soak::or(30, 1_000));
+        // The first binary ran this call, and later ones must return its cached reply.
         for host in &cluster.hosts {
             assert_eq!(keyed_call(host, "counter/once/add", "[1]", "once").integer(), 1);
         }
-        if has_features {
-            rounds.set(rounds.get() + 1);
-            check_features(cluster, rounds.get());
-        }
-    };
-    serve(&cluster);
-    upgrade(&mut cluster, &current, &serve);
-    serve(&cluster);
-    assert_eq!(executables(&cluster), [current.as_path(); 3]);
+        self.rounds += 1;
+        check_features(cluster, self.rounds);
+    }
 
-    let ledger = writers.stop();
-    let done = repeaters.done();
-    println!("{} keyed calls, {} retries", done.answered, done.repeats);
-    repeaters::check(&cluster, &done);
-    writers::check(&cluster, ledger);
-    done
+    /// Stops the clients, and checks that no acknowledged call is lost and that every keyed call ran exactly once.
+    fn check(self, cluster: &Cluster) -> Done {
+        let ledger = self.writers.stop();
+        let done = self.repeaters.done();
+        println!("{} keyed calls, {} retries", done.answered, done.repeats);
+        repeaters::check(cluster, &done);
+        writers::check(cluster, ledger);
+        done
+    }
 }
 
-/// Has every host use the features that need other hosts, so that their RPCs cross between releases in both directions.
+/// Has every host use the features that need other hosts, on top of what earlier rounds have stored.
 ///
 /// `round` counts the calls of this function from 1.
 fn check_features(cluster: &Cluster, round: usize) {
@@ -168,20 +169,33 @@ fn check_features(cluster: &Cluster, round: usize) {
     }
 }
 
-/// Three hosts on `binary`, with the counter of the oldest release that can be upgraded host by host. An older host need
-/// not accept a newer SDK's modules.
-fn start_on(binary: &Path) -> Cluster {
+/// Three hosts on `binary`, with the counter of 0.5.0, which need not accept a newer SDK's modules.
+fn start_on(binary: &Path, flags: &[&str]) -> Cluster {
     let prepare = || {
-        let mut host = member().compiling();
+        let mut host = prepared_member(port::own(), flags).compiling();
+        // Clients keep calling a host that is stopped, so no other test's host may get its port.
+        host.add_flags(&["--listen", &port::own().to_string()]);
         host.set_binary(binary);
         host
     };
-    let counter = releases::all()[1].unpack("stopped").module("counter");
+    let counter = releases::with_applications()[0].unpack("stopped").module("counter");
     let mut cluster = Cluster::of(prepare);
     cluster.hosts[0].start_again();
-    cluster.hosts[0].client().deploy("counter", &counter).expect(201);
-    cluster.admit(prepare());
-    cluster.admit(prepare());
+    // 0.5.0 refuses the parameter that allows this module today.
+    let deployed = match built::previous().filter(|previous| previous == binary) {
+        Some(_) => cluster.hosts[0].client().deploy("counter", &counter),
+        None => releases::deploy(&cluster.hosts[0], "counter", &counter),
+    };
+    deployed.expect(201);
+    for mut host in [prepare(), prepare()] {
+        if flags.contains(&"--storage") {
+            host.take_machine_code_of(&cluster.hosts[0]);
+            host.start_again();
+            cluster.hosts.push(host);
+        } else {
+            cluster.admit(host);
+        }
+    }
     cluster.settle();
     wait::until_equal("every host has the type", true, || {
         cluster

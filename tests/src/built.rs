@@ -8,9 +8,9 @@ pub fn granary() -> PathBuf {
     existing(named("GRANARY_BIN").unwrap_or_else(|| release_folder().join("granary")))
 }
 
-/// The binary that rolling upgrades start from: `GRANARY_PREVIOUS_BIN`, or the current binary if that is unset.
-pub fn previous() -> PathBuf {
-    named("GRANARY_PREVIOUS_BIN").map_or_else(granary, existing)
+/// The binary of 0.5.0, if `GRANARY_PREVIOUS_BIN` names it.
+pub fn previous() -> Option<PathBuf> {
+    named("GRANARY_PREVIOUS_BIN").map(existing)
 }
 
 /// The program that starts hosts with a fault, see tests/sabotaged.

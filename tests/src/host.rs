@@ -509,7 +509,8 @@ impl Host {
         });
     }
 
-    fn log_path(&self) -> PathBuf {
+    /// The file with the host's log.
+    pub fn log_path(&self) -> PathBuf {
         self.folder.path().join("host.log")
     }
 }

@@ -44,7 +44,7 @@ pub(super) struct Part {
 /// All parts, the quick ones first.
 pub(super) fn all(workspace: &Workspace, options: &Options) -> Result<Vec<Part>, String> {
     let mut parts = user_paths();
-    parts.extend(upgrades(workspace)?);
+    parts.push(upgrade());
     parts.extend(suites(options));
     parts.extend(faults(options.seed));
     parts.extend(searches(workspace, options)?);
@@ -114,20 +114,14 @@ fn user_paths() -> Vec<Part> {
     parts
 }
 
-fn upgrades(workspace: &Workspace) -> Result<Vec<Part>, String> {
-    let part = |release: String| {
-        let (name, summary) = (
-            format!("upgrade-{release}"),
-            "three hosts upgraded one by one under load",
-        );
-        Part::new(&name, summary, tools::UPGRADE, move |session| {
-            let binary = previous_release::build(session.workspace, &release)?;
-            let variables = [survey::soak_size(), ("GRANARY_PREVIOUS_BIN", binary)];
-            session.xtask(&variables, "test --jobs 1 --test cluster rolling_upgrade");
-            Ok(())
-        })
-    };
-    Ok(previous_release::upgradable(workspace)?.into_iter().map(part).collect())
+fn upgrade() -> Part {
+    let summary = "three hosts of 0.5.0, stopped under load and started with the new binary; mixes are refused";
+    Part::new("upgrade", summary, tools::UPGRADE, |session| {
+        let binary = previous_release::build(session.workspace, previous_release::RELEASE)?;
+        let variables = [survey::soak_size(), ("GRANARY_PREVIOUS_BIN", binary)];
+        session.xtask(&variables, "test --jobs 1 --test cluster full_stop_upgrade");
+        Ok(())
+    })
 }
 
 /// The test suites, at soak size and on other servers.
@@ -298,10 +292,7 @@ mod tests {
     #[test]
     fn a_name_selects_a_part_or_a_group() {
         assert_eq!(selected(&["--only", "fuzz,sdk-c"]).unwrap(), ["sdk-c", "fuzz"]);
-        assert_eq!(
-            selected(&["--upgrade"]).unwrap()[..2],
-            ["upgrade-8bdc53f", "upgrade-b32cbec"]
-        );
+        assert_eq!(selected(&["--upgrade"]).unwrap(), ["upgrade"]);
         assert_eq!(selected(&["--shipped"]).unwrap(), [SHIPPED]);
         assert!(selected(&["--only", "sd"]).unwrap_err().contains("`sd`"));
     }

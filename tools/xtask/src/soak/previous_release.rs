@@ -1,4 +1,4 @@
-//! Builds releases from git history, for the rolling upgrade tests.
+//! Builds the previous release from git history, for the tests of an upgrade.
 //!
 //! A release is built once, from its own sources and lock file, and its binary is kept in `target/releases`.
 
@@ -10,8 +10,8 @@ use std::process::Command;
 use crate::work::run_quietly;
 use crate::workspace::Workspace;
 
-/// The released commits, oldest first.
-const RELEASES: &str = "tests/releases/RELEASES";
+/// The commit of 0.5.0, the last release that cannot run beside this one.
+pub(super) const RELEASE: &str = "7504adb0";
 
 /// Our `dev` profile, which older releases lack. Cargo reuses a dependency only if these settings are the same.
 const PROFILE: [&str; 6] = [
@@ -25,12 +25,6 @@ const PROFILE: [&str; 6] = [
 
 /// Runs rustc for the release's own crates. Light optimization is enough to serve the tests' load.
 const WRAPPER: &str = "#!/bin/sh\nexec \"$@\" -Copt-level=1 -Cdebuginfo=0\n";
-
-/// The releases from which a cluster upgrades host by host: all but the first, which shares no peer protocol with others.
-pub(super) fn upgradable(workspace: &Workspace) -> Result<Vec<String>, String> {
-    let releases = fs::read_to_string(workspace.root.join(RELEASES)).map_err(|error| format!("{RELEASES}: {error}"))?;
-    Ok(releases.split_whitespace().skip(1).map(str::to_owned).collect())
-}
 
 /// Returns the path of the release's binary, after building it if it is not there.
 pub(super) fn build(workspace: &Workspace, release: &str) -> Result<String, String> {

@@ -59,7 +59,7 @@ pub(super) const FUZZ: &[Tool] = &[Debian("c++", "g++")];
 pub(super) const OPENAPI: &[Tool] = &[NODE, NPM, PYTHON, Debian("java", "default-jre-headless")];
 pub(super) const SCRIPTS: &[Tool] = &[CURL, NODE, NPM, PYTHON, Debian("pkill", "procps")];
 pub(super) const SEAWEEDFS: &[Tool] = &[Conda("weed", "seaweedfs=4.18")];
-pub(super) const UPGRADE: &[Tool] = &[GIT, XZ];
+pub(super) const UPGRADE: &[Tool] = &[GIT, XZ, POSTGRES, Debian("pgbouncer", "pgbouncer")];
 pub(super) const PACKAGE: &[Tool] = &[
     GIT,
     IP,
