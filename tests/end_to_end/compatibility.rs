@@ -6,6 +6,7 @@ use granary_tests::{Host, Request, built, wait};
 
 mod effects;
 mod guides;
+mod schema;
 mod stores;
 mod tasks;
 
@@ -50,17 +51,16 @@ fn released_modules_run_upgrade_and_roll_back() {
                 assert_eq!(reply.integer(), value, "{path}");
                 assert_eq!(reply.header("granary-revision"), Some(revision), "{path}");
             };
-            host.client().deploy(kind, &fixture.module(kind)).expect(201);
+            releases::deploy(&host, kind, &fixture.module(kind)).expect(201);
             check("written", write, "[5]", 5, "1");
             check("read", write, "[7]", 7, "1");
 
-            host.client().deploy(kind, &built::module_bytes(kind)).expect(201);
+            releases::deploy(&host, kind, &built::module_bytes(kind)).expect(201);
             check("written", write, "[5]", 10, "2");
             check("read", read, "", 7, "2");
 
             // `written` goes through the old module's `load`; `read` gets its old memory back.
-            let rollback = Request::new("POST", format!("/v1/modules/{kind}/rollback"));
-            host.client().send(&rollback).expect(200);
+            assert_eq!(releases::roll_back(&host, kind), 1);
             check("written", write, "[5]", 15, "1");
             check("read", read, "", 7, "1");
         }
@@ -75,8 +75,8 @@ fn released_modules_run_upgrade_and_roll_back() {
 }
 
 #[test]
-fn no_released_name_is_missing() {
-    let mut released = surface::recorded(&releases::all());
+fn no_released_name_is_missing_unless_the_changelog_names_it() {
+    let mut released = surface::recorded();
     // Names that never existed show that the check can fail.
     let controls = [
         ("granary absent", "--help"),
@@ -87,7 +87,8 @@ fn no_released_name_is_missing() {
     for (place, name) in controls {
         released.entry(place.to_owned()).or_default().insert(name.to_owned());
     }
-    let missing = surface::missing(&released, &surface::observe(&released));
+    let changelog = std::fs::read_to_string(built::repository().join("CHANGELOG.md")).unwrap();
+    let missing = surface::missing(&released, &surface::observe(&released), &changelog);
     assert_eq!(missing, controls.map(|(place, name)| format!("{place}: {name}")));
 }
 

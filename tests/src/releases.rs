@@ -98,6 +98,18 @@ pub fn keyed_call(host: &Host, path: &str, body: &str, key: &str) -> Reply {
     send(host, &request.header("idempotency-key", key).body(body))
 }
 
+/// Deploys a module, whether or not it or the type's current one has the rules of an earlier edition.
+pub fn deploy(host: &Host, kind: &str, module: &[u8]) -> Reply {
+    let request = Request::new("PUT", format!("/v1/modules/{kind}?allow={kind}.edition"));
+    host.client().send(&request.body(module))
+}
+
+/// Rolls a type back, and returns the revision that is current now.
+pub fn roll_back(host: &Host, kind: &str) -> Value {
+    let request = Request::new("POST", format!("/v1/deploys/rollback?types={kind}"));
+    host.client().send(&request).value()["types"][0]["module"]["revision"].take()
+}
+
 /// The same code with an extra custom section, which makes it a new revision.
 pub fn revised(module: &[u8], tag: u8) -> Vec<u8> {
     [module, &[0, 3, 1, b'r', tag]].concat()

@@ -65,7 +65,9 @@ fn check_open_orders(host: &Host) {
     .ok();
     let modules = effects::TYPES.map(built::module);
     let [stock, order] = modules.each_ref().map(|path| path.to_str().unwrap());
-    cli::granary(host, &["deploy", stock, order, "--allow-breaking", "--allow-stuck"]).ok();
+    let mut deploy = vec!["deploy", stock, order, "--allow-breaking", "--allow-stuck"];
+    deploy.extend(["--allow", "checkout-stock.edition", "--allow", "checkout-order.edition"]);
+    cli::granary(host, &deploy).ok();
     for key in ["1", "2"] {
         host.client()
             .call(&format!("checkout-order/{key}/pay"), r#"["card"]"#)

@@ -1,9 +1,9 @@
-//! Waiting tasks, rows, mounts and secrets of every release survive, and its TypeScript project still builds.
+//! Waiting tasks, rows, mounts and secrets of every release survive, and TypeScript projects since 0.5.0 still build.
 
 use granary_tests::postgres::{self, Postgres};
 use granary_tests::releases::stores::{Store, Stores};
 use granary_tests::releases::{self, tasks};
-use granary_tests::{Host, cli, wait};
+use granary_tests::{Host, cli};
 
 use crate::typescript::{has_tools, link_packages};
 
@@ -28,16 +28,7 @@ fn released_tasks_and_rows_survive_in_a_database() {
         server.load(&database, &fixture.path().join("database.sql"));
         let url = server.url(&database);
         let host = Host::start_with(&[tasks::flags(&key), vec!["--storage", &url]].concat());
-        wait::until_equal("the functions for rows are updated", "row_built".to_owned(), || {
-            server.sql(
-                &database,
-                "SELECT tablename FROM pg_tables WHERE tablename = 'row_built'",
-            )
-        });
-        assert_eq!(host.view()["cluster"]["format_level"], 4, "before the first call");
         tasks::check(&host);
-        // Hosts of 0.4.0 refuse any other.
-        assert_eq!(server.sql(&database, "SELECT version FROM granary.row_schema"), "1");
     }
 }
 
@@ -46,7 +37,7 @@ fn slow_a_released_typescript_project_is_deployed_over_its_waiting_tasks() {
     if !has_tools("compatibility::tasks") {
         return;
     }
-    for release in releases::with_tasks() {
+    for release in releases::with_applications() {
         let (stores, key) = (Stores::of(&release, "tasks"), tasks::key());
         let project = stores.path("project");
         link_packages(&project, &release.0, &["package.json"]);
@@ -59,7 +50,7 @@ fn slow_a_released_typescript_project_is_deployed_over_its_waiting_tasks() {
         stores.check(&[Store::Directory], &tasks::flags(&key), |host, _| {
             tasks::check(host);
             cli::granary_in(&project, host, &["deploy"], &[]).ok();
-            tasks::check_rebuilt(host, &release);
+            tasks::check_rebuilt(host);
         });
     }
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{get, keyed_call, read_json, revisions};
-use crate::{Host, Request, wait};
+use super::{get, keyed_call, read_json, revisions, roll_back};
+use crate::{Host, wait};
 
 /// Data directories and their expected contents.
 #[derive(Debug)]
@@ -85,12 +85,10 @@ impl Fixture {
 
     /// Rolls the counters back by one revision.
     pub fn roll_back(&mut self, host: &Host) {
-        let reply = host
-            .client()
-            .send(&Request::new("POST", "/v1/modules/counter/rollback"));
+        let revision = roll_back(host, "counter");
         let revisions = self.facts["revisions"]["counter"].as_array_mut().unwrap();
         let current = revisions.iter().position(|revision| revision[2] == true).unwrap();
-        assert_eq!(reply.value()["revision"], revisions[current - 1][0]);
+        assert_eq!(revision, revisions[current - 1][0]);
         revisions[current][2] = false.into();
         revisions[current - 1][2] = true.into();
     }

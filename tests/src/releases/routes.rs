@@ -1,6 +1,6 @@
 //! Requests every route and collects statuses, headers, JSON fields, error codes and metrics.
 //!
-//! A request's method, path and case are its key in each `surface.json`: add requests, but do not change existing ones.
+//! A request's method, path and case are its key in `surface.json`: add requests, but do not change existing ones.
 //! The types in those paths are only names: the modules are `counter`, `bank`, `approval` and the recorded `depot`.
 
 mod applications;
@@ -87,7 +87,7 @@ impl Observer {
         self.send("PUT /v1/modules/counter", &counter);
         self.send("PUT /v1/modules/counter (again)", &counter);
         self.send("PUT /v1/modules/counter (no module)", "no module");
-        self.send("POST /v1/modules/counter/rollback (first revision)", "");
+        self.send("POST /v1/deploys/rollback?types=counter (first revision)", "");
         self.send("PUT /v1/modules/bank", built::module_bytes("bank"));
         for (case, header, value, body) in [
             ("", "idempotency-key", "k", "[1]"),
@@ -123,7 +123,7 @@ impl Observer {
         );
         self.send("POST /v1/modules/counter/upgrade", "");
         self.send("GET /v1/modules/counter/upgrade", "");
-        self.send("POST /v1/modules/counter/rollback", "");
+        self.send("POST /v1/deploys/rollback?types=counter", "");
         self.send("DELETE /v1/grains/counter/a", "");
 
         // A bank account cannot load a counter's state.

@@ -1,11 +1,12 @@
 //! The names that programs depend on: commands, flags, variables, settings, routes, fields, error codes and metrics.
 //!
-//! The same code records a release's `surface.json` and observes the current binary.
+//! The same code records a release's `surface.json` and observes the current binary. Only the newest release has that
+//! file, and a name in it may go only if the first section of the changelog names it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use super::{Release, read_json, routes};
+use super::{all, read_json, routes};
 use crate::{built, cli};
 
 /// Levels of subcommands, as in `granary authority rotate`.
@@ -27,18 +28,15 @@ const SECTIONS: [&str; 10] = [
 /// Names, grouped by where they appear: a command, a section of `granary.toml` or a request.
 pub type Surface = BTreeMap<String, BTreeSet<String>>;
 
-/// The union of the releases' recorded names.
-pub fn recorded(releases: &[Release]) -> Surface {
-    let mut all = Surface::new();
-    for release in releases {
-        let surface: Surface = serde_json::from_value(read_json(&release.path("surface.json"))).unwrap();
-        for (place, names) in surface {
-            // The fields of a grain's row are the guest's.
-            let names = names.into_iter().filter(|name| !name.contains("[].row."));
-            all.entry(place).or_default().extend(names);
-        }
+/// The newest release's names.
+pub fn recorded() -> Surface {
+    let file = all().last().unwrap().path("surface.json");
+    let mut surface: Surface = serde_json::from_value(read_json(&file)).unwrap();
+    for names in surface.values_mut() {
+        // The fields of a grain's row are the guest's.
+        names.retain(|name| !name.contains("[].row."));
     }
-    all
+    surface
 }
 
 /// The current binary's names. Commands and settings in `released` are tried even if unlisted, as they may be aliases.
@@ -58,14 +56,44 @@ pub fn observe(released: &Surface) -> Surface {
     found
 }
 
-/// The names in `released` that `found` lacks.
-pub fn missing(released: &Surface, found: &Surface) -> Vec<String> {
+/// The names in `released` that `found` lacks, unless the first section of `changelog` has them in backticks.
+///
+/// If a whole command or route is gone, that counts instead of its names. A word in capitals, such as `TYPE`, stands for
+/// any segment of a path.
+pub fn missing(released: &Surface, found: &Surface, changelog: &str) -> Vec<String> {
+    let section = changelog.split("\n## ").nth(1).unwrap_or_default();
+    let spans = Vec::from_iter(section.split('`').skip(1).step_by(2));
     let mut missing = Vec::new();
     for (place, names) in released {
-        let is_gone = |name: &&String| found.get(place).is_none_or(|found| !found.contains(*name));
-        missing.extend(names.iter().filter(is_gone).map(|name| format!("{place}: {name}")));
+        let is_lost = |name: &&String| match found.get(place) {
+            Some(found) => !found.contains(*name) && !spans.iter().any(|span| has_name(span, name)),
+            None => !spans.iter().any(|span| is_place(span, place)),
+        };
+        missing.extend(names.iter().filter(is_lost).map(|name| format!("{place}: {name}")));
     }
     missing
+}
+
+fn is_place(span: &str, place: &str) -> bool {
+    let place = place.split(" (").next().unwrap();
+    let [span, place] = [span, place].map(|text| Vec::from_iter(text.split('/')));
+    let is_wildcard = |segment: &str| !segment.is_empty() && segment.chars().all(|c| c.is_ascii_uppercase());
+    span.len() == place.len()
+        && span
+            .iter()
+            .zip(place)
+            .all(|(ours, theirs)| *ours == theirs || is_wildcard(ours))
+}
+
+/// A metric goes by its first word, as in `granary_turns_total counter`. All else goes by its last, as in
+/// `.members[].zone` or `header allow`.
+fn has_name(span: &str, name: &str) -> bool {
+    let word = if name.starts_with("granary_") {
+        words(name).next()
+    } else {
+        words(name).last()
+    };
+    word.is_some_and(|word| words(span).any(|other| other == word))
 }
 
 /// Collects the flags and variables of a command and its subcommands from `--help`.
@@ -138,4 +166,34 @@ fn settings(section: &str, mut candidates: BTreeSet<String>) -> BTreeSet<String>
 fn words(text: &str) -> impl Iterator<Item = String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_');
     words.filter(|word| !word.is_empty()).map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_what_the_first_section_of_the_changelog_names_may_be_missing() {
+        let released = json!({
+            "POST /v1/modules/counter/rollback (again)": ["status 200"],
+            "POST /v1/modules/counter/upgrade": ["status 200"],
+            "GET /v1/modules": [".modules[].edition", ".modules[].type"],
+            "granary up": ["--data", "--static", "--static-fallback", "--zone"],
+            "metrics": ["granary_gone_total counter", "granary_lost_total counter"],
+        });
+        let found = json!({ "GET /v1/modules": [], "granary up": ["--data"], "metrics": [] });
+        let [released, found] = [released, found].map(|names| serde_json::from_value(names).unwrap());
+        let changelog = "# Changelog\n\n## 2\n\n`POST /v1/modules/TYPE/rollback`, `up --static`, `edition`, type, \
+            `granary_gone_total`, `counter`\n\n## 1\n\n`--zone`\n";
+        let expected = [
+            "GET /v1/modules: .modules[].type",
+            "POST /v1/modules/counter/upgrade: status 200",
+            "granary up: --static-fallback",
+            "granary up: --zone",
+            "metrics: granary_lost_total counter",
+        ];
+        assert_eq!(missing(&released, &found, changelog), expected);
+    }
 }

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Release, get, keyed_call};
+use super::{get, keyed_call};
 use crate::secrets::{Key, SECRET};
 use crate::{Client, Host, Request, cli, keys, mounts, tasks, wait};
 
@@ -63,16 +63,14 @@ pub fn check(host: &Host) {
     assert_eq!(get(host, "/v1/grains/account/hooks/counts"), json!([0, 1]));
 }
 
-/// After [`check`] and a deploy of the project: the last task ends, and the rules are still those of its edition.
-pub fn check_rebuilt(host: &Host, release: &Release) {
+/// After [`check`] and a deploy of the project: the last task ends, and a call that throws is undone.
+pub fn check_rebuilt(host: &Host) {
     keyed_call(host, "account/c/confirm", r#"["5678"]"#, "confirm").expect(200);
     until_names(host, "account/byName", &["ann", "bob 1234", "cy 5678"]);
     let refused = host.client().call("account/a/refuse", "[]");
     refused.problem(422, "guest_error");
     assert_eq!(refused.header("granary-revision"), Some("2"));
-    let counts = get(host, "/v1/grains/account/a/counts");
-    // A call that throws commits in the project of 0.4.0, which is of edition 2.
-    assert_eq!(counts, json!([u8::from(release.0 == "7a745a0"), 0]));
+    assert_eq!(get(host, "/v1/grains/account/a/counts"), json!([0, 0]));
 }
 
 /// Sends the same delivery each time, signed with `key`, and returns the status.

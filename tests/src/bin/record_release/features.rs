@@ -2,11 +2,11 @@
 
 use granary_tests::keys::Keys;
 use granary_tests::releases::stores::Store;
-use granary_tests::releases::{self, Release, application, editions, effects, tasks};
+use granary_tests::releases::{Release, application, effects, tasks};
 use granary_tests::{Host, cli, past};
 use serde_json::Value;
 
-use crate::modules::{self, DEPOT, LOGIN, module};
+use crate::modules::{self, DEPOT, module};
 use crate::staging::{Database, Staging};
 
 /// A killed host's directory, a backup, an archive, an export and a PostgreSQL dump.
@@ -79,28 +79,6 @@ pub(crate) fn record_application(release: &Release) {
     std::fs::write(staging.path("depot.wasm"), depot).unwrap();
     std::fs::copy(public_key, staging.path("public.pem")).unwrap();
     staging.compress(&release.archive("application"));
-}
-
-/// Does nothing for a later release, which need not build these modules.
-pub(crate) fn record_editions(release: &Release) {
-    if release.0 != releases::last_with_editions().0 {
-        return;
-    }
-    let (staging, key, server) = (Staging::new(), tasks::key(), editions::Server::bind());
-    let [depot, login] = [DEPOT, LOGIN].map(|source| modules::build_rust(release, source));
-    let module = |kind: &str| match kind {
-        "depot" => depot.clone(),
-        "login" => login.clone(),
-        guest => module(guest),
-    };
-    // The sockets and the requests stay open until their hosts have been killed.
-    let mut connections = Vec::new();
-    add_stores(&staging, &tasks::flags(&key), |host| {
-        let (facts, open) = editions::fill(host, module, &server);
-        connections.push(open);
-        facts
-    });
-    staging.compress(&release.archive("editions"));
 }
 
 /// Adds a killed host's directory, its backup and a PostgreSQL dump. `fill` returns the facts for the check.

@@ -1,7 +1,7 @@
 //! `record_release RELEASE [FIXTURE...]` writes a release's fixtures to `tests/releases/RELEASE`, by default all of them.
 //!
 //! `GRANARY_BIN` and `GRANARY_GUESTS` must name that release's build. It needs PostgreSQL, npm, Python and xz. Existing
-//! fixtures are never overwritten.
+//! fixtures are never overwritten, but the release's `surface.json` replaces that of the release before.
 #![allow(clippy::unwrap_used, reason = "test tooling fails by panicking")]
 
 mod features;
@@ -12,7 +12,7 @@ mod transactions;
 
 use std::process::Command;
 
-use granary_tests::releases::{Release, surface};
+use granary_tests::releases::{self, Release, surface};
 use granary_tests::{built, cli};
 use serde_json::json;
 
@@ -21,14 +21,13 @@ use crate::staging::{Staging, write_json};
 type Record = fn(&Release);
 
 /// The surface comes after `application`, whose module it uses.
-const FIXTURES: [(&str, Record); 9] = [
+const FIXTURES: [(&str, Record); 8] = [
     ("killed.tar.xz", history::record_host),
     ("cluster.tar.xz", history::record_cluster),
     ("effects.tar.xz", features::record_effects),
     ("tasks.tar.xz", features::record_tasks),
     ("application.tar.xz", features::record_application),
     ("transactions.tar.xz", transactions::record),
-    ("editions.tar.xz", features::record_editions),
     ("guides.tar.xz", record_guides),
     ("surface.json", record_surface),
 ];
@@ -59,4 +58,11 @@ fn record_guides(release: &Release) {
 fn record_surface(release: &Release) {
     let names = surface::observe(&surface::Surface::new());
     write_json(&release.path("surface.json"), &json!(names));
+    let others = releases::all().into_iter().filter(|other| other.0 != release.0);
+    for file in others
+        .map(|other| other.path("surface.json"))
+        .filter(|file| file.exists())
+    {
+        std::fs::remove_file(file).unwrap();
+    }
 }

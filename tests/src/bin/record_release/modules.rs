@@ -6,9 +6,8 @@ use std::process::Command;
 use granary_tests::releases::Release;
 use granary_tests::{built, cli};
 
-/// The sources of the types that are no guests of the workspace.
+/// The source of the type that is no guest of the workspace.
 pub(crate) const DEPOT: &str = include_str!("guests/depot.rs");
-pub(crate) const LOGIN: &str = include_str!("guests/login.rs");
 
 /// The module of one of the workspace's guests.
 pub(crate) fn module(kind: &str) -> Vec<u8> {

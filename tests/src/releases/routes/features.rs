@@ -19,7 +19,8 @@ impl Observer {
         self.send("GET /v1/modules/courier", "");
         self.send("GET /v1/modules/counter/footprint", "");
         let next = revised(&built::module_bytes("counter"), 0);
-        self.send("POST /v1/modules/counter/dry-run", next);
+        let dry_run = format!("POST /v1/deploys?modules=counter:{}&dry_run=true", next.len());
+        self.note("POST /v1/deploys?dry_run=true", &request(&dry_run).body(next));
         self.send("POST /v1/cluster/resume", "");
         self.send("DELETE /v1/modules/counter (unconfirmed)", "");
     }
