@@ -1,5 +1,6 @@
 // Turns a source map into the table of src/runtime/stack.ts.
 
+import { ORIGIN_PACKAGE, ORIGIN_PROJECT, ORIGIN_SDK } from '../src/runtime/host.ts';
 import type { FirstLines } from '../src/testing/lines.ts';
 
 export interface SourceMap {
@@ -17,6 +18,8 @@ export interface Positions {
   table: Uint32Array;
   /** The files, and prefixes such as `src/index.ts:Account+` for the lines that count from an anchor. */
   sources: string[];
+  /** For `Setup.origins`. */
+  origins: number[];
   firstLines: FirstLines;
 }
 
@@ -26,6 +29,8 @@ export function positionTable({ mappings, sources }: SourceMap, anchors?: Anchor
   const indexes = new Map<string, number>();
   const firstLines: FirstLines = {};
   const isPackage = sources.map((file) => file.includes('node_modules/'));
+  // The bundle begins with esbuild's helpers, which have no source.
+  const origins = [0, ORIGIN_SDK];
   let [source, sourceLine, sourceColumn] = [0, 0, 0];
   mappings.split(';').forEach((segments, line) => {
     let column = 0;
@@ -36,6 +41,8 @@ export function positionTable({ mappings, sources }: SourceMap, anchors?: Anchor
       source += sourceStep;
       sourceLine += lineStep;
       sourceColumn += sourceColumnStep;
+      const origin = !sources[source] ? ORIGIN_SDK : isPackage[source] ? ORIGIN_PACKAGE : ORIGIN_PROJECT;
+      if (origin !== origins.at(-1)) origins.push(line, origin);
       if (!sources[source] || (isPackage[source] && table.at(-4) === line)) continue;
       const file = sources[source] as string;
       const statements = anchors?.get(file);
@@ -52,7 +59,7 @@ export function positionTable({ mappings, sources }: SourceMap, anchors?: Anchor
       );
     }
   });
-  return { table: new Uint32Array(table), sources: [...indexes.keys()], firstLines };
+  return { table: new Uint32Array(table), sources: [...indexes.keys()], origins, firstLines };
 }
 
 /** Whether the bundle has code from one of these lines, which are listed by file and count from zero. */

@@ -54,7 +54,7 @@ const OWN_SOURCES = [
  * @type {Record<string, string[]>}
  */
 const INCLUDED = {
-  'internals.c': ['cycles.c', 'jobs.c', 'objects.c', 'resolvers.c'],
+  'internals.c': ['cycles.c', 'jobs.c', 'objects.c'],
   'canonical.c': ['generated.inc'],
 };
 const QUICKJS_SOURCES = ['dtoa.c', 'libunicode.c'];

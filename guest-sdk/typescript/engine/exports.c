@@ -30,7 +30,7 @@ struct Turn granary_turn;
 static JSRuntime *rt;
 static JSContext *ctx;
 // The functions of handler.ts, in the order of its array.
-enum { DESCRIBE, CALL, SAVE, LOAD, CHECK, REJECTED, OWNER_OF_JOB, FUNCTIONS };
+enum { DESCRIBE, CALL, SAVE, LOAD, CHECK, REJECTED, FUNCTIONS };
 static JSValue functions[FUNCTIONS];
 
 // `result<list<u8>, fault>`
@@ -224,7 +224,6 @@ void granary_initialize(const uint8_t *bytecode, size_t bytecode_length, const c
     JS_FreeValue(ctx, checked(JS_EvalFunction(ctx, script)));
     JSValue handler = JS_GetPropertyStr(ctx, host, "handler");
     for (int i = 0; i < FUNCTIONS; i++) functions[i] = checked(JS_GetPropertyUint32(ctx, handler, i));
-    granary_owner_of_job = functions[OWNER_OF_JOB];
     granary_freeze(ctx);
     granary_start_collector(rt);
     end_turn();

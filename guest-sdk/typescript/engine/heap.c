@@ -3,7 +3,7 @@
 // A grain costs the bytes in which it differs from the base image, and a turn logs the bytes that it changed. With
 // zeroed and merged free chunks, garbage is in neither. A chunk looks like this, and its block is aligned to 8 bytes:
 //
-//     +0   size | IN_USE | PREVIOUS_FREE | SEALED
+//     +0   size | IN_USE | PREVIOUS_FREE
 //     +4   the block; in a free chunk, `next` and `previous` of its bin
 //     -4   in a free chunk, the size again
 //
@@ -22,7 +22,7 @@
 #include "heap.h"
 #include "hooks.h"
 
-enum { IN_USE = 1, PREVIOUS_FREE = 2, SEALED = 4, FLAGS = GRANARY_CHUNK_FLAGS };
+enum { IN_USE = 1, PREVIOUS_FREE = 2, FLAGS = GRANARY_CHUNK_FLAGS };
 enum { HEADER = sizeof(uint32_t), SMALLEST = 16, WASM_PAGE = 65536 };
 // Below this size each bin holds one size. Above it there are four bins for each power of two.
 enum { EXACT_SIZES = 512, BINS = 160 };
@@ -235,13 +235,10 @@ void *realloc(void *block, size_t length) {
 
 size_t malloc_usable_size(void *block) { return block ? granary_block_size(block) : 0; }
 
-bool granary_is_sealed(const void *block) { return chunk_of(block)->head & SEALED; }
-
 void granary_seal_heap(void) {
     heap.sealed_top = heap.top;
     for (uint32_t bin = 0; bin < BINS; bin++) {
         for (Chunk *chunk; (chunk = heap.bins[bin]);) chunk->head = take(chunk) | IN_USE;
     }
     // Its address would not tell, since a block of the base image can be freed and used again.
-    for (Chunk *chunk = first_chunk(); (char *)chunk < heap.top; chunk = chunk_at(chunk, size_of(chunk))) chunk->head |= SEALED;
 }

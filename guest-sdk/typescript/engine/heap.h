@@ -7,9 +7,6 @@
 // Ends initialization. The gaps that it left are never used again, so that a grain's allocations share few pages.
 void granary_seal_heap(void);
 
-// Whether top-level code has allocated the block.
-bool granary_is_sealed(const void *block);
-
 // The bits of a chunk's header that are not part of its size.
 enum { GRANARY_CHUNK_FLAGS = 7 };
 

@@ -46,17 +46,11 @@ int granary_copied(JSContext *ctx, JSValueConst original, JSValueConst copy);
 // calls its method `granary.onRead`, if strings have one, with the index of that end. Returns -1 after an exception.
 int granary_read_code(JSContext *ctx, JSValueConst string, uint32_t index);
 
-// Whether another task than the current owner has created this function of the script.
-bool granary_is_foreign(JSValueConst function);
-
-// Before a call of such a function, makes its creator the owner if it is a queue's job. False after an exception.
-bool granary_switch_owner(JSContext *ctx, JSValueConst function);
-
 // What a new function remembers of the code that creates it. Zero stands for no task.
 uint32_t granary_creator(void);
 
-// Updates `granary_in_foreign_code` for a call of a function that has a creator. `is_job` says that the owner was switched for it.
-void granary_enter(JSValueConst function, bool is_job);
+// The value of `granary_in_foreign_code` during a call of a function that is not native.
+uint8_t granary_enter(JSValueConst function, JSValueConst this_value);
 
 // A flag of `JS_CallInternal`, which says that `granary_enter` has run for this call.
 #define GRANARY_ENTERED (1 << 8)

@@ -307,6 +307,8 @@ NATIVE(job_owners) { return granary_job_owners(ctx); }
 
 NATIVE(dependents) { return granary_dependents(ctx, argv[0], JS_ToBool(ctx, argv[1])); }
 
+NATIVE(is_pending) { return JS_NewBool(ctx, JS_PromiseState(ctx, argv[0]) == JS_PROMISE_PENDING); }
+
 NATIVE(continuations) { return granary_continuations(ctx, argv[0]); }
 
 NATIVE(drop_jobs) {
@@ -384,6 +386,7 @@ static const struct {
     {"jobOwners", 0, job_owners},
     {"dropJobs", 3, drop_jobs},
     {"dependents", 2, dependents},
+    {"isPending", 1, is_pending},
     {"continuations", 1, continuations},
     {"kindOf", 1, kind_of},
     {"fieldInitializer", 1, field_initializer},

@@ -228,4 +228,3 @@ static bool is_private_field(JSRuntime *rt, JSAtom atom) {
 #include "cycles.c"
 #include "jobs.c"
 #include "objects.c"
-#include "resolvers.c"

@@ -3,34 +3,66 @@
 int64_t granary_owner;
 bool granary_mark;
 uint8_t granary_in_foreign_code;
-bool granary_requires_binding, granary_in_method;
+bool granary_in_method;
 
-// A function that foreign code has created belongs to no known task, and all methods that are not tasks count as one creator.
-// `SHARED` is a flag beside the creator.
-static const uint32_t UNKNOWN_CREATOR = 0x7fffffff, METHOD = 0x7ffffffe, SHARED = 0x80000000;
+// A function's `creator` has a task's number, above the flags of `granary_in_foreign_code` at its creation. All methods that
+// are not tasks count as one creator.
+enum { FLAG_BITS = 2, METHOD = (1 << 30) - 1 };
+
+// An object has room for only 15 bits of its creator: after its flags, and in a field that only QuickJS's pools use.
+_Static_assert(JS_ARENA_LARGE_BLOCKS_ONLY, "an object's creator uses a field of the pools");
 
 static uint32_t current_creator(void) {
-    uint32_t task = granary_owner >> 1 & UNKNOWN_CREATOR;
+    uint32_t task = granary_owner >> 1 & METHOD;
     return !task && granary_in_method ? METHOD : task;
 }
 
-uint32_t granary_creator(void) { return granary_in_foreign_code ? UNKNOWN_CREATOR : current_creator(); }
+uint32_t granary_creator(void) { return current_creator() << FLAG_BITS | granary_in_foreign_code; }
 
-void granary_enter(JSValueConst function, bool is_job) {
-    uint32_t *creator = &JS_VALUE_GET_OBJ(function)->u.func.creator;
-    if ((*creator & ~SHARED) == current_creator()) {
-        granary_in_foreign_code &= ~GRANARY_FOREIGN;
-        // As in `granary_is_foreign`, what its creator calls itself is no job, and serves whoever calls it later.
-        if (!granary_requires_binding && !is_job && !(*creator & SHARED)) *creator |= SHARED;
-    } else if (!(*creator & SHARED)) {
-        granary_in_foreign_code |= GRANARY_FOREIGN;
+int granary_origin(JSValueConst function) {
+    while (JS_GetClassID(function) == JS_CLASS_BOUND_FUNCTION) function = JS_VALUE_GET_OBJ(function)->u.bound_function->func_obj;
+    if (!js_class_has_bytecode(JS_GetClassID(function))) return GRANARY_NATIVE;
+    return JS_VALUE_GET_OBJ(function)->u.func.function_bytecode->origin;
+}
+
+void granary_set_origins(JSContext *ctx, JSValueConst lines) {
+    JSObject *origins = JS_VALUE_GET_OBJ(lines);
+    struct list_head *link;
+    list_for_each(link, &ctx->rt->gc_obj_list) {
+        JSGCObjectHeader *header = list_entry(link, JSGCObjectHeader, link);
+        if (JS_GC_TYPE(header) != JS_GC_OBJ_TYPE_FUNCTION_BYTECODE) continue;
+        JSFunctionBytecode *code = (JSFunctionBytecode *)header;
+        JSValue *pairs = origins->u.array.u.values;
+        // QuickJS counts lines from one.
+        for (uint32_t i = 0; i < origins->u.array.count && JS_VALUE_GET_INT(pairs[i]) < code->line_num; i += 2) {
+            code->origin = JS_VALUE_GET_INT(pairs[i + 1]);
+        }
     }
+}
+
+static bool is_of_other_task(JSValueConst value) {
+    if (!JS_IsObject(value)) return false;
+    JSObject *object = JS_VALUE_GET_OBJ(value);
+    uint16_t creator = object->creator_high << 8 | js_rc(object)->block_size_idx;
+    return creator && creator != (granary_owner >> 1 & 0x7fff);
+}
+
+uint8_t granary_enter(JSValueConst function, JSValueConst this_value) {
+    uint32_t creator = JS_VALUE_GET_OBJ(function)->u.func.creator, task = creator >> FLAG_BITS;
+    int origin = granary_origin(function);
+    if (creator && task != current_creator()) {
+        bool needs_binding = origin == GRANARY_PROJECT && task && task != METHOD;
+        return granary_in_foreign_code | GRANARY_FOREIGN | (needs_binding ? GRANARY_UNBOUND : 0);
+    }
+    // The task's own callback serves that task, whoever calls it. A package's may be that of a queue, and serve any task.
+    if (creator && origin == GRANARY_PROJECT) return creator & ((1 << FLAG_BITS) - 1);
+    // A queue's entry may be an instance, whose method starts a top-level function as another task's job.
+    bool is_foreign_method = origin == GRANARY_PACKAGE && granary_owner > 0 && is_of_other_task(this_value);
+    return granary_in_foreign_code | (is_foreign_method ? GRANARY_FOREIGN : 0);
 }
 
 // The jobs that wait for a step of their task, oldest first.
 static struct list_head deferred = LIST_HEAD_INIT(deferred);
-
-static JSJobEntry *running;
 
 static JSJobEntry *job_at(struct list_head *link) { return list_entry(link, JSJobEntry, link); }
 
@@ -119,9 +151,7 @@ bool granary_run_jobs(JSContext *ctx, JSValueConst watcher) {
         granary_mark = job_at(link)->is_marked;
         granary_in_foreign_code = job_at(link)->is_foreign;
         bool is_announced = JS_IsUndefined(watcher) || announce(ctx, job_at(link), watcher);
-        running = job_at(link);
         bool has_run = is_announced && JS_ExecutePendingJob(ctx->rt, &of_job) >= 0;
-        running = NULL;
         granary_owner = owner;
         granary_mark = false;
         granary_in_foreign_code = was_foreign;
@@ -130,15 +160,47 @@ bool granary_run_jobs(JSContext *ctx, JSValueConst watcher) {
     return true;
 }
 
-JSValue granary_job_owners(JSContext *ctx) {
+static void defer_owned_jobs(JSRuntime *rt) {
     struct list_head *link, *next;
-    list_for_each_safe(link, next, &ctx->rt->job_list) {
+    list_for_each_safe(link, next, &rt->job_list) {
         if (task_of(link)) defer(link);
     }
+}
+
+JSValue granary_job_owners(JSContext *ctx) {
+    defer_owned_jobs(ctx->rt);
     JSValue owners = JS_NewArray(ctx);
     uint32_t count = 0;
+    struct list_head *link;
     list_for_each(link, &deferred) JS_SetPropertyUint32(ctx, owners, count++, JS_NewInt64(ctx, task_of(link)));
     return owners;
+}
+
+// The function that a job will call or resume, if any.
+static JSValueConst function_of(JSJobEntry *job) {
+    if (job->job_func == js_promise_resolve_thenable_job) {
+        // The `then` of the SDK's promises is as good as the native one. A queue calls it to await another task's job.
+        return granary_origin(job->argv[2]) == GRANARY_SDK ? JS_UNDEFINED : job->argv[2];
+    }
+    if (job->job_func != promise_reaction_job) return job->argc > 0 ? job->argv[0] : JS_UNDEFINED;
+    JSValueConst handler = job->argv[2];
+    JSClassID kind = JS_GetClassID(handler);
+    if (kind == JS_CLASS_ASYNC_FUNCTION_RESOLVE || kind == JS_CLASS_ASYNC_FUNCTION_REJECT) {
+        return JS_VALUE_GET_OBJ(handler)->u.async_function_data->func_state.frame.cur_func;
+    }
+    if (kind != JS_CLASS_C_FUNCTION_DATA) return handler;
+    JSCFunctionDataRecord *record = JS_VALUE_GET_OBJ(handler)->u.c_function_data_record;
+    if (record->func == js_promise_then_finally_func) return record->data[1];
+    if (record->func != js_async_generator_resolve_function) return handler;
+    JSAsyncGeneratorData *generator = JS_GetOpaque(record->data[0], JS_CLASS_ASYNC_GENERATOR);
+    bool has_frame = generator->state != JS_ASYNC_GENERATOR_STATE_COMPLETED && generator->state != JS_ASYNC_GENERATOR_STATE_AWAITING_RETURN;
+    return has_frame ? generator->func_state.frame.cur_func : handler;
+}
+
+// Whether a job runs code that tasks may share: that of a package, or of another task.
+static bool is_shared(JSJobEntry *job) {
+    int origin = granary_origin(function_of(job));
+    return origin == GRANARY_PACKAGE || (origin != GRANARY_NATIVE && job->is_foreign & GRANARY_UNBOUND);
 }
 
 // Another task may await what this job would have settled, and must not wait forever.
@@ -147,54 +209,54 @@ static JSValue abandon(JSContext *ctx, JSJobEntry *job, JSValueConst reason) {
     if (job->job_func != promise_reaction_job) return JS_UNDEFINED;
     JSValueConst reject = job->argv[1], handler = job->argv[2];
     JSClassID kind = JS_GetClassID(handler);
-    if (kind_of_reaction(job) == JOB_RELAY) return promise_reaction_job(ctx, job->argc, vc(job->argv));
     if (kind == JS_CLASS_ASYNC_FUNCTION_RESOLVE || kind == JS_CLASS_ASYNC_FUNCTION_REJECT) {
         reject = JS_VALUE_GET_OBJ(handler)->u.async_function_data->resolving_funcs[1];
     }
+    fulfill_or_reject_promise(ctx, yielded_by(handler), reason, true);
     return JS_IsUndefined(reject) ? JS_UNDEFINED : JS_Call(ctx, reject, JS_UNDEFINED, 1, &reason);
 }
 
-void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason) {
-    int64_t owner = granary_owner;
-    granary_owner = task;
-    struct list_head *link, *next;
-    list_for_each_safe(link, next, &deferred) {
-        if (task_of(link) != task) continue;
-        JSJobEntry *job = job_at(link);
+static JSJobEntry *take_job(JSRuntime *rt, int64_t task, bool takes_shared) {
+    defer_owned_jobs(rt);
+    struct list_head *link;
+    list_for_each(link, &deferred) {
+        if (task_of(link) != task || (!takes_shared && is_shared(job_at(link)))) continue;
         list_del(link);
-        JSValue returned = abandon(ctx, job, reason);
-        JS_FreeValue(ctx, JS_IsException(returned) ? JS_GetException(ctx) : returned);
+        return job_at(link);
+    }
+    return NULL;
+}
+
+bool granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason, bool runs_shared) {
+    int64_t owner = granary_owner;
+    uint8_t was_foreign = granary_in_foreign_code;
+    JSValue returned = JS_UNDEFINED;
+    for (JSJobEntry *job; !JS_IsException(returned) && (job = take_job(ctx->rt, task, runs_shared));) {
+        granary_owner = job->owner;
+        granary_in_foreign_code = job->is_foreign;
+        // A native function, such as a `resolve`, only passes a result on.
+        bool runs = is_shared(job) || granary_origin(function_of(job)) == GRANARY_NATIVE;
+        returned = runs ? job->job_func(ctx, job->argc, vc(job->argv)) : abandon(ctx, job, reason);
+        JS_FreeValue(ctx, returned);
         for (int i = 0; i < job->argc; i++) JS_FreeValue(ctx, job->argv[i]);
         js_free(ctx, job);
     }
     granary_owner = owner;
+    granary_in_foreign_code = was_foreign;
+    return !JS_IsException(returned);
 }
 
-// `tail.then(job, job)`, or the `catch` of `tail.catch(() => {}).then(job)`.
-static bool is_queue_link(JSPromiseReactionData *on_value, JSPromiseReactionData *on_error, JSPromiseData *derived) {
-    if (!js_class_has_bytecode(JS_GetClassID(on_error->handler))) return false;
-    if (on_value->is_for_both) return true;
-    if (!JS_IsUndefined(on_value->handler) || !derived || list_empty(&derived->promise_reactions[0])) return false;
-    JSPromiseReactionData *next = list_entry(derived->promise_reactions[0].next, JSPromiseReactionData, link);
-    return next->owner && js_class_has_bytecode(JS_GetClassID(next->handler));
-}
-
-JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches, bool sharing_fate) {
+JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches) {
     JSValue dependents = JS_NewArray(ctx);
     JSPromiseData *data = JS_GetOpaque(promise, JS_CLASS_PROMISE);
     if (!data || JS_IsException(dependents)) return dependents;
-    // Each `then` adds one reaction to either list.
-    struct list_head *link, *error_link = &data->promise_reactions[1];
+    struct list_head *link;
     uint32_t count = 0;
     list_for_each(link, &data->promise_reactions[0]) {
-        error_link = error_link->next;
         JSPromiseReactionData *reaction = list_entry(link, JSPromiseReactionData, link);
         JSValue next = settled_by(reaction->handler, reaction->resolving_funcs[0]);
         if (JS_IsNull(next) && with_catches) next = yielded_by(reaction->handler);
         JSPromiseData *derived = JS_GetOpaque(next, JS_CLASS_PROMISE);
-        bool is_settled = derived && derived->promise_state != JS_PROMISE_PENDING;
-        JSPromiseReactionData *on_error = list_entry(error_link, JSPromiseReactionData, link);
-        if (sharing_fate && (is_settled || is_queue_link(reaction, on_error, derived))) continue;
         bool is_last = derived && list_empty(&derived->promise_reactions[0]);
         if (!with_catches && is_last && JS_IsUndefined(reaction->handler)) continue;
         JS_SetPropertyUint32(ctx, dependents, count++, js_dup(next));
@@ -259,17 +321,4 @@ JSValue granary_continuations(JSContext *ctx, JSValueConst promise) {
         }
     }
     return places.array;
-}
-
-void granary_reassign(JSValueConst promise, int64_t from, int64_t to) {
-    JSPromiseData *data = JS_GetOpaque(promise, JS_CLASS_PROMISE);
-    for (int is_error = 0; data && is_error < 2; is_error++) {
-        struct list_head *link;
-        list_for_each(link, &data->promise_reactions[is_error]) {
-            JSPromiseReactionData *reaction = list_entry(link, JSPromiseReactionData, link);
-            if ((reaction->owner & ~1) != (from & ~1)) continue;
-            reaction->owner = to | (reaction->owner & 1);
-            reaction->is_foreign = false;
-        }
-    }
 }

@@ -80,7 +80,7 @@ const LAST_JOB = 'list_entry(ctx->rt->job_list.prev, JSJobEntry, link)';
 
 /**
  * Promise reactions and jobs remember their owner, whether they are foreign code, and whether one callback handles both
- * outcomes. Jobs also remember their mark, and objects their creator.
+ * outcomes. Jobs also remember their mark, functions and objects their creator, and code its origin.
  */
 const OWNERS = [
   [
@@ -115,25 +115,22 @@ const OWNERS = [
     `args[4] = s->promise_result;
         if (!JS_EnqueueJob(ctx, promise_reaction_job, 5, args)) ${LAST_JOB}->is_for_both = rd->is_for_both;`,
   ],
-  ['} JSPromiseFunctionDataResolved;', 'int64_t creator; } JSPromiseFunctionDataResolved;'],
-  ['sr->already_resolved = false;', 'sr->already_resolved = false; sr->creator = granary_owner;'],
   [
     'goto not_a_function;\n        }\n    }\n    p = JS_VALUE_GET_OBJ(func_obj);',
     `goto not_a_function; } }
     p = JS_VALUE_GET_OBJ(func_obj);
-    if ((js_class_has_bytecode(p->class_id) || p->class_id == JS_CLASS_BOUND_FUNCTION) && p->u.func.creator) {
-        int64_t owner = granary_owner;
+    if ((js_class_has_bytecode(p->class_id) || p->class_id == JS_CLASS_BOUND_FUNCTION) &&
+        (p->u.func.creator || granary_owner) && !(flags & GRANARY_ENTERED)) {
         uint8_t was_foreign = granary_in_foreign_code;
-        if (owner && granary_is_foreign(func_obj) && !granary_switch_owner(caller_ctx, func_obj)) return JS_EXCEPTION;
-        if (!(flags & GRANARY_ENTERED)) granary_enter(func_obj, granary_owner != owner);
-        if (granary_owner != owner || granary_in_foreign_code != was_foreign) {
+        granary_in_foreign_code = granary_enter(func_obj, this_obj);
+        if (granary_in_foreign_code != was_foreign) {
             JSValue result = JS_CallInternal(caller_ctx, func_obj, this_obj, new_target, argc, argv, flags | GRANARY_ENTERED);
-            granary_owner = owner;
             granary_in_foreign_code = was_foreign;
             return result;
         }
     }`,
   ],
+  ['/* stop backtrace on this function */', 'uint8_t origin : 2;'],
   // The field fits into the union's padding.
   ["JSObject *home_object; /* for 'super' access */", 'JSObject *home_object; uint32_t creator;'],
   [
@@ -141,7 +138,7 @@ const OWNERS = [
     'p->u.func.function_bytecode = b; p->u.func.home_object = NULL; p->u.func.creator = granary_creator();',
   ],
   ['p->u.bound_function = bf;', 'p->u.bound_function = bf; p->u.func.creator = granary_creator();'],
-  // An object has room for only 15 bits of its creator: after its flags, and in a field that only QuickJS's pools use.
+  // jobs.c reads an object's creator from these two places.
   ['uint16_t class_id; /* see JS_CLASS_x */', 'uint8_t creator_high : 7; uint16_t class_id;'],
   [
     'p->class_id = class_id;\n    p->extensible = true;',

@@ -290,9 +290,6 @@ test('a retry with another URL does not get past a cancellation', async () => {
     'const go = (n) => CALL.catch((error) => (n === 2 ? Promise.reject(error) : go(n + 1))); await go(0)',
     'const go = async () => { await CALL }; for (let n = 0; ; n++) try { if (n > 0) await api("first"); return await go() } catch (error) { if (n === 2) throw error }',
     'await new Promise((resolve, reject) => { const go = (n) => CALL.then(resolve).catch((error) => n === 2 ? reject(error) : setTimeout(go, 10, n + 1)); go(0) })',
-    'await drive((function* () { for (let n = 0; ; n++) try { return yield CALL } catch (error) { if (n === 2) throw error } })())',
-    `await new Promise((resolve, reject) => { let n = 0;
-      const go = async () => { try { resolve(await CALL) } catch (error) { n++ === 2 ? reject(error) : setTimeout(go, 10) } }; go() })`,
   ];
   for (const retry of retries) {
     for (const call of CALLS) {
@@ -302,6 +299,19 @@ test('a retry with another URL does not get past a cancellation', async () => {
         assert.deepEqual([paths, /Use `ctx.shield` if it compensates/.test(logs)], [[], true], `${isReading} ${code}`);
       }
     }
+  }
+});
+
+test('a retry with another URL is sent and logged if a callback settles its promise', async () => {
+  const retries = [
+    'await drive((function* () { for (let n = 0; ; n++) try { return yield CALL } catch (error) { if (n === 2) throw error } })())',
+    `await new Promise((resolve, reject) => { let n = 0;
+      const go = async () => { try { resolve(await CALL) } catch (error) { n++ === 2 ? reject(error) : setTimeout(go, 10) } }; go() })`,
+  ];
+  for (const retry of retries) {
+    const code = `${retry.replace('CALL', 'api("pay")')}; throw new CancelledError()`;
+    const [paths, logs] = await afterCancellation(code, false);
+    assert.deepEqual([paths, /sends a request after a cancelled one/.test(logs)], [['pay'], true], code);
   }
 });
 

@@ -19,9 +19,9 @@ for (const shape of ['near', 'deep', 'drained', 'chained'] satisfies Shape[]) {
         const tasks = await Promise.all(USERS.map(file));
         for (const [at, result] of (await Promise.allSettled(tasks.map((task) => task.result()))).entries()) {
           const seen = result.status === 'fulfilled' ? result.value : result.reason.message;
-          const mayFail = !isBound && at > 0 && (shape === 'deep' || shape === 'drained');
+          const mayFail = !isBound && at > 0 && shape !== 'chained';
           assert.ok(
-            seen === USERS[at] || (mayFail && /ctx\.bind|outlived|began this wait has ended/.test(seen)),
+            seen === USERS[at] || (mayFail && /ctx\.bind|outlived/.test(seen)),
             `${from} ${isBound} ${at}: ${seen}`,
           );
         }

@@ -13,7 +13,7 @@ interface Feed {
   version(): number;
 }
 
-function buildFeed(version: number, edition: string): string {
+function buildFeed(version: number): string {
   const script = `import { ctx, grain, http, read, task } from 'granary-sdk';
     const AsyncFunction = (async () => {}).constructor as FunctionConstructor;
     const run = (request: Request, notes: string[]): Promise<Response> =>
@@ -25,15 +25,15 @@ function buildFeed(version: number, edition: string): string {
       @read notes(): string[] { return this.noted; }
       @read version(): number { return ${version}; }
     }`;
-  return build({ 'a.ts': script, 'tsconfig.json': source('templates/project/tsconfig.json') }, edition);
+  return build({ 'a.ts': script, 'tsconfig.json': source('templates/project/tsconfig.json') });
 }
 
-const [first, second, ofEdition2] = [buildFeed(1, '3'), buildFeed(2, '3'), buildFeed(0, '2')];
+const [first, second] = [buildFeed(1), buildFeed(2)];
 const SILENT = "return new Response(new ReadableStream({ cancel: () => void notes.push('cancelled') }))";
 const work = (ms: number) => `ctx.waitUntil(ctx.sleep(${ms}).then(() => notes.push('done')));`;
 
-function start(modules = first) {
-  const host = new TestHost(modules);
+function start() {
+  const host = new TestHost(first);
   const begin = (code: string) => host.start<Feed>('feed', 'a').serve(new Request(running(code)));
   const serve = async (code: string) => await (await begin(code)).result();
   const states = () => host.tasks('feed', 'a').map((task) => task.status().state);
@@ -85,9 +85,9 @@ test('work counts that a producer adds once it wakes, or that follows other work
 });
 
 test('no request waits behind a stream, not even one that came before the stream began', async () => {
-  const { host, feed, begin, serve } = start(ofEdition2);
+  const { host, begin, serve } = start();
   await begin(`await ctx.sleep(100); ${SILENT}`);
-  host.deploy(first);
+  host.deploy(second);
   const early = await begin('return new Response()');
   assert.equal(early.status().state, 'queued');
   host.advance(100);
@@ -95,8 +95,6 @@ test('no request waits behind a stream, not even one that came before the stream
   const before = host.now;
   await serve('return new Response()');
   assert.equal(host.now, before);
-  host.advance(600_000);
-  assert.deepEqual([await feed.version(), await feed.notes()], [0, []], 'edition 2 aborts no stream');
 });
 
 test("a grain's streams get one task drain, and are then aborted together", async () => {

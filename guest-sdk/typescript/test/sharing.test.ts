@@ -19,12 +19,13 @@ import pLimit from 'p-limit';
 import PQueue from 'p-queue';
 const makers = { ${Object.entries(LIMITERS).map(([name, code]) => `'${name}': () => ${code}`)} };
 const nap = () => sdk.ctx.sleep(1000).then(() => sdk.ctx.task.id);
+const subject = async () => sdk.ctx.user.subject;
 const atTopLevel = Object.fromEntries(Object.entries(makers).map(([name, make]) => [name, make()]));
 `;
 const script = source('test/guests/scripted.ts')
-  .replace('...sdk,', '...sdk, makers, atTopLevel, nap, Bottleneck,')
+  .replace('...sdk,', '...sdk, makers, atTopLevel, nap, subject, Bottleneck,')
   .replace('@task', '@sdk.users() @task');
-const modules = build({ 'scripted.ts': PRELUDE + script }, '2');
+const modules = build({ 'scripted.ts': PRELUDE + script });
 
 const DAY = 86_400_000;
 const FETCH = 'fetch("https://a.test/" + me).then((response) => response.text())';
@@ -78,11 +79,14 @@ function outcomes(handles: Handle[]): Promise<unknown[]> {
   return Promise.all(handles.map(outcome));
 }
 
-function withEachLimiter(title: string, run: (scene: Scene, name: string) => Promise<void>): void {
+/** The code of an `add` that binds each job for this one. */
+const binding = (add: string) => `((add) => (job) => add(ctx.bind(job)))(${add})`;
+
+function withEachLimiter(title: string, run: (scene: Scene, name: string) => Promise<void>, binds = true): void {
   for (const name of Object.keys(LIMITERS)) {
     test(`${name}: ${title}`, async () => {
       for (const add of [`atTopLevel["${name}"]`, `(shared.add ??= makers["${name}"]())`]) {
-        await run(new Scene(add), name).catch((error) => assert.fail(`${add}: ${error.stack}`));
+        await run(new Scene(binds ? binding(add) : add), name).catch((error) => assert.fail(`${add}: ${error.stack}`));
       }
     });
   }
@@ -208,11 +212,19 @@ withEachLimiter('the value that a job returns in place of the cancellation passe
     '() => ctx.sleep(9999).catch(() => "none")',
   ];
   for (const job of jobs) {
-    const handle = await scene.run(`const value = await add(${job}); await ctx.sleep(5); return value`);
-    scene.host.advance(2000);
-    await handle.cancel();
-    scene.host.advance(2000);
-    assert.deepEqual(await outcomes([handle]), ['none'], job);
+    // The queue passes the value on in the job's own task, in one that has ended, or in one that goes on.
+    for (const earlier of [
+      '',
+      'await add(() => ctx.sleep(100))',
+      'await add(() => ctx.sleep(100)); await ctx.sleep(3900)',
+    ]) {
+      await scene.run(earlier);
+      const handle = await scene.run(`const value = await add(${job}); await ctx.sleep(5); return value`);
+      scene.host.advance(2000);
+      await handle.cancel();
+      scene.host.advance(2000);
+      assert.deepEqual(await outcomes([handle]), ['none'], `${earlier} ${job}`);
+    }
   }
 });
 
@@ -237,23 +249,87 @@ withEachLimiter('random tasks, timeouts and cancellations leave no task waiting'
   }
 });
 
-test('a job that is a top-level function moves to its task at its first wait', async () => {
-  const scene = new Scene('shared.add ??= new Bottleneck({ maxConcurrent: 1 }).wrap(nap)');
+withEachLimiter(
+  'a job without `ctx.bind` runs as its own task, or throws at its first wait',
+  async (scene, name) => {
+    for (const wait of [FETCH, 'ctx.sleep(1)', 'ctx.grain("scripted", "b").write("")', 'ctx.task.id']) {
+      const holder = await scene.run('await add(() => ctx.sleep(1500)); await ctx.sleep(5000)');
+      const job = `async () => { await null; await ${wait}; return ctx.task.id === id }`;
+      const queued = await scene.run(`const { id } = ctx.task; return await add(${job}).catch(String)`);
+      const sent = scene.serve(8000);
+      const [first, second] = await outcomes([holder, queued]);
+      // This one starts each job in a continuation of the task that has queued it.
+      if (name === 'p-limit') assert.deepEqual([first, second], [null, true]);
+      else assert.deepEqual([first, sent, /another task has created.*`ctx.bind`/.test(`${second}`)], [null, [], true]);
+    }
+  },
+  false,
+);
+
+withEachLimiter(
+  "a job without `ctx.bind` never sees another task's user",
+  async (scene) => {
+    for (const job of ['() => subject()', 'subject', 'subject.bind(null)']) {
+      const users = ['a', 'b', 'c'];
+      const handles = [await scene.run('await add(() => ctx.sleep(1500)); await ctx.sleep(9000)', 'holder')];
+      for (const user of users) handles.push(await scene.run(`return await add(${job}).catch(String)`, user));
+      scene.host.advance(20_000);
+      for (const [at, seen] of (await outcomes(handles.slice(1))).entries()) {
+        assert.ok(seen === users[at] || /ctx\.bind|outlived/.test(`${seen}`), `${job}: ${seen}`);
+      }
+    }
+  },
+  false,
+);
+
+withEachLimiter('a kill frees the queue, whether its job is running, queued or finished', async (scene) => {
+  const jobs = [
+    '() => ctx.sleep(3000)',
+    `async () => { try { await ctx.sleep(3000) } catch { note('continued') } }`,
+    '() => new Promise((resolve) => setTimeout(() => resolve(), 3000))',
+  ];
+  for (const job of jobs) {
+    for (const [killed, afterMs] of [
+      [0, 500],
+      [1, 500],
+      [0, 4000],
+      [1, 4000],
+    ] as const) {
+      const handles = await scene.many(4, `await add(${job}); await ctx.sleep(5000); return 'done'`);
+      scene.host.advance(afterMs);
+      handles[killed]?.kill();
+      scene.host.advance(30_000);
+      const expected = handles.map((_, index) => (index === killed ? 'killed' : 'done'));
+      assert.deepEqual([await outcomes(handles), await scene.notes()], [expected, []], `${killed} ${afterMs} ${job}`);
+    }
+  }
+});
+
+withEachLimiter('a paused task that has used the queue delays the others at most until it is killed', async (scene) => {
+  scene.host.expectFailures();
+  const paused = await scene.run('await add(() => ctx.sleep(100)); await ctx.sleep(1500); null.field');
+  const handles = await scene.many(3, 'await add(() => ctx.sleep(2000)); return "done"');
+  scene.host.advance(100_000);
+  assert.equal(paused.status().state, 'paused');
+  paused.kill();
+  scene.host.advance(20_000);
+  assert.deepEqual(await outcomes(handles), ['done', 'done', 'done']);
+});
+
+test('a top-level function is a job like any other once it is bound', async () => {
+  const scene = new Scene('(shared.limiter ??= new Bottleneck({ maxConcurrent: 1 })).wrap(ctx.bind(nap))');
   const handles = await scene.many(3, 'const { id } = ctx.task; return id === await add()');
   await handles[0]?.cancel();
   scene.host.advance(5000);
   assert.deepEqual(await outcomes(handles), ['cancelled', true, true]);
 });
 
-test('a task holds its result back for a request that only another task awaits', async () => {
+test('a request ends with the task that has made it, also if another task awaits it', async () => {
   const scene = new Scene();
   const first = await scene.run(`shared.token = ${FETCH}; await ctx.sleep(100); return 'first'`);
   const second = await scene.run('return await shared.token');
   scene.host.advance(200);
-  assert.deepEqual(await outcomes([first, second]), ['waiting', 'waiting']);
-  await first.cancel();
-  scene.serve(250);
-  assert.deepEqual(await outcomes([first, second]), ['first', '0']);
+  assert.deepEqual(await outcomes([first, second]), ['first', 'cancelled']);
 });
 
 test("a batcher in the grain's fields still fires when the task that has set its timer is gone", async () => {
@@ -265,13 +341,10 @@ test("a batcher in the grain's fields still fires when the task that has set its
   assert.deepEqual(await outcomes(handles), [null, 1000]);
 });
 
-test('forgotten timers neither wake a grain, nor push out or hide one that a task needs', async () => {
-  const scene = new Scene('atTopLevel["p-queue by time"]');
+test('forgotten timers neither wake a grain, nor push out one that a task needs', async () => {
+  const scene = new Scene(binding('atTopLevel["p-queue by time"]'));
   await scene.run('shared.timer = new Promise((resolve) => setTimeout(resolve, 1000, 7))');
-  await scene.run(
-    'const rows = Array.from({ length: 99 }, () => Array.from({ length: 99 }, Object)); setInterval(() => note(rows), 1)',
-  );
-  await scene.many(80, 'new Promise((resolve, reject) => setTimeout(() => note(resolve, reject), 50_000))');
+  await scene.many(80, 'setTimeout(note, 50_000)');
   const handles = await scene.many(4, 'await add(() => ctx.sleep(100)); return await shared.timer');
   scene.host.advance(DAY);
   assert.deepEqual([await outcomes(handles), await scene.notes()], [[7, 7, 7, 7], []]);
@@ -299,12 +372,25 @@ test('the code after an overdue timeout runs before the next write too, and may 
   assert.match(JSON.stringify(scene.host.logs), /refused a wait \(call\).*has left behind: TypeError/);
 });
 
-test("an ended task's heartbeat does not attach to another task", async () => {
+test("an ended task's timers run while the grain has an unfinished task", async () => {
   const scene = new Scene();
-  await scene.run('const beat = () => setTimeout(beat, 1000); beat()');
-  scene.host.advance(5000);
-  const handle = await scene.run(`await ctx.sleep(${DAY})`);
-  assert.equal(handle.status().waits.length, 1);
+  await scene.run('setInterval(() => note(now()), 1000)');
+  await scene.run('await ctx.sleep(1500)');
+  await scene.run('await ctx.sleep(3500)');
+  scene.host.advance(DAY);
+  assert.deepEqual(await scene.notes(), [1000, 2000, 3000]);
+});
+
+test('they neither wake a task at a restart point, nor wait for a paused one', async () => {
+  const scene = new Scene();
+  await scene.run('shared.timer = new Promise((resolve) => setTimeout(resolve, 100_000, 7))');
+  const looping = await scene.run(`await ctx.sleep(${DAY}, { restartWith: [''] })`);
+  assert.equal(looping.status().waits.length, 1);
+  scene.host.expectFailures();
+  const paused = await scene.run('await ctx.sleep(1); null.field');
+  const waiter = await scene.run('return await shared.timer');
+  scene.host.advance(100_000);
+  assert.deepEqual([paused.status().state, await outcomes([waiter])], ['paused', [7]]);
 });
 
 test("neither a lock that another task has made nor its subscriber changes a task's caller", async () => {
@@ -315,24 +401,16 @@ test("neither a lock that another task has made nor its subscriber changes a tas
   })([])`);
   const job = '() => ctx.sleep(100).then(() => note(ctx.user.subject))';
   await scene.run(`await Promise.all([add(${job}), add(${job})])`, 'a');
-  await scene.run('await new Promise((resolve) => { shared.tell = () => resolve(note(ctx.user.subject)) })', 'c');
+  await scene.run(
+    'await new Promise((resolve) => { shared.tell = ctx.bind(() => resolve(note(ctx.user.subject))) })',
+    'c',
+  );
   await scene.run(
     `const late = ctx.sleep(1).then(() => add(${job})); setTimeout(shared.tell, 400); await ctx.sleep(500); await late`,
     'b',
   );
   scene.host.advance(1000);
   assert.deepEqual(await scene.notes(), ['a', 'a', 'b', 'c']);
-});
-
-test("a cancelled task's job does not go on for a task that only waits in the same client", async () => {
-  const scene = new Scene('makers["p-queue by count"]()');
-  const waiter = await scene.run(`const waiters = [];
-    shared.post = () => ctx.sleep(1000).then(() => note(waiters.length));
-    await new Promise((resolve) => waiters.push(resolve))`);
-  const cancelled = await scene.run('await Promise.all([add(shared.post), add(shared.post)])');
-  await cancelled.cancel();
-  scene.host.advance(5000);
-  assert.deepEqual([await outcomes([waiter, cancelled]), await scene.notes()], [['waiting', 'cancelled'], []]);
 });
 
 test('what an immediate timeout cannot do after the end of its task is logged', async () => {
@@ -342,19 +420,8 @@ test('what an immediate timeout cannot do after the end of its task is logged', 
   assert.match(JSON.stringify(scene.host.logs), /was refused a wait.*has left behind: TypeError/);
 });
 
-test('a task gives a timer back once it cannot be woken by it', async () => {
-  const scene = new Scene();
-  await scene.run(`setTimeout(() => this.notes, ${DAY})`);
-  const handle = await scene.run(
-    `await new Promise((it) => { this.wake = it }); delete this.wake; await ctx.sleep(${DAY})`,
-  );
-  await scene.host.grain<Scripted>('scripted', 'a').write('this.wake()');
-  scene.host.advance(1);
-  assert.equal(handle.status().waits.length, 1);
-});
-
 test('a call that is under way does not delay the timer that its task needs', async () => {
-  const scene = new Scene('atTopLevel["p-queue by time"]');
+  const scene = new Scene(binding('atTopLevel["p-queue by time"]'));
   await scene.run(`await ctx.sleep(${DAY})`);
   await scene.run('await add(async () => {}); add(async () => {})');
   await scene.run(`ctx.grain("scripted", "b").run("await ctx.sleep(${DAY})"); await add(async () => note("ran"))`);
@@ -362,88 +429,46 @@ test('a call that is under way does not delay the timer that its task needs', as
   assert.deepEqual(await scene.notes(), ['ran']);
 });
 
-const EVENT = `await new Promise((resolve) => {
-  Object.assign(shared, { wake: resolve, bus: { subscribers: [resolve], count: 0 }, approve: (user) => resolve(user) });
-})`;
-
-test("code that merely holds another task's `resolve` keeps its signal, its cancellation and its caller", async () => {
-  const both = (wait: string) => `const { wake } = shared;
-    await new Promise((resolve, reject) => ${wait}.then((value) => { wake(); resolve(value) }, reject))`;
-  const signalled = new Scene();
-  const first = [await signalled.run(EVENT), await signalled.run(both('ctx.signal("word")'))];
-  await signalled.host.grain<Scripted>('scripted', 'a').word('go', first[1]?.id);
-  signalled.host.advance(1);
-  assert.deepEqual(await outcomes(first), [null, null]);
-
-  const cancelled = new Scene();
-  const second = [await cancelled.run(EVENT), await cancelled.run(both('ctx.sleep(5000)'))];
-  await second[1]?.cancel();
-  cancelled.host.advance(DAY);
-  assert.deepEqual(await outcomes(second), ['waiting', 'cancelled']);
-  const approver = await cancelled.run('await ctx.sleep(1); shared.approve(ctx.user)');
-  assert.equal(await approver.result(), null);
-});
-
-test("such code neither gets that task's cancellation, nor outlives its own task", async () => {
-  const scene = new Scene();
-  const child = (ms: number) => `ctx.grain("scripted", "b").run("await ctx.sleep(${ms})")`;
-  const waiter = await scene.run(EVENT);
-  const caller = await scene.run(
-    `const { wake } = shared; ${child(5000)}.then(() => (note("ok"), wake()), note); await ctx.sleep(9000)`,
-  );
-  const loop = '(async () => { for (;;) { await ctx.sleep(1000); note(++bus.count) } })()';
-  const ended = await scene.run(
-    `const { bus } = shared; ${loop}; ${child(DAY)}.then(() => bus.count++); await ctx.sleep(1500)`,
-  );
-  await waiter.cancel();
-  scene.host.advance(10_000);
-  assert.deepEqual(
-    [await outcomes([caller, ended]), await scene.notes()],
-    [
-      [null, null],
-      [1, 'ok'],
-    ],
-  );
-});
-
-test('neither a timeout nor a cancellation fails the other callers of a batch or of a cached request', async () => {
+test('a batch fails for all its callers if its task ends, and a shield keeps a cancellation from it', async () => {
   const batched = `() => new Promise((resolve, reject) => {
     if ((shared.batch ??= []).push({ resolve, reject }) > 1) return;
-    const { batch } = shared;
-    setTimeout(() => ${FETCH}.then((it) => batch.forEach(({ resolve }) => resolve(it)), (error) => batch[1].reject(error)), 100);
+    const tell = (outcome) => (value) => shared.batch.forEach((entry) => entry[outcome](value));
+    ctx.shield(() => ctx.sleep(100).then(() => ${FETCH})).then(tell('resolve'), tell('reject'));
   })`;
-  const cached = `() => (shared.cached ??= (async () => { await ${FETCH}; return await ${FETCH} })())`;
-  for (const add of [batched, cached]) {
-    for (const isCancelled of [false, true]) {
-      const scene = new Scene(add);
-      const first = await scene.run(
-        `await Promise.race([add(), ctx.sleep(${isCancelled ? DAY : 50})]); await ctx.sleep(1)`,
-      );
-      const second = await scene.run('return await add()');
-      if (isCancelled) await first.cancel();
-      scene.serve(2000);
-      assert.deepEqual(await outcomes([first, second]), [isCancelled ? 'cancelled' : null, '0'], add);
-    }
+  for (const isCancelled of [false, true]) {
+    const scene = new Scene(batched);
+    const first = await scene.run(
+      isCancelled ? 'await add(); await ctx.sleep(1)' : 'add().catch(() => {}); await ctx.sleep(50)',
+    );
+    const second = await scene.run('return await add()');
+    if (isCancelled) await first.cancel();
+    scene.serve(2000);
+    assert.deepEqual(await outcomes([first, second]), isCancelled ? ['cancelled', '0'] : [null, 'cancelled']);
   }
 });
 
-test('a response stays open while another task reads it', async () => {
-  const scene = new Scene();
-  const first = await scene.run('await (shared.response = fetch("https://a.test/")); await ctx.sleep(200)');
-  const second = await scene.run('return await (await shared.response).text()');
-  const body = scene.host.requests()[0]?.stream();
-  for (const part of 'abcde') {
-    body?.write(part);
-    scene.host.advance(100);
+test('another task can read a response until the task that has requested it ends', async () => {
+  for (const [ms, expected] of [
+    [1000, 'abcde'],
+    [200, 'cancelled'],
+  ]) {
+    const scene = new Scene();
+    const first = await scene.run(`await (shared.response = fetch("https://a.test/")); await ctx.sleep(${ms})`);
+    const second = await scene.run('return await (await shared.response).text()');
+    const body = scene.host.requests()[0]?.stream();
+    for (const part of 'abcde') {
+      if (!body?.isClosed) body?.write(part);
+      scene.host.advance(100);
+    }
+    if (!body?.isClosed) body?.end();
+    scene.host.advance(1000);
+    assert.deepEqual(await outcomes([first, second]), [null, expected]);
   }
-  body?.end();
-  scene.host.advance(1);
-  assert.deepEqual(await outcomes([first, second]), [null, 'abcde']);
 });
 
 test("a cancelled task's many jobs all leave the queue", async () => {
   for (const name of ['p-limit', 'p-queue by count']) {
-    const scene = new Scene(`atTopLevel["${name}"]`);
+    const scene = new Scene(binding(`atTopLevel["${name}"]`));
     const first = await scene.run('await Promise.all(Array.from({ length: 1000 }, () => add(() => ctx.sleep(1000))))');
     await first.cancel();
     const second = await scene.run('return await add(async () => 7)');
@@ -452,20 +477,9 @@ test("a cancelled task's many jobs all leave the queue", async () => {
   }
 });
 
-test('the task that a kill leaves waiting in a queue is named', async () => {
-  const scene = new Scene('atTopLevel["p-limit"]');
-  const handles = await scene.many(4, `await add(() => ${FETCH})`);
-  handles[2]?.kill();
-  scene.serve(1000);
-  assert.deepEqual(await outcomes(handles), [null, null, 'killed', 'waiting']);
-  assert.deepEqual(JSON.stringify(scene.host.logs).match(/Task \w+ awaits other code/g), [
-    `Task ${handles[3]?.id} awaits other code`,
-  ]);
-});
-
 test("a killed task's queued job sends nothing, and leaves its place to the next", async () => {
-  for (const name of ['p-queue by count', 'p-queue by time', 'bottleneck']) {
-    const scene = new Scene(`(job) => (shared.add ??= makers["${name}"]())(job)`);
+  for (const name of Object.keys(LIMITERS)) {
+    const scene = new Scene(binding(`(job) => (shared.add ??= makers["${name}"]())(job)`));
     const handles = await scene.many(
       4,
       `return await add(async () => { const text = await ${FETCH}; note(me); return text })`,
@@ -484,14 +498,14 @@ test("a killed task's queued job sends nothing, and leaves its place to the next
   }
 });
 
-test("an ended task's interval stops once nobody needs it", async () => {
+test("an ended task's interval refills a limiter for later tasks", async () => {
   const options = '{ reservoir: 1, reservoirRefreshAmount: 1, reservoirRefreshInterval: 1000 }';
-  const scene = new Scene(`(job) => (shared.limiter ??= new Bottleneck(${options})).schedule(job)`);
+  const scene = new Scene(binding(`(job) => (shared.limiter ??= new Bottleneck(${options})).schedule(job)`));
   await (await scene.run('await add(async () => {})')).result();
-  const handle = await scene.run(`await add(async () => {}); note(now()); await ctx.sleep(${DAY})`);
+  scene.host.advance(DAY);
+  const handles = await scene.many(3, `return await add(async () => Math.round((now() - ${DAY}) / 1000))`);
   scene.host.advance(5000);
-  assert.equal(((await scene.notes()) as number[]).length, 1);
-  assert.equal(handle.status().waits.length, 1);
+  assert.deepEqual(await outcomes(handles), [0, 1, 2]);
 });
 
 test("an ended task's code neither pauses the task that runs it, nor acts for that one's caller", async () => {

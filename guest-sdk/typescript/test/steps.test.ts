@@ -123,18 +123,16 @@ test('tasks that share a cached request each continue in their own step', () => 
   assert.deepEqual(guest.notes.map(String), ['secret,a', 'secret,c']);
 });
 
-test('a shared request outlasts the function that has made it, but fails if that task is forgotten', () => {
+test('a shared request fails when its task ends, and without running its code if that task is forgotten', () => {
   for (const isForgotten of [false, true]) {
     const guest = new Guest();
     const library = `shared.get = async () => { try { return ${TOKEN} } finally { note('finally') } };`;
     guest.start('a', `${library} await Promise.race([shared.pending = shared.get(), ctx.sleep(5)])`);
     guest.start('b', 'return await shared.pending');
     if (isForgotten) guest.live.delete('a');
-    else assert.equal(guest.step('a', [value(2)]).outcome, undefined);
-    assert.deepEqual(isForgotten ? guest.poll() : guest.step('a', [value(1, RESPONSE)]).ready, ['b']);
-    const { value: token, error } = guest.step('b').outcome ?? {};
-    const expected = isForgotten ? ['cancelled', []] : ['"secret"', ['finally']];
-    assert.deepEqual([token ?? error?.code, guest.notes, guest.live.size], [...expected, 0]);
+    assert.deepEqual(isForgotten ? guest.poll() : guest.step('a', [value(2)]).ready, ['b']);
+    const code = guest.step('b').outcome?.error?.code;
+    assert.deepEqual([code, guest.notes, guest.live.size], ['cancelled', isForgotten ? [] : ['finally'], 0]);
   }
 });
 
@@ -559,8 +557,8 @@ test('a function that knows of the cancellation only from a flag is told to shie
 
 test("the function's job that a queue starts after a cancelled helper's gets the cancellation", () => {
   for (const add of [
-    'new Promise((ok, no) => { tail = tail.then(job).then((it) => ok(it), no) })',
-    'new Promise((ok, no) => { tail = tail.then(job).then((it) => ok(it), (error) => no(error)) })',
+    'new Promise((ok, no) => { tail = tail.then(ctx.bind(job)).then((it) => ok(it), no) })',
+    'new Promise((ok, no) => { tail = tail.then(ctx.bind(job)).then((it) => ok(it), (error) => no(error)) })',
     '(tail = tail.catch(() => {}).then(job))',
     '(tail = tail.then(job, job))',
     '{ const run = tail.then(job); tail = run.catch(() => {}); return run }',

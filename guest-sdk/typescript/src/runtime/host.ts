@@ -141,6 +141,7 @@ interface Host {
   dropJobs(task: number, reason: unknown, runsShared: boolean): void;
   /** The promises that the reactions to a pending one will settle, or `null` where that is unknown. */
   dependents(promise: Promise<unknown>, withCatches: boolean): (Promise<unknown> | null)[];
+  isPending(promise: Promise<unknown>): boolean;
   /** A number for each `await` or callback at which a pending promise continues: see engine/jobs.h. */
   continuations(promise: Promise<unknown>): number[];
   /** The built-in class of an object, such as `Map`, whatever its prototype. */

@@ -75,8 +75,18 @@ export function downstream(promise: Pending): Set<Pending> | undefined {
   return found;
 }
 
-export function dependentsOf(promise: Pending, withCatches: boolean, sharingFate = false): (Pending | null)[] {
-  return host.dependents(promise, withCatches, sharingFate).flatMap((next) => {
+/** The promise and what is known to depend on it, nearest first. It ends where code settles a promise by hand. */
+export function chainOf(promise: Pending): Pending[] {
+  const found = new Set([promise]);
+  for (const each of found) {
+    if (found.size > LONGEST_CHAIN) break;
+    for (const next of dependentsOf(each, true)) if (next) found.add(next);
+  }
+  return [...found];
+}
+
+export function dependentsOf(promise: Pending, withCatches: boolean): (Pending | null)[] {
+  return host.dependents(promise, withCatches).flatMap((next) => {
     const races = next && relays.get(next);
     return races ? Array.from(races, ({ race }) => race) : [next];
   });

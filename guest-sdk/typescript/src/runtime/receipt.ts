@@ -12,9 +12,8 @@
 import { CancelledError } from '../errors.ts';
 import { drain } from './calls.ts';
 import { host, JOB_CALLBACK, JOB_CALLBACK_FOR_BOTH, JOB_RELAY, type JobWatcher } from './host.ts';
-import { downstream, type Pending } from './losers.ts';
-import type { Task, Wait } from './tasks.ts';
-import { findWaiters, isSharedWithOther, NEAR } from './waiters.ts';
+import { chainOf, downstream, type Pending } from './losers.ts';
+import type { Task } from './tasks.ts';
 
 /** Objects that are searched for the error. A stream's event has it at the fourth. */
 const SEARCHED_OBJECTS = 32;
@@ -35,8 +34,6 @@ export function drainWatching(task: Task): void {
 }
 
 function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
-  // A job that the queue starts next may later return an equal value, so these last until the next wait at most.
-  const substitutes = task.substitutes ?? new Set<unknown>();
   const swallowed = new Set<Pending>();
   return (promise, result, isError, kind, handler, derived) => {
     [task.isInBackground, task.isInFunction] = [isInBackground, false];
@@ -51,29 +48,26 @@ function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
     if (!task.receipt && !isNextJob) return;
     const dependents = [...((promise && downstream(promise)) ?? [])];
     if (isCancellation) host.setMark(true);
-    if (isNextJob) {
-      for (const each of dependents) informed.delete(each);
-      task.hasToldOwnJob = false;
-    }
+    if (isNextJob) for (const each of dependents) informed.delete(each);
     if (!dependents.includes(task.promise)) {
       const followsHandler = promise !== null && afterHandlers.delete(promise);
-      if (isCancellation && !isNextJob) noteHandler(task, promise, handler, dependents);
-      else if (followsHandler && result !== undefined) {
-        substitutes.add(result);
-        if (task.hasToldOwnJob) task.substitutes = substitutes;
-      }
+      if (isCancellation && !isNextJob) noteHandler(promise, dependents);
+      // A job that the queue starts next may later return an equal value, so these last until the next wait at most.
+      else if (followsHandler && result !== undefined) task.substitutes = (task.substitutes ?? new Set()).add(result);
       task.isInBackground ||= task.receipt === 'repeated' && host.mark();
       return;
     }
     const isToldOfIt = () =>
-      isError || substitutes.has(result) || dependents.some((each) => informed.has(each)) || holdsCancellation(result);
+      isError ||
+      task.substitutes?.has(result) ||
+      dependents.some((each) => informed.has(each)) ||
+      holdsCancellation(result);
     if (host.mark() && !isNextJob && isToldOfIt()) {
       // Code that is given an aborted signal fails before it begins a wait.
       const isAbort = isCancellation && result === task.controller?.signal.reason;
       if (!task.isCancelPending || task.receipt === 'repeated' || isAbort) task.receiveCancellation();
     } else {
-      // Other tasks must not lose a result that they share with this one.
-      task.isInFunction = !isSharedWithOther(promise as Pending, task);
+      task.isInFunction = true;
       if (task.isCancelPending) return;
       [task.receipt, task.isCancelPending] = ['repeated', true];
     }
@@ -81,17 +75,27 @@ function watcherOf(task: Task, isInBackground: boolean): JobWatcher {
 }
 
 /** For code that gets the cancellation and is not known to be the function's. */
-function noteHandler(task: Task, promise: Pending | null, handler: object | undefined, dependents: Pending[]): void {
+function noteHandler(promise: Pending | null, dependents: Pending[]): void {
   for (const each of dependents) informed.add(each);
   if (!promise) return;
   for (const next of host.dependents(promise, false)) if (next) afterHandlers.add(next);
-  task.hasToldOwnJob ||= findWaiters(handler ? [promise, handler] : [promise], task, NEAR).isOwn;
 }
 
-/** Whether a wait is no part of the compensation of code that has got the cancellation. */
-export function isOfQueuedJob({ promise }: Wait): boolean {
-  const dependents = promise && downstream(promise);
-  return dependents !== undefined && ![...dependents].some((each) => informed.has(each));
+/**
+ * Fails the first waits of a bound job that a queue has started after other code took the cancellation, as cancelling a helper
+ * makes room for the function's own job. They are among those after `lastWait`.
+ */
+export function cancelQueuedJob(task: Task, job: Pending, lastWait: number): void {
+  task.whenIdle(() => {
+    if (!task.receipt || task.isCancelDeferred) return;
+    for (let number = Math.max(lastWait, task.lastReported) + 1; number <= task.lastWait; number++) {
+      const wait = task.waits.get(number);
+      if (!wait?.promise || !(wait.isRefusable ?? !wait.isShielded)) continue;
+      if (informed.has(job) || !chainOf(wait.promise).includes(job)) continue;
+      task.withdraw(number);
+      task.interrupt(wait, new CancelledError());
+    }
+  });
 }
 
 function holdsCancellation(result: unknown): boolean {

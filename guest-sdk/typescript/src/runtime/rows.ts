@@ -63,7 +63,7 @@ export function countRows(type: string, index: string, lookup: Counting): Promis
 function lookUp<Result>(index: string, lookup: Lookup, ask: (request: wit.Lookup) => Result): Promise<Result> {
   const find = prepareLookup(index, lookup, ask);
   if (!currentTask()) return callLater(find) as Promise<Result>;
-  // The host answers within the step, so this is no wait: nothing is left for a race, a cancellation or a handover.
+  // The host answers within the step, so this is no wait: nothing is left for a race or a cancellation.
   requireTask('a lookup');
   return new Promise((resolve) => resolve(find()));
 }

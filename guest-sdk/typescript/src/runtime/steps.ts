@@ -11,27 +11,18 @@ import { bystandersOf, hasOwnWait, isBlocked, isCompensating, isInterruptible, w
 import { errorOf } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
+import { rememberKill, requestStepForEnded, runJobsOfEnded } from './ended-tasks.ts';
 import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
-import { handOverJobs, handOverRest, isForOther, reviewWaits, taskNeedingRequest } from './handover.ts';
 import { host, LOG_INFO, LOG_WARN } from './host.ts';
-import {
-  catchUp,
-  placeLeftoverJobs,
-  rememberKill,
-  resumeTimers,
-  runImmediateTimers,
-  runLeftoverJobs,
-  suspendTimers,
-} from './leftovers.ts';
 import { asOutcome, asRefusal } from './library-errors.ts';
 import { warnIfAbandoned, yieldSignals } from './losers.ts';
+import { catchUp, orphanTimers, runImmediateTimers, setAlarm } from './orphan-timers.ts';
 import { replaceRaces } from './races.ts';
 import { drainWatching, passMark } from './receipt.ts';
 import { abortIfRejected, logLeftoverRejections, logRejections, warnOfRejections } from './rejections.ts';
 import { warnOfSecretReads } from './secret-reads.ts';
 import { noteLeftover, warnIfStuck } from './stuck.ts';
 import { endedError, runAs, step, Task, tasks, type Wait, type WaitRequest, warnOfRefusal } from './tasks.ts';
-import { current } from './waiters.ts';
 import { signalDecoders } from './waits.ts';
 
 export type Grain = Record<string, (...args: unknown[]) => unknown>;
@@ -56,10 +47,9 @@ export function prepareTasks(prototype: Grain, { methods }: Signatures, prepared
 
 export function stepOrPoll(grain: Grain): string | Fault {
   const request = host.callImport('tasks.take-step', []);
-  current.grain = grain;
   let task = forgetOthers(request);
   if (!request.task) {
-    resumeTimers();
+    setAlarm();
     const others = findReady();
     warnIfStuck();
     return report({ ...others, hasPassedCondition: false, waits: [], withdrawn: [] });
@@ -77,7 +67,7 @@ export function stepOrPoll(grain: Grain): string | Fault {
   if (task.method.respond) host.watchGarbage();
   step.task = task;
   host.setOwner(task.owner);
-  if (request.isCancelled && !task.isCancelled && !task.heldOutcome) {
+  if (request.isCancelled && !task.isCancelled) {
     task.isCancelled = task.isCancelPending = task.isCancelDeferred = true;
     [task.receipt, task.isInFunction] = ['awaited', args !== undefined];
   }
@@ -86,10 +76,9 @@ export function stepOrPoll(grain: Grain): string | Fault {
   if (args) start(task, grain, args as unknown[]);
   if (task.receipt || task.isCancelDeferred) advanceCancelled(task, request.results);
   else advance(task, request.results);
-  if (tasks.size > 1 || task.heldOutcome) shareWaits(task, request.results);
   // Already here, so that a step which traps logs nothing about the task's end.
   abortIfRejected();
-  if (!task.outcome) resumeTimers(task);
+  if (!task.outcome) setAlarm();
   const waits = takeNewWaits(task);
   if (task.outcome) end(task);
   else {
@@ -131,7 +120,7 @@ function forgetOthers({ live, task: id }: wit.Step): Task | undefined {
   }
   if (gone) {
     // This rejects the promises that other tasks share with it, so those are not stuck.
-    placeLeftoverJobs();
+    requestStepForEnded();
     noteLeftover(`that of task ${gone.id}, which was killed`);
   }
   return found;
@@ -139,10 +128,12 @@ function forgetOthers({ live, task: id }: wit.Step): Task | undefined {
 
 function forget(task: Task): void {
   tasks.delete(task.owner);
-  task.doubtful = undefined;
   rememberKill(task);
-  suspendTimers(task, true);
-  runAs(task.owner, () => failAll(task));
+  orphanTimers(task);
+  runAs(task.owner, () => {
+    failAll(task);
+    for (const reject of task.runningJobs ?? []) reject(endedError());
+  });
 }
 
 function start(task: Task, grain: Grain, args: unknown[]): void {
@@ -196,20 +187,6 @@ function advance(task: Task, results: Results): void {
     if (task.outcome) return;
     if (handOver(task, result)) runUntilIdle(task);
   }
-}
-
-/** Passes on the waits that other tasks need. For a request that is under way, the task holds its outcome back instead. */
-function shareWaits(task: Task, results: Results): void {
-  const other = task.outcome && taskNeedingRequest(task);
-  if (other && task.outcome) {
-    host.log(LOG_INFO, `Task ${task.id} has ended, but holds its result back for a request that ${other.id} needs.`);
-    [task.heldOutcome, task.outcome, task.isCancelDeferred] = [task.outcome, undefined, false];
-    task.receiveCancellation();
-    advance(task, results);
-  }
-  handOverJobs(task);
-  if (task.heldOutcome && !taskNeedingRequest(task)) task.outcome = task.heldOutcome;
-  if (task.outcome || task.heldOutcome) handOverRest(task);
 }
 
 /** Like `advance`, and delivers the cancellation unless the function has to go on waiting. */
@@ -266,7 +243,6 @@ function cancel(task: Task, lastEarlier: number): void {
   task.failSuspended(() => new CancelledError());
   for (const [number, wait] of [...task.waits]) {
     if (number > lastEarlier || !isInterruptible(task, number, wait) || isCompensating(task, number, wait)) continue;
-    if (isForOther(task, wait)) continue;
     task.withdraw(number);
     task.interrupt(wait, new CancelledError());
   }
@@ -307,12 +283,7 @@ function failCall(task: Task, wait: Wait, cause: CallError): void {
 
 function runUntilIdle(task: Task): void {
   do drainWatching(task);
-  while (
-    task.runIdleChecks() ||
-    runLeftoverJobs(task) ||
-    reviewWaits(task) ||
-    (!task.outcome && (endCondition(task) || yieldSignals(task)))
-  );
+  while (task.runIdleChecks() || runJobsOfEnded(task) || (!task.outcome && (endCondition(task) || yieldSignals(task))));
 }
 
 /** Ends one condition at most, since the code that it wakes may make the next one false. */
@@ -395,31 +366,33 @@ function end(task: Task): void {
     logRejections(task);
     task.hasEnded = true;
     tasks.delete(task.owner);
-    resumeTimers();
+    setAlarm();
     return;
   }
-  const awaited = [...task.waits.values()].filter((it) => !it.isTimer && !it.reader && !it.progress?.isOptional);
+  const awaited = [...task.waits.values()].filter((it) => !it.isTimer && !it.progress?.isOptional);
   if (awaited.length > 0 && !task.hasLostResponse && task.outcome?.kind === 'value') {
     const kinds = [...new Set(awaited.map(({ request }) => request.kind))].join(', ');
     host.log(LOG_WARN, `Task ${task.id} has returned with pending waits (${kinds}). The code after them does not run.`);
   }
   task.hasEnded = true;
+  // The waits that these timers begin are refused with a warning, when the task is idle.
+  const { lastWait } = task;
   runImmediateTimers(task);
-  suspendTimers(task, false);
-  failAll(task);
+  orphanTimers(task);
+  failAll(task, lastWait);
   runUntilIdle(task);
   // Otherwise the refused waits are those of code that has caught the failure of an earlier one.
   if (task.refusals && awaited.length === 0) warnOfRefusal('after its end');
   tasks.delete(task.owner);
-  resumeTimers();
+  setAlarm();
 }
 
-function failAll(task: Task): void {
+function failAll(task: Task, lastWait = task.lastWait): void {
   logRejections(task);
   task.hasEnded = true;
   if (task.isCancelled) task.receiveCancellation();
   for (const [number, wait] of [...task.waits]) {
-    if (task.doubtful?.has(number) || !task.waits.has(number)) continue;
+    if (number > lastWait || !task.waits.has(number)) continue;
     // A signal that this step has brought stays in the queue only if its wait is withdrawn.
     if (outlivesTask(wait.request)) task.remove(number);
     else task.withdraw(number);
@@ -430,7 +403,7 @@ function failAll(task: Task): void {
 
 /** `stepped` has just run, and is idle. */
 function findReady(stepped?: Task): Pick<wit.Report, 'ready' | 'satisfied'> {
-  placeLeftoverJobs();
+  requestStepForEnded();
   if (tasks.size === (stepped && !stepped.hasEnded ? 1 : 0)) return { ready: [], satisfied: [] };
   const woken = new Set(host.jobOwners());
   const ready: string[] = [];
@@ -438,8 +411,6 @@ function findReady(stepped?: Task): Pick<wit.Report, 'ready' | 'satisfied'> {
   for (const task of tasks.values()) {
     if (task === stepped) continue;
     task.isReady ||= woken.has(task.owner);
-    // It may have been holding its result back for the task that has ended.
-    if (task.heldOutcome && stepped?.hasEnded) task.isReady = true;
     // A job's error about a response may be what has woken it.
     if (stepped?.hasHeardServer && woken.has(task.owner)) task.hasHeardServer = true;
     if (task.isReady) ready.push(task.id);

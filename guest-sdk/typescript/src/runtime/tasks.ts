@@ -3,7 +3,9 @@
 import { CancelledError } from '../errors.ts';
 import type { Outcome } from '../wit/generated.ts';
 import type { Method } from './description.ts';
-import { host, LOG_WARN } from './host.ts';
+import { host, LOG_WARN, UNBOUND } from './host.ts';
+import { chainOf } from './losers.ts';
+import { noteLeftover } from './stuck.ts';
 
 /** What a wait is for. Unlike `WaitKind` of `wit/` it is one object, because it stays in memory while the task waits. */
 export type WaitRequest = { restart?: string | undefined; retryFor?: number | undefined } & (
@@ -30,12 +32,6 @@ export interface Wait {
   progress?: { isAwaited: boolean; readonly isOptional?: boolean };
   /** What code awaits, if it is known. */
   readonly promise?: Promise<unknown> | undefined;
-  /** What its end calls instead. */
-  readonly callback?: (() => unknown) | undefined;
-  /** Another task that is reading a response of this one. */
-  readonly reader?: Task;
-  /** Begins it again with `Task.inherit`, once it has been withdrawn. */
-  moveTo?(task: Task): void;
   /** Takes the JSON of the result. */
   succeed(value: string): void;
   fail(error: unknown): void;
@@ -58,6 +54,11 @@ export const step: { task?: Task | undefined } = {};
 
 /** Owns the code of the row method, which tells the promise jobs that it queues from those of other code. */
 export const ROW_OWNER = -2;
+
+// In one step, code that has outlived its task gets errors, so that its retries give up and its jobs leave their queue. After
+// this many, its waits never end, or a loop that catches every error would spin forever.
+const REFUSALS_PER_CHAIN = 64;
+const REFUSALS = 10_000;
 
 /** By the errors that `interrupt` has given to waits. */
 const interruptions = new WeakMap<CancelledError, { task: Task; isAwaited: boolean }>();
@@ -100,9 +101,7 @@ export class Task {
   declare hasSeenFlag?: boolean;
   /** Whether the running code is the function's, and has yet to get the cancellation. */
   declare isInFunction?: boolean;
-  /** Whether a queue's job that the function awaits has got it. */
-  declare hasToldOwnJob?: boolean;
-  /** What that job has returned instead, while the queue may still be passing it on. */
+  /** What code that has got it has returned instead, while a queue may still be passing that on. */
   declare substitutes?: Set<unknown> | undefined;
   /** Until then, the waits that the cancellation has caused. */
   declare markedWaits?: Set<number>;
@@ -113,12 +112,8 @@ export class Task {
   /** Whether it needs a step even if it has no jobs. */
   declare isReady?: boolean;
   declare hasEnded?: boolean;
-  /** The function's outcome, while the task stays for a request that another task needs. */
-  declare heldOutcome?: Outcome;
-  /** Those among `waits` that ended tasks have left behind. */
-  declare resumedTimers?: Map<number, Wait> | undefined;
-  /** The new waits that handover.ts has yet to admit, each with its code's owner if that has ended, or else zero. */
-  declare doubtful?: Map<number, number> | undefined;
+  /** Rejects the promise of each bound function that has not finished. */
+  declare runningJobs?: Set<(error: unknown) => void>;
   /** Whether one of its races has left code behind that may still be waiting. */
   declare hasLosers?: boolean;
   /** Whether this step has got a result of `fetch`, which another attempt would get too. */
@@ -141,26 +136,19 @@ export class Task {
     readonly id: string,
     readonly method: Method,
   ) {
-    this.owner = Task.newOwner();
+    Task.lastOwner += 2;
+    this.owner = Task.lastOwner;
     tasks.set(this.owner, this);
   }
 
-  static newOwner(): number {
-    Task.lastOwner += 2;
-    return Task.lastOwner;
-  }
-
-  /**
-   * Whether a wait that begins now has to fail. In the function that also holds after a helper's wait has failed. Other code
-   * may be the job of another task, if there is one, which shows only later.
-   */
+  /** Whether a wait that begins now has to fail. In the function that also holds after a helper's wait has failed. */
   get takesCancellation(): boolean {
-    return (this.isInFunction === true || (this.isCancelPending === true && tasks.size === 1)) && !this.isInBackground;
+    return (this.isInFunction === true || this.isCancelPending === true) && !this.isInBackground && !isLeftoverCode();
   }
 
   /** Returns the wait's number, unless it has failed at once. */
   begin(wait: Wait): number | undefined {
-    if (this.takesCancellation && !wait.isShielded && !this.hasEnded) {
+    if (!wait.isShielded && !this.hasEnded && this.takesCancellation) {
       this.interrupt(wait, this.refusal());
       return undefined;
     }
@@ -169,10 +157,23 @@ export class Task {
     if (wait.isTimer) return number;
     if (this.substitutes) this.substitutes = undefined;
     // A response's body belongs to a request that has been admitted.
-    const isLeftover = this.hasEnded === true || (isLeftoverCode() && wait.request.kind !== 'body');
-    if (isLeftover || (this.isCancelPending && !this.isInBackground))
-      this.doubtful = (this.doubtful ?? new Map()).set(number, isLeftover ? host.owner() || this.owner : 0);
+    if (this.hasEnded || (isLeftoverCode() && wait.request.kind !== 'body')) this.refuseWhenIdle(number, wait);
     return number;
+  }
+
+  /** Fails a wait of code that has outlived its task, once the promises that depend on it show which code that is. */
+  refuseWhenIdle(number: number, wait: Wait): void {
+    this.whenIdle(() => {
+      if (!this.waits.has(number)) return;
+      this.withdraw(number);
+      if (!this.refusals && !this.hasEnded) warnOfRefusal(wait.request.kind);
+      this.refusals ??= { all: 0, byChain: new Map() };
+      const chain = wait.promise && chainOf(wait.promise).findLast((promise) => host.isPending(promise));
+      const count = (this.refusals.byChain.get(chain) ?? 0) + 1;
+      this.refusals.byChain.set(chain, count);
+      if (++this.refusals.all <= REFUSALS && count <= REFUSALS_PER_CHAIN) wait.fail(endedError());
+      else noteLeftover('code of an ended task that has ignored too many errors');
+    });
   }
 
   /** Takes a wait without regard to a cancellation. Only a step of its own can tell the host. */
@@ -303,6 +304,22 @@ export function warnOfRefusal(what: string): void {
 
 /** The task that may begin a wait now. */
 export function requireTask(what: string, alternative?: string): Task {
+  const task = requireStep(what, alternative);
+  refuseIfUnbound(what);
+  return task;
+}
+
+/** The wait would end with the task that happens to run the function, and get that task's cancellation. */
+export function refuseIfUnbound(what: string): void {
+  if (!(host.foreign() & UNBOUND)) return;
+  throw new TypeError(
+    `a function that another task has created cannot use ${what}: wrap a queued job or a callback in \`ctx.bind\`, ` +
+      'and create a function that tasks share in top-level code',
+  );
+}
+
+/** Like `requireTask`, for what another task's function may do too, such as setting a timer, which outlives any task. */
+export function requireStep(what: string, alternative?: string): Task {
   const task = currentTask();
   // It is not the task of the step if a queue has started its job there.
   if (task && step.task) return task;

@@ -85,10 +85,6 @@ class Reply implements Wait {
     return this.promise;
   }
 
-  moveTo(task: Task): void {
-    task.inherit(this);
-  }
-
   succeed(value: string): void {
     const { request } = this;
     const isCall = request.kind === 'call';
@@ -157,13 +153,6 @@ class Passive extends Demand implements Wait, SignalWait {
     this.number = this.task.begin(this);
     if (this.number !== undefined && this.untilMs !== undefined)
       this.timeout = this.task.begin(timeoutOf(this, this.untilMs));
-  }
-
-  moveTo(task: Task): void {
-    this.stop();
-    this.task = task;
-    this.number = task.inherit(this);
-    if (this.untilMs !== undefined) this.timeout = task.inherit(timeoutOf(this, this.untilMs));
   }
 
   stop(): void {

@@ -8,7 +8,7 @@ import { causedByServer } from '../runtime/library-errors.ts';
 import {
   currentTask,
   isShielded,
-  requireTask,
+  requireStep,
   type Task,
   tasks,
   type Wait,
@@ -42,14 +42,12 @@ export class Exchange {
   #pending: PartWait | undefined;
   #failStream: ((reason: unknown) => void) | undefined;
   #unwatch: (() => void) | undefined;
-  /** The wait that `#lend` has begun. */
-  #loan: number | undefined;
   /** That of the code which awaited the response, in case a cancellation fails its body. */
   #stack: Stack | undefined;
 
   /** `target` is the same for a request and its retries. */
   constructor(
-    public task: Task,
+    readonly task: Task,
     readonly target: string,
     readonly signal: AbortSignal | undefined,
     readonly wasShielded: boolean,
@@ -97,10 +95,9 @@ export class Exchange {
   /** Asks for the next part of the body. */
   read(take: (part: Part) => void, fail: (error: unknown) => void): void {
     try {
-      const reader = requireTask("a response's body");
+      requireStep("a response's body");
       if (!tasks.has(this.task.owner))
         throw new TypeError('the response has ended with the task that has requested it');
-      if (reader !== this.task) this.#lend(reader);
     } catch (error) {
       fail(error);
       return;
@@ -154,7 +151,7 @@ export class Exchange {
   }
 
   #stackOfWait(): Stack {
-    return this.#pending?.promise ? stackOf(this.#pending.promise, this.task) : [];
+    return this.#pending?.promise ? stackOf(this.#pending.promise) : [];
   }
 
   /** Fails a cancelled task's request before it leaves, if it is refused or turns out to be a retry. */
@@ -177,17 +174,9 @@ export class Exchange {
     pending?.reject(reason);
   }
 
-  /** Keeps the request's task from ending between two reads of another. The host closes a response that stays unread. */
-  #lend(reader: Task): void {
-    if (this.#loan !== undefined) this.task.withdraw(this.#loan);
-    const request = { kind: 'sleep', until_ms: Date.now() + IDLE_TIMEOUT_MS } as const;
-    this.#loan = this.task.inherit({ request, reader, isShielded: true, succeed() {}, fail() {} });
-  }
-
   #end(): void {
     this.#unwatch?.();
-    if (this.#loan !== undefined) this.task.withdraw(this.#loan);
-    this.#loan = this.#number = this.#pending = this.#failStream = this.#unwatch = undefined;
+    this.#number = this.#pending = this.#failStream = this.#unwatch = undefined;
   }
 
   #begin(wait: PartWait): void {
@@ -214,15 +203,6 @@ class PartWait implements Wait {
 
   get isRefusable(): boolean {
     return this.request.kind === 'body' ? !this.isShielded : !this.exchange.wasShielded;
-  }
-
-  get callback(): () => unknown {
-    return this.resolve as () => unknown;
-  }
-
-  moveTo(task: Task): void {
-    this.exchange.task = task;
-    this.number = task.inherit(this);
   }
 
   succeed(json: string): void {

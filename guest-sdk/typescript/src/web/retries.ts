@@ -3,13 +3,13 @@
 // Packages take any error of `fetch` for a network error, and their retry would get past the cancellation. A retry is the same
 // request again, or one that the same code makes. A compensation may well use the same client and URL, but some function on
 // its asynchronous call stack has moved on to a `catch` or a `finally`. In doubt a request is sent, and
-// that is logged, because a fallback or a chain of `catch(retry)` looks just like a compensation.
+// that is logged, because a fallback or a chain of `catch(retry)` looks just like a compensation. A call stack is known only up to
+// a promise that a callback settles.
 
 import { CancelledError } from '../errors.ts';
 import { host, LOG_WARN } from '../runtime/host.ts';
-import { dependentsOf, type Pending } from '../runtime/losers.ts';
+import { chainOf, dependentsOf, type Pending } from '../runtime/losers.ts';
 import type { Task } from '../runtime/tasks.ts';
-import { chainOf } from '../runtime/waiters.ts';
 
 /** Of requests, and of call stacks. */
 const REMEMBERED = 256;
@@ -40,9 +40,9 @@ const cancelled = new WeakMap<Task, Cancelled>();
 const ids = new WeakMap<Pending, number>();
 let lastId = 0;
 
-export function stackOf(promise: Pending, task: Task): Stack {
+export function stackOf(promise: Pending): Stack {
   const combined = new Set<Pending | null>();
-  return chainOf(promise, task).map((each) => {
+  return chainOf(promise).map((each) => {
     const places = host.continuations(each);
     if (places.includes(COMBINATOR)) for (const next of dependentsOf(each, true)) combined.add(next);
     if (!ids.has(each)) ids.set(each, ++lastId);
@@ -66,7 +66,7 @@ export function wasCancelled(task: Task, fingerprint: string): boolean {
 export function refusalOfRetry(task: Task, promise: Pending): CancelledError | undefined {
   const known = cancelled.get(task);
   if (!known) return undefined;
-  const stack = stackOf(promise, task);
+  const stack = stackOf(promise);
   if (!known.stacks.some((earlier) => repeats(stack, earlier))) {
     const advice =
       'A retry or a fallback must give up on a `CancelledError`. A compensation in `ctx.shield` is not logged.';

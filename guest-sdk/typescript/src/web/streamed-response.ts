@@ -88,7 +88,7 @@ function isDisconnect(error: unknown): boolean {
  */
 async function awaitProducer(task: Task): Promise<void> {
   const pending = () =>
-    [...task.waits.values()].filter((wait) => !(wait instanceof OwnWait || wait.reader || wait.progress?.isOptional));
+    [...task.waits.values()].filter((wait) => !(wait instanceof OwnWait || wait.progress?.isOptional));
   const isOver = () => hasLateWork(task) || pending().length === 0;
   await idle(task);
   if (isOver()) return;

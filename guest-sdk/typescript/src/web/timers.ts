@@ -1,17 +1,15 @@
 // `setTimeout` and `setInterval`, as sleeps of the running task. One that is cleared within its step never reaches the host.
 
 import { host } from '../runtime/host.ts';
-import { forgetTimer, suspendTimer, type TimerWait } from '../runtime/leftovers.ts';
+import { adoptTimer, forgetTimer, type TimerWait } from '../runtime/orphan-timers.ts';
 import { logLeftoverError } from '../runtime/rejections.ts';
-import { isLeftoverCode, requireTask, runAs, step, type Task } from '../runtime/tasks.ts';
-import { barriers } from '../runtime/waiters.ts';
+import { isLeftoverCode, requireStep, runAs, step, type Task } from '../runtime/tasks.ts';
 import { reportError } from './events.ts';
 
 /** Node.js's. Otherwise a loop of intervals could take no time at all. */
 const SHORTEST_INTERVAL_MS = 1;
 
 const timers = new Map<number, Timer>();
-barriers.push(timers);
 let lastId = 0;
 
 class Timer implements TimerWait {
@@ -20,8 +18,11 @@ class Timer implements TimerWait {
   readonly isTimer = true;
   readonly id = ++lastId;
   readonly owner = host.owner();
+  readonly foreign = host.foreign();
+  /** See runtime/receipt.ts. A queue may pass a cancelled job's result on through a timer of any task. */
+  declare isMarked?: boolean;
   declare request: TimerWait['request'];
-  /** Unset while it is suspended. */
+  /** Unset once its task has ended. */
   declare task: Task | undefined;
   declare number: number;
 
@@ -30,7 +31,9 @@ class Timer implements TimerWait {
     readonly given: () => unknown,
     readonly delayMs: number,
     readonly repeats: boolean,
-  ) {}
+  ) {
+    if (!repeats && host.mark()) this.isMarked = true;
+  }
 
   /** Only a cancellation asks. If the callback resolves a promise, as in `setTimeout(resolve)`, this leads to that. */
   get promise(): Promise<unknown> {
@@ -41,29 +44,30 @@ class Timer implements TimerWait {
 
   arm(task: Task | undefined): void {
     this.request = { kind: 'sleep', until_ms: Math.min(Date.now() + this.delayMs, Number.MAX_SAFE_INTEGER) };
-    // An ended task's timers go on only for as long as somebody needs them.
-    if (!task || task.hasEnded || isLeftoverCode()) this.suspend();
+    if (!task || task.hasEnded || isLeftoverCode()) this.orphan();
     else [this.task, this.number] = [task, task.begin(this) as number];
   }
 
-  suspend(): void {
+  orphan(): void {
     this.task = undefined;
-    suspendTimer(this);
-  }
-
-  moveTo(task: Task): void {
-    [this.task, this.number] = [task, task.inherit(this)];
+    adoptTimer(this);
   }
 
   succeed(): void {
     runAs(this.owner, () => {
+      const [wasForeign, wasMarked] = [host.foreign(), host.mark()];
       if (this.repeats) this.arm(this.task);
       else timers.delete(this.id);
+      host.setForeign(this.foreign);
+      if (this.isMarked) host.setMark(true);
       try {
         this.callback();
       } catch (error) {
         if (isLeftoverCode() || step.task?.hasEnded) logLeftoverError(error);
         else reportError(error);
+      } finally {
+        host.setForeign(wasForeign);
+        host.setMark(wasMarked);
       }
     });
   }
@@ -81,7 +85,7 @@ export function startTimer(
   given: () => unknown = callback,
 ): number {
   // An overdue timer that runs before a write may well set the next one.
-  const task = isLeftoverCode() && !step.task ? undefined : requireTask(what, '`ctx.schedule`');
+  const task = isLeftoverCode() && !step.task ? undefined : requireStep(what, '`ctx.schedule`');
   const timer = new Timer(callback, given, delayMs, repeats);
   timers.set(timer.id, timer);
   timer.arm(task);
