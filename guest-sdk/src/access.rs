@@ -103,7 +103,7 @@ pub enum Caller {
         /// The schedule's name.
         name: String,
     },
-    /// The result of one of this grain's HTTP requests.
+    /// The result of an HTTP request that an earlier revision made with a callback, before release 0.6.0.
     Callback,
     /// Somebody without a user's token, who has sent a request to an [HTTP handler](macro@crate::http).
     Anonymous,
@@ -159,7 +159,7 @@ impl User {
     /// #[derive(Default, Serialize, Deserialize)]
     /// pub struct Article;
     ///
-    /// #[grain(edition = 2)]
+    /// #[grain]
     /// impl Article {
     ///     #[read]
     ///     #[users(visitors)]
@@ -244,7 +244,7 @@ impl Context {
     /// Returns the ID of the connection on which an end user makes this call. Each client, such as a browser's tab, has its own,
     /// which outlasts reconnections and may be shown to others. [`#[on_disconnect]`](macro@crate::on_disconnect) has an example.
     ///
-    /// `None` for other callers, over plain HTTP, in a live read, and before edition 3.
+    /// `None` for other callers, over plain HTTP, and in a live read.
     ///
     /// # Panics
     ///

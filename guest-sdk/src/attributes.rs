@@ -13,7 +13,7 @@ pub(crate) mod transactions;
 /// | `#[users(key = "sub")]` | Users whose claim of this name equals the grain's key, or is an array that contains it |
 /// | `#[users(hook = NAME)]` | Users for whom the method `NAME` returns `true` |
 /// | `#[users(key = "org", hook = NAME)]` | Users who meet both conditions |
-/// | `#[users(visitors)]` | Also [visitors](crate::access::User::is_visitor), who must meet any `key` and `hook` too. Requires edition 2 |
+/// | `#[users(visitors)]` | Also [visitors](crate::access::User::is_visitor), who must meet any `key` and `hook` too |
 ///
 /// ```
 /// use granary_sdk::access::User;
@@ -81,48 +81,6 @@ pub use granary_sdk_macros::users;
 ///
 #[doc(inline)]
 pub use granary_sdk_macros::internal;
-
-/// Marks a method that receives the result of an HTTP request made with [`Context::fetch`](crate::Context::fetch).
-///
-/// Its last parameter must be a [`FetchResult`](crate::effects::FetchResult), which the host supplies. The other
-/// arguments are given when the request is made. A callback is [internal](macro@crate::internal), and cannot be a
-/// `#[read]` method or be sent as a message.
-///
-/// ```
-/// use granary_sdk::effects::{EffectError, FetchResult, Request, Response};
-/// use granary_sdk::prelude::*;
-///
-/// #[derive(Default, Serialize, Deserialize)]
-/// pub struct Crawler {
-///     pages: Vec<(String, u16)>,
-/// }
-///
-/// #[grain]
-/// impl Crawler {
-///     pub fn visit(&mut self, ctx: &Context, url: String) -> Result<(), EffectError> {
-///         ctx.fetch::<Self>(Request::get(&url)).visited(url)?;
-///         Ok(())
-///     }
-///
-///     #[callback]
-///     pub fn visited(&mut self, url: String, result: FetchResult) {
-///         match result {
-///             Ok(response) => self.pages.push((url, response.status)),
-///             Err(error) => log::warn!("no response from {url}: {error}"),
-///         }
-///     }
-/// }
-///
-/// let host = granary_sdk::testing::Host::new().with::<Crawler>();
-/// host.grain::<Crawler>("a").visit("https://site.example/".into()).unwrap();
-/// host.respond(|_request| Ok(Response::new(404, "")));
-/// assert_eq!(host.state("a", |crawler: &Crawler| crawler.pages[0].1), Some(404));
-/// ```
-///
-/// Other calls can change the grain between the request and its callback, so record in the state what is in progress.
-///
-#[doc(inline)]
-pub use granary_sdk_macros::callback;
 
 /// Declares a topic: a named stream of a grain's events, to which clients can subscribe.
 ///
@@ -226,8 +184,8 @@ pub use granary_sdk_macros::on_leave;
 /// Marks the method that runs when a [connection](crate::Context::connection) that has called the grain has ended.
 ///
 /// Its only argument is the connection's ID. It runs once, 2 s after the client has gone, and also if the client's host has
-/// crashed. The method is [internal](macro@crate::internal) and runs as a message from the grain to itself. A type of
-/// edition 3 can have one such method, unless it is stateless or volatile.
+/// crashed. The method is [internal](macro@crate::internal) and runs as a message from the grain to itself. A type
+/// can have one such method, unless it is stateless or volatile.
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -240,7 +198,7 @@ pub use granary_sdk_macros::on_leave;
 ///     cursors: BTreeMap<String, (f32, f32)>,
 /// }
 ///
-/// #[grain(edition = 3)]
+/// #[grain]
 /// impl Canvas {
 ///     #[users]
 ///     pub fn point(&mut self, ctx: &Context, x: f32, y: f32) -> usize {
@@ -267,7 +225,7 @@ pub use granary_sdk_macros::on_disconnect;
 
 /// Lists the names that a method had in earlier revisions.
 ///
-/// Calls, messages, schedules and callbacks that use a former name run this method, so renaming it breaks neither
+/// Calls, messages and schedules that use a former name run this method, so renaming it breaks neither
 /// clients nor pending work. Keep the attribute until none of them is left. A former name cannot be the name of a
 /// current method, or belong to two methods.
 ///
@@ -337,7 +295,7 @@ pub use granary_sdk_macros::check;
 ///
 /// The method takes `task: Task<Self>` instead of `self` and the context. Its other arguments, its result and its
 /// error are those of any method, and it can be [`#[users]`](macro@crate::users) or
-/// [`#[internal]`](macro@crate::internal). The type must be of edition 2 or later, and neither volatile nor stateless.
+/// [`#[internal]`](macro@crate::internal). The type must be neither volatile nor stateless.
 ///
 /// ```
 /// use std::time::Duration;
@@ -350,7 +308,7 @@ pub use granary_sdk_macros::check;
 ///     is_active: bool,
 /// }
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Trial {
 ///     #[task]
 ///     pub async fn run(task: Task<Self>, days: u64) -> Result<(), WaitError> {
@@ -384,7 +342,7 @@ pub use granary_sdk_macros::task;
 /// #[derive(Default, Serialize, Deserialize)]
 /// pub struct Review;
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Review {
 ///     #[task]
 ///     pub async fn request(task: Task<Self>) -> Result<u8, WaitError> {
@@ -411,7 +369,7 @@ pub use granary_sdk_macros::task;
 pub use granary_sdk_macros::signal;
 
 /// Makes a method an HTTP handler, which takes a request and returns a response. It requires the feature `http`, whose
-/// module `handlers` has the types, and [edition 2](crate#editions).
+/// module `handlers` has the types.
 ///
 /// ```
 /// # #[cfg(feature = "http")]
@@ -424,7 +382,7 @@ pub use granary_sdk_macros::signal;
 ///     visits: u64,
 /// }
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Page {
 ///     #[http]
 ///     pub fn visit(&mut self, _request: Request) -> Response<String> {
@@ -442,7 +400,7 @@ pub use granary_sdk_macros::signal;
 pub use granary_sdk_macros::http;
 
 /// Marks the method that runs for each message on one of the grain's WebSockets. It requires the feature `http`, whose
-/// module `sockets` has the types and a complete example, and [edition 2](crate#editions).
+/// module `sockets` has the types and a complete example.
 ///
 /// ```
 /// # #[cfg(feature = "http")]
@@ -454,7 +412,7 @@ pub use granary_sdk_macros::http;
 /// #[derive(Default, Serialize, Deserialize)]
 /// pub struct Echo;
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Echo {
 ///     #[on_message]
 ///     fn heard(&mut self, ctx: &Context, socket: Socket, message: Message) -> Result<(), EffectError> {
@@ -476,7 +434,7 @@ pub use granary_sdk_macros::http;
 /// | Passes on a failed call or effect | Committed | Closes with 1011 |
 /// | Panics | Rolled back | Closes with 1011 |
 ///
-/// In [edition 3](crate#edition-3), every error rolls the turn back, and closes the socket with 1011.
+/// Every error rolls the turn back, and closes the socket with 1011.
 ///
 /// Its [caller](crate::Context::caller) is that of the request which opened the socket. A type can have one such
 /// method; without it, a message closes its socket with 1003. The method need not be `pub`, and typed clients do not
@@ -514,7 +472,7 @@ pub use granary_sdk_macros::on_close;
 ///     tags: Vec<String>,
 /// }
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Ticket {
 ///     #[row(
 ///         unique(by_number(number)),
@@ -542,7 +500,7 @@ pub use granary_sdk_macros::on_close;
 /// The method is a [read](macro@crate::read) without arguments that returns a struct, or an `Option` of one: a grain
 /// that returns `None` has no row. The host calls it at the end of every turn that commits, so it must be quick, and
 /// cannot call other grains or have effects. If it fails, or its row has more than 16 KiB of JSON, the turn is rolled
-/// back with `bad_row`. It requires edition 2, and a type that is neither stateless nor volatile.
+/// back with `bad_row`. It requires a type that is neither stateless nor volatile.
 ///
 /// | Option | Declares |
 /// |---|---|

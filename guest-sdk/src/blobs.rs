@@ -14,7 +14,7 @@
 //!     added: Log<String>,
 //! }
 //!
-//! #[grain(edition = 3)]
+//! #[grain]
 //! impl Album {
 //!     /// Returns the path to which the client sends the photo with `PUT`.
 //!     pub fn add(&mut self, ctx: &Context, name: String) -> Result<String, EffectError> {

@@ -6,6 +6,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::ser::{Serialize, Serializer};
@@ -87,90 +89,17 @@ impl JsonSchema for Bytes {
     }
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
 pub(crate) fn encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let byte = |place: usize| u32::from(group.get(place).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for place in 0..4 {
-            if place <= group.len() {
-                let letter = bits >> (18 - 6 * place) & 63;
-                text.push(char::from(ALPHABET[letter as usize]));
-            } else {
-                text.push('=');
-            }
-        }
-    }
-    text
+    STANDARD.encode(bytes)
 }
 
 pub(crate) fn decode(text: &[u8]) -> Option<Vec<u8>> {
-    let letters = match text {
-        [letters @ .., b'=', b'='] | [letters @ .., b'='] => letters,
-        letters => letters,
-    };
-    if !text.len().is_multiple_of(4) || letters.len() % 4 == 1 {
-        return None;
-    }
-    let mut bytes = Vec::with_capacity(letters.len() / 4 * 3 + 2);
-    for group in letters.chunks(4) {
-        let mut bits = 0;
-        for place in 0..4 {
-            let letter = group.get(place).map_or(Some(0), |letter| value(*letter))?;
-            bits = bits << 6 | letter;
-        }
-        let [_, group_bytes @ ..] = u32::to_be_bytes(bits);
-        let (kept, padding) = group_bytes.split_at(group.len() - 1);
-        // Bits that stand for no byte are zero: one value has one text.
-        if padding.iter().any(|byte| *byte != 0) {
-            return None;
-        }
-        bytes.extend_from_slice(kept);
-    }
-    Some(bytes)
-}
-
-fn value(letter: u8) -> Option<u32> {
-    let value = match letter {
-        b'A'..=b'Z' => letter - b'A',
-        b'a'..=b'z' => letter - b'a' + 26,
-        b'0'..=b'9' => letter - b'0' + 52,
-        b'+' => 62,
-        b'/' => 63,
-        _ => return None,
-    };
-    Some(u32::from(value))
+    STANDARD.decode(text).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_vectors_of_the_rfc_hold() {
-        for (bytes, text) in [
-            ("", ""),
-            ("f", "Zg=="),
-            ("fo", "Zm8="),
-            ("foo", "Zm9v"),
-            ("foob", "Zm9vYg=="),
-            ("fooba", "Zm9vYmE="),
-            ("foobar", "Zm9vYmFy"),
-        ] {
-            assert_eq!(encode(bytes.as_bytes()), text);
-            assert_eq!(decode(text.as_bytes()), Some(bytes.as_bytes().to_vec()));
-        }
-    }
-
-    #[test]
-    fn every_byte_comes_back() {
-        for length in 0..=256_usize {
-            let bytes: Vec<u8> = (0..length).map(|place| (place * 7 % 256) as u8).collect();
-            assert_eq!(decode(encode(&bytes).as_bytes()), Some(bytes));
-        }
-    }
 
     #[test]
     fn another_text_for_the_same_bytes_is_refused() {

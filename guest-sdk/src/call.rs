@@ -6,7 +6,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::current_turn;
 use crate::error::{Committed, ROLLED_BACK};
-use crate::finite::{self, Objection};
+use crate::finite;
 use crate::{AnyError, CallError, CalleeError, Context, Grain};
 
 /// An untyped call whose arguments are already encoded. Convert it to a [`Call`] to run it.
@@ -76,7 +76,8 @@ impl Failure {
 #[must_use = "a prepared call does nothing until passed to `ctx.all` or `ctx.run`"]
 pub struct Call<T, E = AnyError> {
     call: RawCall,
-    objection: Option<Objection>,
+    /// Why the arguments have no JSON form.
+    json_error: Option<String>,
     reply: PhantomData<fn() -> Result<T, E>>,
 }
 
@@ -84,14 +85,9 @@ impl<T, E> Call<T, E> {
     /// Prepares a call without a typed client. `args` must serialize to a JSON array with one value per parameter, as a
     /// tuple or a `Vec` does. For no arguments, pass `&[(); 0]`, because `()` serializes to `null`.
     ///
-    /// If `args` cannot be serialized, running the call fails with `bad_arguments`. In edition 2, that includes NaN and
-    /// infinity.
+    /// If `args` cannot be serialized, running the call fails with `bad_arguments`. That includes NaN and infinity.
     pub fn new(grain_type: &str, key: &str, method: &str, args: &(impl Serialize + ?Sized)) -> Self {
-        Self::encoded(grain_type, key, method, args, finite::PROJECT_EDITION)
-    }
-
-    fn encoded(grain_type: &str, key: &str, method: &str, args: &(impl Serialize + ?Sized), edition: u32) -> Self {
-        let (args, objection) = Objection::to_json(args, edition, format_args!("an argument of `{method}`"));
+        let (args, json_error) = finite::to_json_or_reason(args, format_args!("an argument of `{method}`"));
         let call = RawCall {
             grain_type: grain_type.to_owned(),
             key: key.to_owned(),
@@ -100,7 +96,7 @@ impl<T, E> Call<T, E> {
         };
         Self {
             call,
-            objection,
+            json_error,
             reply: PhantomData,
         }
     }
@@ -109,20 +105,20 @@ impl<T, E> Call<T, E> {
     pub fn untyped(self) -> Call<serde_json::Value> {
         Call {
             call: self.call,
-            objection: self.objection,
+            json_error: self.json_error,
             reply: PhantomData,
         }
     }
 
-    /// The raw call, or why this sender cannot send its arguments as JSON.
-    pub(crate) fn into_raw(self, ctx: &Context) -> Result<RawCall, String> {
-        Objection::raise(self.objection.as_ref(), ctx).map(|()| self.call)
+    /// The raw call, or why its arguments cannot be sent as JSON.
+    pub(crate) fn into_raw(self) -> Result<RawCall, String> {
+        self.json_error.map_or(Ok(self.call), Err)
     }
 
     /// The call, and why no client can send its arguments as JSON.
     #[cfg(not(target_arch = "wasm32"))]
     pub(crate) fn into_parts(self) -> (RawCall, Option<String>) {
-        (self.call, self.objection.map(|objection| objection.why))
+        (self.call, self.json_error)
     }
 }
 
@@ -130,7 +126,7 @@ impl<T, E> From<RawCall> for Call<T, E> {
     fn from(call: RawCall) -> Self {
         Self {
             call,
-            objection: None,
+            json_error: None,
             reply: PhantomData,
         }
     }
@@ -138,7 +134,7 @@ impl<T, E> From<RawCall> for Call<T, E> {
 
 impl<T: DeserializeOwned, E: CalleeError> Call<T, E> {
     pub(crate) fn run(self, ctx: &Context) -> Result<T, CallError<E>> {
-        let call = self.into_raw(ctx).map_err(CallError::bad_arguments)?;
+        let call = self.into_raw().map_err(CallError::bad_arguments)?;
         Self::read(ctx.invoke(call))
     }
 
@@ -170,9 +166,8 @@ impl<T: DeserializeOwned, E: CalleeError> CallList for Vec<Call<T, E>> {
     type Replies = Vec<Result<T, CallError<E>>>;
 
     fn run(self, ctx: &Context) -> Self::Replies {
-        let replies = invoke_all(ctx, self.into_iter().map(|call| call.into_raw(ctx))).into_iter();
-        ctx.causes
-            .batch(replies.len(), || replies.map(|reply| read_reply(ctx, reply)).collect())
+        let replies = invoke_all(ctx, self.into_iter().map(Call::into_raw)).into_iter();
+        replies.map(|reply| read_reply(ctx, reply)).collect()
     }
 }
 
@@ -180,9 +175,8 @@ impl<T: DeserializeOwned, E: CalleeError, const N: usize> CallList for [Call<T, 
     type Replies = [Result<T, CallError<E>>; N];
 
     fn run(self, ctx: &Context) -> Self::Replies {
-        let mut replies = invoke_all(ctx, self.into_iter().map(|call| call.into_raw(ctx))).into_iter();
-        ctx.causes
-            .batch(N, || std::array::from_fn(|_| read_next(ctx, &mut replies)))
+        let mut replies = invoke_all(ctx, self.into_iter().map(Call::into_raw)).into_iter();
+        std::array::from_fn(|_| read_next(ctx, &mut replies))
     }
 }
 
@@ -193,9 +187,9 @@ macro_rules! tuples {
 
             fn run(self, ctx: &Context) -> Self::Replies {
                 let ($($call,)+) = self;
-                let mut replies = invoke_all(ctx, [$($call.into_raw(ctx)),+]).into_iter();
+                let mut replies = invoke_all(ctx, [$($call.into_raw()),+]).into_iter();
                 // A tuple's parts are evaluated in the order in which they're written.
-                ctx.causes.batch(replies.len(), || ($(read_next::<$value, $error>(ctx, &mut replies),)+))
+                ($(read_next::<$value, $error>(ctx, &mut replies),)+)
             }
         }
     };
@@ -226,8 +220,7 @@ fn read_next<T: DeserializeOwned, E: CalleeError>(
 }
 
 fn read_reply<T: DeserializeOwned, E: CalleeError>(ctx: &Context, reply: Reply) -> Result<T, CallError<E>> {
-    ctx.causes
-        .call(reply.map_err(CallError::bad_arguments).and_then(Call::<T, E>::read))
+    ctx.note_call(reply.map_err(CallError::bad_arguments).and_then(Call::<T, E>::read))
 }
 
 /// For a missing reply: a host that gives fewer replies than it got calls must not make the guest panic.
@@ -243,7 +236,6 @@ fn no_reply() -> Failure {
 #[derive(Debug, Clone)]
 pub struct CallTo {
     grain_type: &'static str,
-    edition: u32,
     key: String,
 }
 
@@ -252,18 +244,12 @@ impl CallTo {
     pub fn new<G: Grain>(key: String) -> Self {
         Self {
             grain_type: G::NAME,
-            edition: G::EDITION,
             key,
         }
     }
 
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(crate) fn in_edition(self, edition: u32) -> Self {
-        Self { edition, ..self }
-    }
-
     /// A call of one method.
     pub fn call<T, E>(&self, method: &str, args: &impl Serialize) -> Call<T, E> {
-        Call::encoded(self.grain_type, &self.key, method, args, self.edition)
+        Call::new(self.grain_type, &self.key, method, args)
     }
 }

@@ -4,8 +4,8 @@ use std::sync::OnceLock;
 use std::time::SystemTime;
 
 use crate::call::Failure;
-use crate::cause::Causes;
 use crate::id_counter::IdCounter;
+use crate::last_failure::LastFailure;
 use crate::{AnyError, Call, CallError, CallList, CalleeError, Grain, RawCall};
 use serde::de::DeserializeOwned;
 
@@ -44,17 +44,16 @@ use crate::testing as outside;
 /// | Indexes | [`find`](Self::find), [`find_in`](Self::find_in), [`claim`](Self::claim) |
 /// | Messages | [`send`](Self::send), [`send_after`](Self::send_after), [`send_call`](Self::send_call) |
 /// | Schedules | [`schedule`](Self::schedule), [`cancel_schedule`](Self::cancel_schedule) |
-/// | HTTP | [`fetch`](Self::fetch), [`cancel_fetch`](Self::cancel_fetch), [`config`](Self::config) |
 /// | Events | [`publish`](Self::publish), [`publish_ephemeral`](Self::publish_ephemeral), [`cursor`](Self::cursor) |
 /// | Files | [`blobs`](Self::blobs) |
-/// | Other | [`now`](Self::now), [`new_id`](Self::new_id), [`delete_self`](Self::delete_self) |
+/// | Other | [`config`](Self::config), [`now`](Self::now), [`new_id`](Self::new_id), [`delete_self`](Self::delete_self) |
 #[derive(Debug)]
 pub struct Context {
     key: String,
     request_id: String,
     pub(crate) link: outside::Link,
     pub(crate) ids: IdCounter,
-    pub(crate) causes: Causes,
+    pub(crate) last_failure: LastFailure,
     /// The name of the type whose turn this is, once the turn has begun.
     pub(crate) grain_type: OnceLock<&'static str>,
     pub(crate) is_of_task: bool,
@@ -67,7 +66,7 @@ impl Context {
             request_id,
             link,
             ids: IdCounter::new(),
-            causes: Causes::default(),
+            last_failure: LastFailure::default(),
             grain_type: OnceLock::new(),
             is_of_task: false,
         }
@@ -92,6 +91,14 @@ impl Context {
     /// Returns the request ID. It is the same in the logs, replies and errors of every grain that the request reaches.
     pub fn request_id(&self) -> &str {
         &self.request_id
+    }
+
+    /// Returns the value that `granary config` set under this name for the grain's type.
+    ///
+    /// All lookups in one turn see the same version of the configuration. Secrets cannot be read; see
+    /// [`Request::secret_header`](crate::effects::Request::secret_header).
+    pub fn config(&self, name: &str) -> Option<String> {
+        self.link.config(name)
     }
 
     pub(crate) fn next_id_bits(&self) -> u128 {
@@ -132,8 +139,8 @@ impl Context {
     /// # assert_eq!(count_visit(host.outside()), Ok(1));
     /// ```
     ///
-    /// In [edition 3](crate#edition-3), the callee commits together with this method. Before that, or in a non-atomic
-    /// method, it keeps its changes even if this turn fails afterwards. This grain handles no other call while it
+    /// The callee commits together with this method. Only if this one is [non-atomic](macro@crate::non_atomic) does
+    /// the callee keep its changes when this turn fails afterwards. This grain handles no other call while it
     /// waits, and a call that would form a cycle fails with `deadlock`.
     pub fn grain<G: Grain>(&self, key: impl Into<String>) -> G::Client<'_> {
         G::client(self, key.into())
@@ -183,7 +190,7 @@ impl Context {
     /// [`CallError::Guest`] if the callee returns an application error, and [`CallError::Failed`] for any other
     /// failure.
     pub fn run<T: DeserializeOwned, E: CalleeError>(&self, call: Call<T, E>) -> Result<T, CallError<E>> {
-        self.causes.call(call.run(self))
+        self.note_call(call.run(self))
     }
 
     /// Calls a grain without a typed client. `args` is a JSON array in parameter order, and the result is JSON too.
@@ -210,7 +217,7 @@ impl Context {
             method: method.to_owned(),
             args: args.to_vec(),
         });
-        self.causes.call(reply.map_err(Failure::read))
+        self.note_call(reply.map_err(Failure::read))
     }
 
     pub(crate) fn invoke(&self, call: RawCall) -> Result<Vec<u8>, Failure> {

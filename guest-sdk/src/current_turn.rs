@@ -6,12 +6,11 @@ use crate::Committed;
 
 thread_local! {
     /// Outside a turn, this belongs to the test that makes the calls.
-    static FACTS: Cell<Facts> = const { Cell::new(Facts::new(1)) };
+    static FACTS: Cell<Facts> = const { Cell::new(Facts::NONE) };
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Facts {
-    edition: u32,
     /// The outcome that all application errors of the turn's callees have, or `Unknown` if they differ.
     guest_errors: Option<Committed>,
     /// Whether the next application error replaces those before it.
@@ -19,27 +18,21 @@ struct Facts {
 }
 
 impl Facts {
-    const fn new(edition: u32) -> Self {
-        Self {
-            edition,
-            guest_errors: None,
-            is_outdated: false,
-        }
-    }
+    const NONE: Self = Self {
+        guest_errors: None,
+        is_outdated: false,
+    };
 }
 
 /// Ends the turn's facts when it is dropped.
 pub(crate) struct Scope(Facts);
 
 /// Begins a turn.
-pub(crate) fn enter(edition: u32) -> Scope {
-    // The test host runs grains on the test's thread. A module has one type, so its edition can stay.
-    let outer = match cfg!(target_arch = "wasm32") {
-        true => Facts::new(edition),
-        false => FACTS.get(),
-    };
-    set(Facts::new(edition));
-    Scope(outer)
+pub(crate) fn enter() -> Scope {
+    // The test host runs grains on the test's thread.
+    let outer = Scope(FACTS.get());
+    set(Facts::NONE);
+    outer
 }
 
 /// Restores the present facts later, since the test host runs other turns while one waits.
@@ -52,11 +45,6 @@ impl Drop for Scope {
     fn drop(&mut self) {
         set(self.0);
     }
-}
-
-/// The edition of the running type, or 1 if there is none.
-pub(crate) fn edition() -> u32 {
-    FACTS.get().edition
 }
 
 /// Each call of a test is a request of its own.
@@ -79,19 +67,13 @@ pub(crate) fn note_guest_error(committed: Committed) {
     set(Facts {
         guest_errors,
         is_outdated: false,
-        ..facts
     });
 }
 
 /// The outcome of any [`CallError::Guest`](crate::CallError::Guest), which has no room for its own.
 pub(crate) fn guest_error_outcome() -> Committed {
-    let facts = FACTS.get();
     // If this turn has received none, the error comes from the state.
-    facts.guest_errors.unwrap_or(if facts.edition < 2 {
-        Committed::Yes
-    } else {
-        Committed::Unknown
-    })
+    FACTS.get().guest_errors.unwrap_or(Committed::Unknown)
 }
 
 fn set(facts: Facts) {

@@ -33,30 +33,28 @@ use crate::tasks::executor::TaskOptions;
 use crate::{CalleeError, Durability, Grain, Placement};
 
 /// Returns the UTF-8 JSON that the module of `G` reports to the host: its [`Description`], with
-/// [`Grain::FORMER_NAMES`], its tasks, handlers, socket hooks and row, and with [`Grain::EDITION`] and
-/// [`Grain::RETRY_FOR`] from edition 2 on.
+/// [`Grain::FORMER_NAMES`], [`Grain::RETRY_FOR`], its tasks, handlers, socket hooks and row.
 ///
 /// ```
 /// # use granary_sdk::prelude::*;
 /// # use granary_sdk::serde_json::{self, Value};
 /// # #[derive(Default, Serialize, Deserialize)]
 /// # pub struct Ledger;
-/// #[grain(edition = 2, retry_for = "24h")]
+/// #[grain(retry_for = "24h")]
 /// impl Ledger {
 ///     pub fn book(&mut self) {}
 /// }
 ///
 /// let json: Value = serde_json::from_slice(&granary_sdk::describe::json::<Ledger>()).unwrap();
-/// assert_eq!(json["edition"], 2);
 /// assert_eq!(json["retry_for"], "24h");
 /// ```
 ///
 /// # Panics
 /// Never, because every part of a description can be represented in JSON.
 pub fn json<G: Grain>() -> Vec<u8> {
-    // `Description` cannot get more fields: programs may construct it or destructure it exhaustively.
     #[derive(Serialize)]
-    struct WithEdition {
+    struct Described {
+        /// Always 3. A host takes a description without it for that of an earlier release.
         edition: u32,
         #[serde(skip_serializing_if = "Option::is_none")]
         retry_for: Option<&'static str>,
@@ -68,18 +66,14 @@ pub fn json<G: Grain>() -> Vec<u8> {
         description: Description,
     }
 
-    let json = if G::EDITION < 2 {
-        G::describe().to_json()
-    } else {
-        let described = WithEdition {
-            edition: G::EDITION,
-            retry_for: G::RETRY_FOR,
-            socket_state: G::SOCKET_STATE.map(|schema| schema()),
-            row: G::ROW.map(|row| row()),
-            description: G::describe(),
-        };
-        serde_json::to_vec(&described).expect("a description is made of texts and schemas only")
+    let described = Described {
+        edition: 3,
+        retry_for: G::RETRY_FOR,
+        socket_state: G::SOCKET_STATE.map(|schema| schema()),
+        row: G::ROW.map(|row| row()),
+        description: G::describe(),
     };
+    let json = serde_json::to_vec(&described).expect("a description is made of texts and schemas only");
     if const {
         G::FORMER_NAMES.is_empty()
             && G::TASKS.is_none()
@@ -100,8 +94,7 @@ pub fn json<G: Grain>() -> Vec<u8> {
     .expect("a description is a JSON object with methods")
 }
 
-/// Adds former names, tasks, handlers, socket hooks and transaction marks to a description, because [`Method`] cannot
-/// get more fields either.
+/// Adds former names, tasks, handlers, socket hooks and transaction marks to a description.
 fn extended(
     json: &[u8],
     names: &[(&str, &str)],
@@ -239,7 +232,7 @@ pub struct Method {
     /// The maximum age of a cached reply, in milliseconds: `#[read(stale_ms = 100)]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stale_ms: Option<u32>,
-    /// `Some("internal")` if only grains, schedules and callbacks may call the method.
+    /// `Some("internal")` if only grains and schedules may call the method.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub visibility: Option<&'static str>,
     /// Which end users may call the method: `#[users]`.
@@ -284,14 +277,6 @@ impl Description {
             methods: Vec::new(),
             topics: Vec::new(),
         }
-    }
-
-    /// Serializes the description as UTF-8 JSON. [`json`] also includes the type's edition.
-    ///
-    /// # Panics
-    /// Never, because every part of a description can be represented in JSON.
-    pub fn to_json(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("a description is made of texts and schemas only")
     }
 }
 

@@ -1,14 +1,12 @@
-//! One-way messages, schedules, outgoing HTTP requests and events.
+//! One-way messages, schedules and events, and the HTTP requests that [tasks](crate::tasks::Task::fetch) make.
 //!
-//! **An effect is part of its turn's commit**, so it happens if and only if the turn's state change does. A panic
-//! discards the turn's effects. Returning `Err` keeps them [whenever it keeps the
-//! state](#failures-of-the-receiving-method).
+//! **An effect is part of its turn's commit**, so it happens if and only if the turn's state change does. An error or a
+//! panic discards it together with that change.
 //!
 //! | To | Use |
 //! |---|---|
 //! | Send a message to a grain | [`Context::send`](crate::Context::send) |
 //! | Run a method later or repeatedly | [`Context::schedule`](crate::Context::schedule) |
-//! | Make an HTTP request | [`Context::fetch`](crate::Context::fetch) |
 //! | Publish an event | [`Context::publish`](crate::Context::publish) |
 //! | Delete the grain | [`Context::delete_self`](crate::Context::delete_self) |
 //!
@@ -20,8 +18,9 @@
 //! ```
 //! use std::time::Duration;
 //!
-//! use granary_sdk::effects::{EffectError, FetchResult, Request};
+//! use granary_sdk::effects::{EffectError, Request};
 //! use granary_sdk::prelude::*;
+//! use granary_sdk::tasks::Task;
 //!
 //! #[derive(Default, Serialize, Deserialize)]
 //! pub struct Monitor {
@@ -35,16 +34,11 @@
 //!     }
 //!
 //!     #[internal]
-//!     pub fn probe(&mut self, ctx: &Context, url: String) -> Result<(), EffectError> {
-//!         ctx.fetch::<Self>(Request::get(&url)).probed(url)?;
-//!         Ok(())
-//!     }
-//!
-//!     #[callback]
-//!     pub fn probed(&mut self, ctx: &Context, url: String, result: FetchResult) -> Result<(), EffectError> {
-//!         match result {
+//!     #[task]
+//!     pub async fn probe(task: Task<Self>, url: String) -> Result<(), EffectError> {
+//!         match task.fetch(Request::get(&url)).await {
 //!             Ok(response) if response.is_success() => Ok(()),
-//!             _ => ctx.send::<Monitor>("on-call").alert(url),
+//!             _ => task.send::<Monitor>("on-call").alert(url),
 //!         }
 //!     }
 //!
@@ -62,30 +56,20 @@
 //!
 //! # Failures of the receiving method
 //!
-//! No caller waits for a **delivery**: a method that runs as a message, schedule or callback. In
-//! [edition 2](crate#editions), use `?` on its calls and effects. The host acts on the
-//! [cause](crate::GrainError#the-cause-of-an-error) of the error:
+//! No caller waits for a **delivery**: a method that runs as a message or a schedule. Use `?` on its calls and effects.
+//! Every failure undoes the method and its calls:
 //!
-//! | The delivery ends with | The turn | Then |
-//! |---|---|---|
-//! | A transient failure, such as `overloaded` or a callee's `trap` | Rolled back | Retried for an hour, or `retry_for` |
-//! | A final failure, such as `bad_schedule` or a callee's own error | Rolled back | A dead letter |
-//! | An error of `activate`'s own | Rolled back | A dead letter |
-//! | An error of the method's own | Committed | Logged and counted |
-//! | A panic | Rolled back | Tried five times; like a transient failure if it directly follows one |
+//! | The delivery | Then |
+//! |---|---|
+//! | Meets a transient failure, such as `overloaded` | Retried for an hour, or `retry_for` |
+//! | Returns an error | A dead letter. A repeating schedule logs an application error, and runs again as planned |
+//! | Panics, or has a callee that panics | Tried five times |
 //!
 //! A delivery that runs out of retries becomes a dead letter too, which an operator can retry. Later messages of the
-//! same sender wait during the retries. A retry does not repeat the calls that took effect: it gets their recorded
-//! replies. It must make those calls again, with the same arguments and before any other writing call, or it becomes a
-//! dead letter with the code `partly_applied`.
-//!
-//! In [edition 3](crate#edition-3), the method's own error is rolled back too, and makes a dead letter.
-//!
-//! In edition 1, every `Err` commits and is only logged. Panic instead when a delivery cannot finish its work.
+//! same sender wait during the retries. A [non-atomic](macro@crate::non_atomic#deliveries) method has its own rules.
 
 mod error;
 mod events;
-mod fetch;
 mod message;
 pub(crate) mod request;
 mod response;
@@ -93,12 +77,12 @@ mod schedule;
 pub(crate) mod sink;
 
 pub use error::EffectError;
-pub use fetch::{Fetch, RequestId};
 pub use message::Message;
 pub use request::{Header, Request};
 pub use response::{FetchError, FetchResult, Response};
 pub use schedule::{NewSchedule, Schedule, Timed};
 
+pub(crate) use response::find_header;
 pub(crate) use schedule::Timing;
 
 use std::time::Duration;

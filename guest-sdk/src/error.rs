@@ -35,8 +35,7 @@ use crate::{Fault, current_turn, describe, finite};
 /// An HTTP client gets the code `guest_error` with the error as JSON, and status 422 or the variant's `#[status]`. A
 /// calling grain gets [`CallError::Guest`]. The variant's doc comment is the error message.
 ///
-/// **Before [edition 3](crate#edition-3), returning an error of the method's own does not roll back the turn.**
-/// Validate before you change the state, or panic to discard the changes.
+/// Returning an error undoes the method and its calls, unless it is a task or [non-atomic](macro@crate::non_atomic).
 ///
 /// # Propagating failed calls
 ///
@@ -48,61 +47,6 @@ use crate::{Fault, current_turn, describe, finite};
 ///
 /// Outside a `#[grain]` block and inside macro arguments, a callee with a different error type needs
 /// `.map_err(<CallError>::from)?`.
-///
-/// # The cause of an error
-///
-/// In [edition 2](crate#editions), a message, schedule or callback is rolled back if its error was *caused* by a failed
-/// call or effect, and so is every turn of an edition 2 grain that it calls. The error's type does not matter. An error
-/// has a cause in these cases:
-///
-/// - It is a [`CallError`] or an [`EffectError`](crate::effects::EffectError), or wraps one in a `#[from]` variant.
-/// - Its message or value contains the message of one of the turn's last 64 failures.
-/// - The turn's latest call or effect failed, and the method did not handle that failure. For [`Context::all`], this is
-///   the first failure among its calls.
-/// - A function of the `#[grain]` block that takes the context stored the failed `Result` with `let`, and returns it
-///   later: `paid?` or `paid.map_err(..)`.
-/// - Such a function applies `?` to a `CallError` or an `EffectError`, or returns one through `map_err` or
-///   `inspect_err`, even after other calls have succeeded. The cause is then the turn's last failure. The calls in
-///   those closures handle no failure.
-///
-/// To handle a failure and return an error of your own, write out `Err(..)`, without the failure in it, in a function
-/// of the `#[grain]` block that takes the context:
-///
-/// ```
-/// # use granary_sdk::prelude::*;
-/// # #[derive(Default, Serialize, Deserialize)]
-/// # pub struct Stock;
-/// # #[grain]
-/// # impl Stock {
-/// #     pub fn reserve(&mut self) -> Result<(), String> { Err("sold out".into()) }
-/// # }
-/// # #[derive(Default, Serialize, Deserialize)]
-/// # pub struct Order { rejections: u32 }
-/// #[grain(edition = 2)]
-/// impl Order {
-///     pub fn place(&mut self, ctx: &Context) -> Result<(), String> {
-///         match ctx.grain::<Stock>("tea").reserve() {
-///             // Handled: this is the method's own error, and the turn commits.
-///             Err(CallError::Guest(_)) => {
-///                 self.rejections += 1;
-///                 Err("rejected".into())
-///             }
-///             // Caused by the failed call: a message is rolled back and retried.
-///             other => other.map_err(|_| "the stock is unavailable".into()),
-///         }
-///     }
-/// }
-/// # let host = granary_sdk::testing::Host::new().with::<Order>().with::<Stock>();
-/// # host.outside().send::<Order>("1").place().unwrap();
-/// # host.settle();
-/// # assert_eq!(host.state("1", |order: &Order| order.rejections), Some(1));
-/// # assert_eq!(host.take_failures()[0].message, "rejected");
-/// ```
-///
-/// A later call or effect that succeeds also handles a failure. If you return the failure after that in a way that is
-/// not listed above, keep its message in your error.
-///
-/// [`Context::all`]: crate::Context::all
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a valid grain error type",
     label = "expected `Result<T, E>` where `E` is a `GrainError`, `CallError` or `String`",
@@ -354,10 +298,8 @@ impl<E> CallError<E> {
 
     /// Returns whether the callee's turn was committed, taking all attempts of the call into account.
     ///
-    /// A callee that returns an error commits the changes that it made before, whether the error is its own or the
-    /// failure of a call that it made. A callee of edition 2 is rolled back by the error of its `activate`, and by an
-    /// error [with a cause](GrainError#the-cause-of-an-error) below a message, schedule or callback. A callee of
-    /// [edition 3](crate#edition-3) is rolled back by every error, unless it is a task or `#[non_atomic]`.
+    /// Every error undoes its callee, unless that is a task or [non-atomic](macro@crate::non_atomic). Those keep the
+    /// changes that they made before, whether the error is their own or the failure of a call that they made.
     ///
     /// For [`CallError::Guest`], the answer covers all application errors that the current turn has received so far: it
     /// is [`Committed::Unknown`] if only some of their callees were rolled back. To keep the answer for a later turn,

@@ -7,8 +7,7 @@ pub enum FaultKind {
     BadArguments,
     /// The grain type has no such method.
     UnknownMethod,
-    /// The method returned an application error, which is its own unless [`Fault::code`] is set. Also used for a failed
-    /// upgrade.
+    /// The method returned an application error. Also used for a failed upgrade.
     GuestError,
     /// The method propagated the failure of a call or an effect.
     CallFailed,
@@ -28,8 +27,8 @@ pub struct Fault {
     pub error: Option<Vec<u8>>,
     /// The HTTP status of the application error, from 400 to 599.
     pub status: Option<u16>,
-    /// The code of the failed call or effect, for [`FaultKind::CallFailed`]. In edition 2, a [`FaultKind::GuestError`]
-    /// has one too if such a failure [caused](crate::GrainError#the-cause-of-an-error) it.
+    /// The code of the failed call or effect, for [`FaultKind::CallFailed`]. A [`FaultKind::GuestError`] has that of
+    /// the method's last failure, if there was one.
     pub code: Option<String>,
 }
 

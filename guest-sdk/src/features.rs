@@ -11,7 +11,7 @@ macro_rules! check {
         #[diagnostic::on_unimplemented(
             message = $message,
             label = "a feature of granary-sdk may be missing",
-            note = "for types of uuid, chrono, jiff or rust_decimal, enable granary-sdk's feature `uuid`, `chrono`, \
+            note = "for types of uuid, chrono, jiff 1 or rust_decimal, enable granary-sdk's feature `uuid`, `chrono`, \
              `jiff` or `decimal`",
             note = "in Cargo.toml: `granary-sdk = {{ ..., features = [\"uuid\"] }}`"
         )]

@@ -1,62 +1,29 @@
-//! Refuses NaN and infinity in edition 2. JSON cannot represent them, and serde_json writes `null` instead.
+//! Refuses NaN and infinity. JSON cannot represent them, and serde_json writes `null` instead.
 
 use std::fmt;
 
 use serde::ser::{self, Error as _, Serialize, Serializer};
 use serde_json::{Error, Result};
 
-use crate::{Context, current_turn};
-
-/// The edition that applies where no grain type is at hand.
-pub(crate) const PROJECT_EDITION: u32 = if cfg!(feature = "edition-2") { 2 } else { 1 };
-
-/// Serializes a value by the rules of an edition.
+/// Serializes a value, unless it contains a float that is not finite.
 #[inline]
-pub(crate) fn to_json<T: Serialize + ?Sized>(value: &T, edition: u32) -> Result<Vec<u8>> {
+pub(crate) fn to_json<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
     let json = serde_json::to_vec(value)?;
-    if edition >= 2 {
-        check_written(value, &json)?;
-    }
+    check_written(value, &json)?;
     Ok(json)
 }
 
-/// Why the value of a prepared call or request may not be sent. It is serialized before its sender is known.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Objection {
-    pub(crate) why: String,
-    /// For a float that is not finite, the edition of a sender that is no grain, such as a test. `None` if the value has
-    /// no JSON at all.
-    outside_edition: Option<u32>,
-}
-
-impl Objection {
-    /// Serializes a value, which `what` names.
-    pub(crate) fn to_json<T: Serialize + ?Sized>(
-        value: &T,
-        outside_edition: u32,
-        what: fmt::Arguments<'_>,
-    ) -> (Vec<u8>, Option<Self>) {
-        let (json, error, outside_edition) = match serde_json::to_vec(value) {
-            // Edition 1 serializes each value only once, which may be all that its `Serialize` allows.
-            Ok(json) if outside_edition.max(current_turn::edition()) < 2 => return (json, None),
-            Ok(json) => match check_written(value, &json) {
-                Ok(()) => return (json, None),
-                Err(error) => (json, error, Some(outside_edition)),
-            },
-            Err(error) => (Vec::new(), error, None),
-        };
-        let why = format!("{what} cannot be serialized as JSON: {error}");
-        (json, Some(Self { why, outside_edition }))
-    }
-
-    /// Fails with the reason if the objection applies to this sender.
-    pub(crate) fn raise(objection: Option<&Self>, ctx: &Context) -> std::result::Result<(), String> {
-        let applying = objection.filter(|objection| match (objection.outside_edition, ctx.grain_type.get()) {
-            (None, _) => true,
-            (Some(_), Some(_)) => ctx.causes.is_started(),
-            (Some(edition), None) => edition >= 2,
-        });
-        applying.map_or(Ok(()), |objection| Err(objection.why.clone()))
+/// As [`to_json`], for a builder, which reports the reason only when it is used. `what` names the value.
+pub(crate) fn to_json_or_reason<T: Serialize + ?Sized>(
+    value: &T,
+    what: fmt::Arguments<'_>,
+) -> (Vec<u8>, Option<String>) {
+    match to_json(value) {
+        Ok(json) => (json, None),
+        Err(error) => (
+            Vec::new(),
+            Some(format!("{what} cannot be serialized as JSON: {error}")),
+        ),
     }
 }
 

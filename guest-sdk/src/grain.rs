@@ -95,28 +95,13 @@ pub trait Grain: Sized + 'static {
     const PLACEMENT: Placement = Placement::Primary;
     /// How long replies are cached for retries, such as `24h`; `None` for the host's default.
     const IDEMPOTENCY_WINDOW: Option<&'static str> = None;
-    /// The type's [edition](crate#editions): 1, 2 or 3.
+    /// How long a message or schedule is retried after a transient failure; `None` for one hour.
     ///
     /// ```
     /// # use granary_sdk::prelude::*;
     /// # #[derive(Default, Serialize, Deserialize)]
     /// # pub struct Ledger;
-    /// #[grain(edition = 2)]
-    /// impl Ledger {
-    ///     pub fn book(&mut self) {}
-    /// }
-    ///
-    /// assert_eq!(Ledger::EDITION, 2);
-    /// ```
-    const EDITION: u32 = 1;
-    /// How long a message, schedule or callback is retried after a transient failure; `None` for one hour. Requires
-    /// edition 2.
-    ///
-    /// ```
-    /// # use granary_sdk::prelude::*;
-    /// # #[derive(Default, Serialize, Deserialize)]
-    /// # pub struct Ledger;
-    /// #[grain(edition = 2, retry_for = "24h")]
+    /// #[grain(retry_for = "24h")]
     /// impl Ledger {
     ///     pub fn book(&mut self) {}
     /// }
@@ -158,12 +143,11 @@ pub trait Grain: Sized + 'static {
     type Client<'c>;
     /// The type that [`Context::prepare`] returns. Its methods return a [`Call`](crate::Call).
     type Calls;
-    /// The methods that [`Context::send`] and [`Context::schedule`] can run: all but reads and callbacks. Each returns
+    /// The methods that [`Context::send`] and [`Context::schedule`] can run: all but reads. Each returns
     /// `Result<(), EffectError>`.
     type MessageMethods<S>: From<S>;
-    /// The `#[callback]` methods for [`Context::fetch`], without their last parameter. Each returns
-    /// `Result<RequestId, EffectError>`.
-    type CallbackMethods<S>: From<S>;
+    /// The methods that can complete an upload. Each returns the upload's path.
+    type UploadMethods<S>: From<S>;
     /// The typed client that [`Task::grain`] returns. Its methods return a [`PendingCall`](crate::tasks::PendingCall).
     type TaskClient: From<crate::__private::TaskTarget>;
     /// The public methods, for the crate `granary-client`.

@@ -9,7 +9,7 @@
 //!     rows: Vec<String>,
 //! }
 //!
-//! #[grain(edition = 2)]
+//! #[grain]
 //! impl Report {
 //!     #[http]
 //!     #[read]
@@ -23,7 +23,7 @@
 //! #[derive(Default, Serialize, Deserialize)]
 //! pub struct Door;
 //!
-//! #[grain(edition = 2, stateless)]
+//! #[grain(stateless)]
 //! impl Door {
 //!     #[http]
 //!     pub fn route(&self, request: Request) -> Response {

@@ -1,7 +1,4 @@
 //! The host's functions for tasks' URLs, rows, blobs, sockets, webhooks and tokens, as `wit/` declares them.
-//!
-//! They are not calls of grains, so nothing here tells `cause` about them. Each function of the SDK decides that: one
-//! that changes something is an effect, and one that only reads must not make an earlier failure look handled.
 
 // A module's records are those of wit-bindgen, and a test's are the engine's. They have the same names.
 #[cfg(target_arch = "wasm32")]
@@ -106,11 +103,4 @@ pub(crate) fn perform(ctx: &Context, request: &wit::crypto::Request) -> Result<w
 /// The error of a function that is no call.
 pub(crate) fn refusal(failure: Failure) -> EffectError {
     EffectError::new(&failure.code, failure.message)
-}
-
-impl Context {
-    /// Notes the failure of a function that changes nothing, as the possible cause of the method's error.
-    pub(crate) fn note_failure<T>(&self, result: Result<T, EffectError>) -> Result<T, EffectError> {
-        result.or_else(|error| self.causes.effect(Err(error)))
-    }
 }

@@ -61,7 +61,7 @@ impl<G: Grain> Instance<G> {
         let _turn = self.begin_turn(ctx)?;
         let state = self.state.as_mut().expect("the turn has made the state");
         ctx.ids.begin_method();
-        let reply = with_cause::<G, _>(ctx, || state.dispatch(ctx, method, args));
+        let reply = ctx.with_last_failure(state.dispatch(ctx, method, args));
         dropped_logs::end_turn(ctx, self.state.as_ref());
         reply
     }
@@ -79,10 +79,10 @@ impl<G: Grain> Instance<G> {
         #[cfg(not(target_arch = "wasm32"))]
         run_init_hook::<G>();
         ctx.grain_type.get_or_init(|| G::NAME);
-        let turn = crate::current_turn::enter(G::EDITION);
+        let turn = crate::current_turn::enter();
         dropped_logs::begin_turn();
         if self.state.is_none() {
-            self.state = Some(with_cause::<G, _>(ctx, || G::activate_first(ctx))?);
+            self.state = Some(ctx.with_last_failure(G::activate_first(ctx))?);
         }
         Ok(turn)
     }
@@ -150,15 +150,6 @@ impl<G: Grain> Instance<G> {
     pub fn check(&self) -> Result<(), Fault> {
         self.state.as_ref().map_or(Ok(()), G::check_loaded)
     }
-}
-
-/// Runs `activate` or a method. In edition 2, its error gets the code of the failed call or effect that caused it.
-fn with_cause<G: Grain, T>(ctx: &Context, run: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
-    if G::EDITION < 2 {
-        return run();
-    }
-    ctx.causes.start();
-    run().map_err(|fault| ctx.causes.attribute(fault))
 }
 
 /// Runs the type's init hook once in a process, because native tests share their statics.

@@ -62,24 +62,25 @@
 //!
 //! A method can return `Result<T, E>`, where `E` is a `String` or a type that derives [`GrainError`](trait@GrainError).
 //!
-//! | The method | The turn's changes | The caller receives |
+//! | The method | Its changes | The caller receives |
 //! |---|---|---|
 //! | Returns a value | Committed | The value |
-//! | Returns `Err` | **Committed** | `guest_error`, with the error as JSON |
-//! | Panics | Rolled back | `trap`, with the panic message |
+//! | Returns `Err` | Undone | `guest_error`, with the error as JSON |
+//! | Panics | Undone | `trap`, with the panic message |
 //!
-//! In [edition 3](#edition-3), every error rolls back the turn. In editions 1 and 2, as the table shows,
-//! returning an error does not roll back the turn, so validate before you change the state. The exception is a
-//! [message, schedule or callback](effects#failures-of-the-receiving-method) whose call or effect failed.
+//! **A method is all or nothing.** Its changes and effects commit together with those of the methods that it calls. To
+//! keep a change although the request is refused, such as a count of wrong passwords, return a value or use
+//! [`#[non_atomic]`](macro@non_atomic). For a consistent view of several grains, use
+//! [`#[serializable]`](macro@serializable). A [task](tasks) commits each step, even one that fails.
 //!
 //! # Calling other grains
 //!
 //! A method that takes a [`&Context`](Context) after `self` can reach other grains in two ways:
 //!
-//! - A **call**, [`Context::grain`], waits for the reply. In [edition 3](#edition-3) the callee commits together with
-//!   the caller, and before that independently. Grains are not reentrant, so a cycle of calls fails with `deadlock`.
+//! - A **call**, [`Context::grain`], waits for the reply. The callee commits together with the caller. Grains are not
+//!   reentrant, so a cycle of calls fails with `deadlock`.
 //! - A **message**, [`Context::send`], is one-way. It commits together with the sender's state and takes effect exactly
-//!   once. Use it for a busy grain, or before edition 3 to keep two grains consistent through a crash.
+//!   once. Use it for a busy grain.
 //!
 //! ```
 //! use granary_sdk::effects::EffectError;
@@ -129,12 +130,11 @@
 //! A [`#[row]`](macro@row) method declares indexes and unique values, and [`Context::find`] searches them. See
 //! [`rows`].
 //!
-//! # Schedules, HTTP requests and events
+//! # Schedules and events
 //!
 //! Like messages, these [`effects`] are part of the turn's commit:
 //!
 //! - [`Context::schedule`] runs a method later, at an interval or on a cron schedule.
-//! - [`Context::fetch`] makes an HTTP request and passes the response to a [`#[callback]`](macro@callback) method.
 //! - [`Context::publish`] sends an event to the subscribers of a [`#[topic]`](macro@topic).
 //!
 //! # Files and long histories
@@ -142,7 +142,7 @@
 //! [`Context::blobs`] has a grain's files, which clients can upload and download directly. A [`blobs::Log`] is a list
 //! that can grow to gigabytes.
 //!
-//! # Waiting for days
+//! # HTTP requests, and waiting for days
 //!
 //! A [`#[task]`](macro@task) method is an `async fn` that can await a sleep, a signal, a condition, a call or an HTTP
 //! request. It survives crashes, and other calls run while it waits. See [`tasks`].
@@ -183,45 +183,25 @@
 //! [`testing::Host`] runs grains natively under `cargo test`, with virtual time, injected failures and reproducible
 //! interleavings. To test the compiled module on a real host, use the `granary-testkit` crate.
 //!
-//! # Editions
-//!
-//! An edition holds the changes of behaviour that existing programs must opt into. The feature `edition-2` selects
-//! edition 2 for a project, and `granary new` enables [`edition-3`](#edition-3). An option such as
-//! `#[grain(edition = 1)]` overrides that for one type.
-//!
-//! | | Edition 1 | Edition 2 |
-//! |---|---|---|
-//! | A message, schedule or callback returns a failed call or effect | Committed | [Rolled back](effects#failures-of-the-receiving-method) |
-//! | `activate` fails | Its effects commit | Rolled back |
-//! | NaN or infinity in a result or an error | Becomes `null` | `trap` |
-//! | NaN or infinity in an argument, event or request body | Becomes `null` | The call or effect fails |
-//! | A message, schedule or callback fails in a unit test | Ignored | [Fails the test](testing::Host::take_failures) |
-//!
-//! ## Edition 3
-//!
-//! The feature `edition-3` or `#[grain(edition = 3)]` selects this edition. It has everything that
-//! requires edition 2, and one more rule, which overrides what these pages say about errors that commit: **a method is
-//! all or nothing.** Its changes and effects commit together with those of the methods that it calls. If it returns an
-//! error or panics, none of them happen.
-//!
-//! To keep a change although the request is refused, such as a count of wrong passwords, return a value or use
-//! [`#[non_atomic]`](macro@non_atomic). For a consistent view of several grains, use
-//! [`#[serializable]`](macro@serializable). A [task](tasks) still commits each step, even one that fails.
-//!
 //! # Feature flags
 //!
-//! No feature is enabled by default. `edition-2` and `edition-3` select the [edition](#editions), and `http` adds
-//! [HTTP handlers](macro@http), WebSockets and webhooks. Each of the others allows another crate's types in arguments,
-//! results, errors and states.
+//! No feature is enabled by default. `http` adds [HTTP handlers](macro@http), WebSockets and webhooks. Each of the others
+//! allows another crate's types in arguments, results, errors and states.
 //!
 //! | Feature | Types |
 //! |---|---|
 //! | `uuid` | `uuid::Uuid`; also enables `Context::new_uuid` |
 //! | `chrono` | The dates and times of chrono 0.4 |
-//! | `jiff` | The dates, times and spans of jiff 0.2 |
+//! | `jiff` | The dates, times and spans of jiff 1, under their own names and with the prelude's derives |
 //! | `decimal` | `rust_decimal::Decimal` |
 
 #![warn(missing_docs)]
+
+#[cfg(feature = "edition-2")]
+compile_error!(
+    "editions were removed, and every method is now all or nothing: follow the steps for 0.6.0 in Granary's CHANGELOG.md, \
+     and then remove granary-sdk's feature `edition-2` from Cargo.toml"
+);
 
 // The macros name this crate by its own name, also in its own tests.
 extern crate self as granary_sdk;
@@ -236,7 +216,6 @@ pub mod bindings;
 pub mod blobs;
 mod bytes;
 mod call;
-mod cause;
 mod context;
 mod current_turn;
 pub mod describe;
@@ -256,6 +235,10 @@ mod host_functions;
 mod id_counter;
 mod ids;
 mod instance;
+#[cfg(feature = "jiff")]
+#[allow(missing_docs, reason = "exported only through `__private`")]
+mod jiff_schemas;
+mod last_failure;
 pub mod log;
 #[allow(missing_docs, reason = "exported only through `__private`")]
 mod propagate;
@@ -296,8 +279,8 @@ pub use ::http;
 pub use attributes::transactions::{non_atomic, serializable};
 #[cfg(doc)]
 pub use attributes::{
-    callback, check, formerly, http, internal, on_close, on_disconnect, on_join, on_leave, on_message, row, signal,
-    task, topic, users,
+    check, formerly, http, internal, on_close, on_disconnect, on_join, on_leave, on_message, row, signal, task, topic,
+    users,
 };
 /// Defines a grain type from an `impl` block of a non-generic struct or enum.
 ///
@@ -326,8 +309,7 @@ pub use attributes::{
 ///
 /// The type must implement `Serialize` and `Deserialize`. A new grain's state comes from `activate` if the block
 /// defines it, and otherwise from `Default`. `activate` can also return `Result<Self, E>`: the caller then gets the
-/// error, and the next call tries again. In [edition 2](crate#editions), the effects of a failed `activate` are
-/// discarded.
+/// error, and the next call tries again. The effects of a failed `activate` are discarded.
 ///
 /// The macro implements [`Grain`] and generates the typed client that [`Context::grain`] returns. To make a module of
 /// the type, [`export!`] it.
@@ -346,7 +328,6 @@ pub use attributes::{
 /// | [`#[read]`](macro@read) | The method is read-only |
 /// | [`#[users]`](macro@users) | End users may call the method |
 /// | [`#[internal]`](macro@internal) | Clients may not call the method |
-/// | [`#[callback]`](macro@callback) | The method receives the result of an HTTP request |
 /// | [`#[task]`](macro@task) | The `async` method is a durable task |
 /// | [`#[signal]`](macro@signal) | The method passes a value to a task |
 /// | [`#[on_join]`](macro@on_join), [`#[on_leave]`](macro@on_leave) | A user connected or disconnected |
@@ -354,8 +335,8 @@ pub use attributes::{
 /// | [`#[http]`](macro@http) | The method handles HTTP requests |
 /// | [`#[on_message]`](macro@on_message), [`#[on_close]`](macro@on_close) | A WebSocket has a message, or has closed |
 /// | [`#[row]`](macro@row) | The method returns the grain's row, and declares indexes over it |
-/// | [`#[non_atomic]`](macro@non_atomic) | Edition 3: the method's calls commit separately, and its error commits |
-/// | [`#[serializable]`](macro@serializable) | Edition 3: the method also holds the grains that it reads |
+/// | [`#[non_atomic]`](macro@non_atomic) | The method's calls commit separately, and its error commits |
+/// | [`#[serializable]`](macro@serializable) | The method also holds the grains that it reads |
 /// | [`#[formerly]`](macro@formerly) | Calls and pending work under an earlier name reach the method |
 /// | [`#[check]`](macro@check) | The function validates the state after an upgrade |
 /// | [`#[topic]`](macro@topic), on the block | Declares a stream of events |
@@ -480,15 +461,16 @@ pub mod prelude {
 pub mod __private {
     pub use crate::args::{Args, Param};
     pub use crate::call::CallTo;
-    pub use crate::cause::hooks::{ForeignContext, Held, HoldCause, NamedContext, StoredFailure, converted, own_error};
     pub use crate::describe::{Description, Method};
-    pub use crate::effects::sink::{CallbackResult, Sink, is_callback_result};
+    pub use crate::effects::sink::Sink;
     pub use crate::error::{guest_error, passed_on};
     pub use crate::features::{HasSchema, Serializable, UuidFeature, has_schema, is_serializable};
     pub use crate::grain::{Checked, Undocumented};
     #[cfg(feature = "http")]
     pub use crate::handlers::wire::{WireRequest, WireResponse};
     pub use crate::instance::Instance;
+    #[cfg(feature = "jiff")]
+    pub use crate::jiff_schemas::{Described, NotOfJiff, Probe, StandIn};
     pub use crate::propagate::{AnyOperand, Operand, TypedCallError, Unchanged, Untyped};
     pub use crate::rows::claim;
     pub use crate::rows::description::{IndexDescription, IndexRule, NotRenamed, RowDescription, json_name};

@@ -1,4 +1,4 @@
-//! Logging: a re-export of the `log` crate, plus [`write()`].
+//! Logging: a re-export of the `log` crate.
 //!
 //! ```
 //! use granary_sdk::prelude::*;
@@ -12,8 +12,6 @@
 //! `granary logs`. They are kept even if the turn is rolled back. Each line on stdout or stderr also becomes a record.
 //!
 //! The prelude exports the crate itself rather than this module: otherwise `log::info!` would be ambiguous in a guest
-//! that also depends on `log`. To call `log::write` outside a `#[grain]` block, add `use granary_sdk::log;`.
+//! that also depends on `log`.
 
 pub use ::log::*;
-
-pub use crate::records::write;

@@ -3,9 +3,7 @@
 //!
 //! Nothing is filtered here. Each line of `println!` and `eprintln!` becomes a record, too.
 
-use std::fmt;
-
-use log::{Level, LevelFilter, Log, Metadata, Record};
+use log::{LevelFilter, Log, Metadata, Record};
 
 #[cfg(target_arch = "wasm32")]
 use crate::bindings as outside;
@@ -19,14 +17,6 @@ pub(crate) fn start() {
     }
 }
 
-/// Sends one log record to the host.
-pub fn write(level: Level, message: fmt::Arguments<'_>) {
-    match message.as_str() {
-        Some(text) => outside::write_log(level, text),
-        None => outside::write_log(level, &message.to_string()),
-    }
-}
-
 struct ToHost;
 
 impl Log for ToHost {
@@ -35,7 +25,10 @@ impl Log for ToHost {
     }
 
     fn log(&self, record: &Record<'_>) {
-        write(record.level(), *record.args());
+        match record.args().as_str() {
+            Some(text) => outside::write_log(record.level(), text),
+            None => outside::write_log(record.level(), &record.args().to_string()),
+        }
     }
 
     fn flush(&self) {}

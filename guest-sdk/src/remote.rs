@@ -56,9 +56,9 @@ pub trait RemoteIndexes: Grain {
     fn indexes<F>(finder: F) -> Self::Indexes<F>;
 }
 
-/// The target of a client's calls. Whatever the type's edition, they refuse floats that JSON would turn into `null`.
+/// The target of a client's calls.
 pub fn target<G: Grain>(key: String) -> CallTo {
-    CallTo::new::<G>(key).in_edition(2)
+    CallTo::new::<G>(key)
 }
 
 /// Returns a call with its arguments as JSON, and why they cannot be sent, if so.
@@ -71,7 +71,7 @@ pub fn encoded<T, E>(call: Call<T, E>) -> (RawCall, Option<String>) {
 /// # Errors
 /// If it has no JSON form, which includes NaN and infinity.
 pub fn to_json(value: &(impl Serialize + ?Sized)) -> serde_json::Result<Vec<u8>> {
-    finite::to_json(value, 2)
+    finite::to_json(value)
 }
 
 /// Decodes a method's error value.

@@ -19,7 +19,7 @@
 //!     score: u32,
 //! }
 //!
-//! #[grain(edition = 2)]
+//! #[grain]
 //! impl Player {
 //!     #[row(unique(by_name(name)), index(by_team(team, score)))]
 //!     pub fn row(&self) -> Option<Card> {
@@ -136,7 +136,7 @@ impl Context {
     /// # use granary_sdk::prelude::*;
     /// # #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
     /// # pub struct Account { email: Option<String> }
-    /// #[grain(edition = 2)]
+    /// #[grain]
     /// impl Account {
     ///     #[row(unique(by_email(email)))]
     ///     pub fn row(&self) -> Self {
@@ -158,8 +158,8 @@ impl Context {
     /// # assert_eq!(host.grain::<Account>("2").register("a@example.com".into()), Ok(false));
     /// ```
     ///
-    /// A claim needs a turn that commits, so it fails in a read. Before edition 3, returning its error does not roll
-    /// back the turn: claim before you change the state.
+    /// A claim needs a turn that commits, so it fails in a read. The error of a non-atomic method may not undo its
+    /// turn, so there, claim before you change the state.
     pub fn claim<G: Indexed>(&self) -> G::Claims<'_> {
         G::claims(self)
     }
@@ -171,10 +171,10 @@ impl Context {
 /// `duplicate`, or any failure of a call.
 #[doc(hidden)]
 pub fn claim(ctx: &Context, grain_type: &str, index: &str, values: &impl Serialize) -> Result<(), CallError> {
-    let json = finite::to_json(values, 2);
+    let json = finite::to_json(values);
     let values = json.and_then(|json| serde_json::from_slice::<Vec<Box<RawValue>>>(&json));
     let values = values.map_err(|error| <CallError>::bad_arguments(unwritable(&error)));
-    ctx.causes.call(values.and_then(|values| {
+    ctx.note_call(values.and_then(|values| {
         let values = Vec::from_iter(values.iter().map(|value| value.get().to_owned()));
         ctx.begin_call();
         host_functions::claim(ctx, grain_type, index, &values).map_err(Failure::read)

@@ -11,7 +11,7 @@
 //! #[derive(Default, Serialize, Deserialize)]
 //! pub struct Link;
 //!
-//! #[grain(edition = 2)]
+//! #[grain]
 //! impl Link {
 //!     #[read]
 //!     pub fn sign(&self, ctx: &Context) -> Result<Bytes, EffectError> {
@@ -45,7 +45,7 @@ pub use aws::Aws;
 /// # Errors
 /// `unknown_secret` if the type has no such secret, or if it was set without `--crypto`.
 pub fn sign(ctx: &Context, secret_name: &str, data: impl AsRef<[u8]>) -> Result<Vec<u8>, EffectError> {
-    ctx.note_failure(hmac(ctx, secret(secret_name, None), data.as_ref()))
+    ctx.note_effect(hmac(ctx, secret(secret_name, None), data.as_ref()))
 }
 
 /// Returns whether `signature` is that of `data`. The comparison takes constant time.
@@ -58,7 +58,7 @@ pub fn verify(
     data: impl AsRef<[u8]>,
     signature: impl AsRef<[u8]>,
 ) -> Result<bool, EffectError> {
-    ctx.note_failure(is_signed(
+    ctx.note_effect(is_signed(
         ctx,
         secret(secret_name, None),
         data.as_ref(),

@@ -17,7 +17,7 @@
 //! #[derive(Default, Serialize, Deserialize)]
 //! pub struct Room;
 //!
-//! #[grain(edition = 2, socket_state = String)]
+//! #[grain(socket_state = String)]
 //! impl Room {
 //!     #[http]
 //!     pub fn join(&mut self, ctx: &Context, request: Request) -> Result<Response, EffectError> {
@@ -82,7 +82,7 @@ pub fn accept<B>(
     request: &Request<B>,
     state: &(impl Serialize + ?Sized),
 ) -> Result<(Socket, Response), EffectError> {
-    ctx.causes.effect(open(ctx, request, None, state))
+    ctx.note_effect(open(ctx, request, None, state))
 }
 
 /// Like [`accept`], and selects one of the subprotocols that the client has [offered](protocols).
@@ -95,7 +95,7 @@ pub fn accept_with_protocol<B>(
     protocol: &str,
     state: &(impl Serialize + ?Sized),
 ) -> Result<(Socket, Response), EffectError> {
-    ctx.causes.effect(open(ctx, request, Some(protocol), state))
+    ctx.note_effect(open(ctx, request, Some(protocol), state))
 }
 
 /// Returns the subprotocols that the client offers, in its order of preference.
@@ -161,7 +161,7 @@ fn send(ctx: &Context, message: Message, to: Option<Vec<String>>, except: Vec<St
         Message::Binary(bytes) => Payload::Binary(bytes),
     };
     let sent = send_to_sockets(ctx, &wit::Message { payload, to, except });
-    ctx.causes.effect(sent.map_err(refusal))
+    ctx.note_effect(sent.map_err(refusal))
 }
 
 fn open<B>(

@@ -1,7 +1,7 @@
 //! Durable tasks: `async` methods that can wait for days, and survive crashes and restarts.
 //!
 //! A suspended future is part of the grain's memory, which is durable. Nothing is replayed, so a task can use the
-//! clock, random numbers and any library. Tasks require [edition 2](crate#editions).
+//! clock, random numbers and any library.
 //!
 //! ```
 //! use std::time::Duration;
@@ -14,7 +14,7 @@
 //!     reminders: u32,
 //! }
 //!
-//! #[grain(edition = 2)]
+//! #[grain]
 //! impl Expense {
 //!     /// Waits for an approval, with a reminder each day, and returns who gave it.
 //!     #[task]
@@ -51,7 +51,7 @@
 //!
 //! # Failures
 //!
-//! In edition 3 a task ends when its code ends it, and anything that an operator can repair makes it wait. A callee's own
+//! A task ends when its code ends it, and anything that an operator can repair makes it wait. A callee's own
 //! error and a server's response reach the task. After a callee's panic, an outage, or a missing type, origin or secret,
 //! the host repeats the call or request and lists the task as stalled. [`PendingCall::retry_for`] says when to give up.
 //!
@@ -86,6 +86,7 @@
 
 mod cancel;
 mod error;
+mod event_stream;
 #[allow(missing_docs, reason = "exported only through `__private`")]
 pub(crate) mod executor;
 mod futures;
@@ -93,6 +94,7 @@ pub(crate) mod handle;
 #[cfg(feature = "http")]
 mod handlers;
 pub(crate) mod protocol;
+mod response_stream;
 mod scope;
 #[cfg(test)]
 mod tests;
@@ -100,6 +102,8 @@ mod wait;
 
 pub use self::futures::{PendingCall, PendingFetch, Shield, Signal, Sleep, Timeout, Until};
 pub use error::WaitError;
+pub use event_stream::ServerEvent;
 pub use handle::Task;
 #[cfg(feature = "http")]
 pub use handlers::SingleUseUrl;
+pub use response_stream::{PendingStream, ResponseStream};

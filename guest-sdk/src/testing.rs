@@ -27,9 +27,9 @@
 //! | Explore crashes, lost replies and repeated deliveries too | [`simulate`] |
 //! | Inject failures and test retries | [`Host::fail_next`], [`Host::idempotent`] |
 //! | Deliver messages and run schedules | [`Host::settle`], [`Host::advance`] |
-//! | Expect a message, schedule or callback to fail | [`Host::take_failures`], [`Host::dead_letters`] |
+//! | Expect a message or schedule to fail | [`Host::take_failures`], [`Host::dead_letters`] |
 //! | Run tasks | [`Host::start`], [`Host::tasks`], [`Host::crash_at_every_await`] |
-//! | Respond to HTTP requests | [`Host::respond`] |
+//! | Respond to HTTP requests | [`Host::respond`], [`Host::respond_stream`] |
 //! | Send a request to an HTTP handler | `Host::request` and `Host::request_as`, with the feature `http` |
 //! | Act while a handler's task runs, or post to its URL | `Host::start_request` and `Host::resume`, likewise |
 //! | Open a WebSocket | `Host::connect` and `Host::connect_as`, likewise |
@@ -49,6 +49,7 @@ mod blobs;
 mod client;
 mod config;
 mod effects;
+mod errors;
 mod events;
 mod fail;
 mod failures;
@@ -68,11 +69,11 @@ mod requests;
 mod revision;
 mod rows;
 mod seeds;
+mod streams;
 mod stuck;
 mod tasks;
 mod tokens;
 mod users;
-mod wording;
 
 pub use fail::Fail;
 pub use failures::{DeadLetter, DeliveryOutcome, FailedDelivery};
@@ -83,6 +84,7 @@ pub use link::{Transport, connect};
 pub use records::take_logs;
 pub use revision::{load, save, upgrade};
 pub use seeds::{seeds, simulate};
+pub use streams::BodyWriter;
 pub use tasks::{TaskHandle, Waiting};
 
 pub(crate) use functions::{read_count, read_page};

@@ -73,11 +73,6 @@ impl<T: Serialize> Typed<T> {
         reply::reply(method, value)
     }
 
-    /// As [`reply`](Self::reply), for edition 2.
-    pub fn finite_reply(&self, method: &str, value: &T) -> Result<Vec<u8>, Fault> {
-        reply::finite_reply(method, value)
-    }
-
     /// Prepares a call with these arguments.
     pub fn call<R, E>(&self, to: &CallTo, method: &str, args: &T) -> Call<R, E> {
         to.call(method, args)
@@ -91,11 +86,6 @@ impl<T: Serialize, E: MethodError> Typed<Result<T, E>> {
     /// The method's own error.
     pub fn reply_result(&self, method: &str, result: Result<T, E>) -> Result<Vec<u8>, Fault> {
         reply::reply_result(method, result)
-    }
-
-    /// As [`reply_result`](Self::reply_result), for edition 2.
-    pub fn finite_reply_result(&self, method: &str, result: Result<T, E>) -> Result<Vec<u8>, Fault> {
-        reply::finite_reply_result(method, result)
     }
 }
 
@@ -190,8 +180,8 @@ pub trait NotSent<T> {
     message = "`{Self}` cannot be an argument or return type of a grain method",
     label = "missing `Serialize`, `Deserialize` or `JsonSchema`",
     note = "derive them: `#[derive(Serialize, Deserialize, JsonSchema)]`",
-    note = "for types of uuid, chrono, jiff or rust_decimal, enable granary-sdk's feature `uuid`, `chrono`, `jiff` or \
-     `decimal`",
+    note = "for types of uuid, chrono, jiff 1 or rust_decimal, enable granary-sdk's feature `uuid`, `chrono`, `jiff` \
+     or `decimal`",
     note = "for a type from another crate, define your own type with the same fields"
 )]
 pub trait Sent {}
@@ -219,14 +209,6 @@ pub trait Mistaken<T> {
     }
 
     fn reply(&self, _: &str, _: &T) -> Result<Vec<u8>, Fault> {
-        unreachable!("this isn't compiled")
-    }
-
-    fn finite_reply(&self, _: &str, _: &T) -> Result<Vec<u8>, Fault> {
-        unreachable!("this isn't compiled")
-    }
-
-    fn finite_reply_result(&self, _: &str, _: T) -> Result<Vec<u8>, Fault> {
         unreachable!("this isn't compiled")
     }
 

@@ -19,7 +19,7 @@
 //!     r#type: String,
 //! }
 //!
-//! #[grain(edition = 2)]
+//! #[grain]
 //! impl Billing {
 //!     #[http]
 //!     pub fn stripe(&mut self, ctx: &Context, request: Request) -> Result<Response, EffectError> {
@@ -179,9 +179,8 @@ impl Webhook {
     /// Verifies a request, and passes it to `process` unless the grain has processed that delivery before.
     ///
     /// `process` returns `()` for status 200, a response, or a `Result` of either; see [`Outcome`]. Only a 2xx response
-    /// records the delivery. After an error or another status, `process` runs again when the sender retries. In
-    /// [edition 3](crate#edition-3), both roll back the turn. In edition 2 neither does, so fail before you change the
-    /// state, or panic.
+    /// records the delivery. After an error or another status, `process` runs again when the sender retries. Both
+    /// undo the turn, unless the handler is non-atomic or a task: there, fail before you change the state.
     ///
     /// The handler must be able to have [effects](crate::effects). In a stateless one, use [`verify`](Self::verify).
     #[must_use = "return this response, or the sender will take a refused delivery for a processed one"]

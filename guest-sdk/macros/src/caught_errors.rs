@@ -27,10 +27,10 @@ const CATCHING: [&str; 13] = [
 /// Those that keep it.
 const PASSING: [&str; 5] = ["and_then", "inspect", "inspect_err", "map", "map_err"];
 
-pub(crate) fn check(block: &ItemImpl, methods: &[Method], edition: u32) -> Result<()> {
+pub(crate) fn check(block: &ItemImpl, methods: &[Method]) -> Result<()> {
     let commits_errors = |method: &Method| method.is_task() || method.transaction_mark == Some("non_atomic");
     let mut search = Search { methods, found: None };
-    for item in block.items.iter().filter(|_| edition >= 3) {
+    for item in &block.items {
         let ImplItem::Fn(function) = item else { continue };
         if !(methods.iter()).any(|method| method.ident == function.sig.ident && commits_errors(method)) {
             search.visit_block_mut(&mut function.block.clone());

@@ -22,6 +22,7 @@ use syn::{
 };
 
 use crate::docs;
+use crate::jiff;
 use crate::signature::plain;
 use crate::types::name_self;
 
@@ -42,7 +43,7 @@ pub(crate) fn serialize(input: &DeriveInput) -> TokenStream {
     let (ident, copy_ident) = (&input.ident, &copy.ident);
     let underived = underived(input);
     let doc = docs::text(&input.attrs);
-    let features = features::checks(input, &quote!(is_serializable));
+    let features = features::checks(input, &quote!(is_serializable), Clone::clone);
     let renamed = renamed::constant(input);
     let implementation = match remote::of(input) {
         Some(remote) => remote::serialize(input, copy_ident, &remote, &generics),
@@ -125,6 +126,7 @@ pub(crate) fn deserialize(input: &DeriveInput) -> TokenStream {
 
 pub(crate) fn json_schema(input: &DeriveInput) -> TokenStream {
     let mut copy = copy(input, &["serde", "schemars", "doc"]);
+    describe_jiff_fields(&mut copy);
     let renamed = has(input, "schemars", "rename") || has(input, "serde", "rename");
     let name = (!renamed).then(|| plain(&input.ident));
     let name = name.iter();
@@ -135,7 +137,7 @@ pub(crate) fn json_schema(input: &DeriveInput) -> TokenStream {
     copy.attrs
         .insert(0, parse_quote!(#[derive(::granary_sdk::schemars::JsonSchema)]));
     let default = default_of_copy(input, &copy);
-    let features = features::checks(input, &quote!(has_schema));
+    let features = features::checks(input, &quote!(has_schema), jiff::described);
     let generics = bounded(&input.generics, &parse_quote!(::granary_sdk::schemars::JsonSchema));
     let (impl_generics, _, where_clause) = generics.split_for_impl();
     let (_, ty_generics, _) = input.generics.split_for_impl();
@@ -173,6 +175,21 @@ pub(crate) fn json_schema(input: &DeriveInput) -> TokenStream {
             }
         };
     }
+}
+
+/// Leaves alone a field that says how it is described, and a type with a parameter that is named like one of jiff's.
+fn describe_jiff_fields(copy: &mut DeriveInput) {
+    let parameters = Vec::from_iter(copy.generics.type_params().map(|param| param.ident.to_string()));
+    let has_namesake = parameters.iter().any(|name| jiff::NAMES.contains(&name.as_str()));
+    for_each_fields(&mut copy.data, |fields| {
+        for field in fields.iter_mut().filter(|_| !has_namesake) {
+            let is_described = (options(&field.attrs, "serde").chain(options(&field.attrs, "schemars")))
+                .any(|option| option.path().is_ident("with") || option.path().is_ident("schema_with"));
+            if !is_described {
+                jiff::describe_field(field);
+            }
+        }
+    });
 }
 
 /// Gives the copy functions for the case that serde's derive has refused it and made none. Its refusal is then the only

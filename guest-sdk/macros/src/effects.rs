@@ -1,17 +1,15 @@
-//! Reads `#[internal]` and `#[callback]`, and writes the typed methods behind `ctx.send`, `ctx.schedule`, `ctx.fetch`
-//! and `upload_url`.
+//! Reads `#[internal]`, and writes the typed methods behind `ctx.send`, `ctx.schedule` and `upload_url`.
 //!
 //! The generated types are not re-exported and have no methods but the grain's own, so they collide with no user's name.
 
 use proc_macro2::{Span, TokenStream};
-use quote::{format_ident, quote, quote_spanned};
-use syn::spanned::Spanned;
+use quote::{format_ident, quote};
 use syn::{Attribute, DataEnum, DeriveInput, Error, Ident, Meta, Result, Type, parse_quote};
 
 use crate::client;
 use crate::expand::typed;
 use crate::parse::GrainBlock;
-use crate::signature::{Method, Param};
+use crate::signature::Method;
 use crate::types::is_named;
 
 /// Who may call a method.
@@ -20,57 +18,36 @@ pub(crate) enum Access {
     Public,
     /// `#[internal]`: grains and schedules.
     Internal,
-    /// `#[callback]`: internal, and takes the result of a request as its last argument.
-    Callback,
 }
 
-/// Applies a method's `#[internal]` and `#[callback]` attributes.
-pub(crate) fn restrict(mut method: Method, internal: Option<Attribute>, callback: Option<Attribute>) -> Result<Method> {
-    let mut marks = internal.iter().chain(&callback);
-    if let Some(mark) = marks.find(|mark| !matches!(mark.meta, Meta::Path(_))) {
+/// Applies a method's `#[internal]` attribute.
+pub(crate) fn restrict(mut method: Method, internal: Option<Attribute>) -> Result<Method> {
+    let Some(mark) = internal else { return Ok(method) };
+    if !matches!(mark.meta, Meta::Path(_)) {
         return Err(Error::new_spanned(mark, "this attribute takes no options"));
     }
-    method.access = match (internal, callback) {
-        (_, Some(mark)) if method.read.is_some() => {
-            return Err(Error::new_spanned(
-                mark,
-                "a `#[callback]` method cannot be a `#[read]`: its commit completes the request",
-            ));
-        }
-        (_, Some(_)) if method.params.is_empty() => {
-            return Err(Error::new_spanned(
-                &method.ident,
-                "a `#[callback]` method must take the request's result last: add `result: FetchResult`",
-            ));
-        }
-        (_, Some(_)) => Access::Callback,
-        (Some(_), None) => Access::Internal,
-        (None, None) => Access::Public,
-    };
+    method.access = Access::Internal;
     Ok(method)
 }
 
 /// The associated types for the `Grain` implementation.
 pub(crate) fn associated_types(grain: &GrainBlock) -> TokenStream {
-    let (home, messages, callbacks) = names(grain);
+    let (home, messages, uploads) = names(grain);
     quote! {
         type MessageMethods<__Sink> = #home::#messages<__Sink>;
-        type CallbackMethods<__Sink> = #home::#callbacks<__Sink>;
+        type UploadMethods<__Sink> = #home::#uploads<__Sink>;
     }
 }
 
 /// The types that those name.
 pub(crate) fn expand(grain: &GrainBlock) -> TokenStream {
-    let (home, messages, callbacks) = names(grain);
+    let (home, messages, uploads) = names(grain);
     let writes = grain.callable().filter(|method| method.read.is_none());
-    let (callback_methods, message_methods): (Vec<&Method>, Vec<&Method>) =
-        writes.partition(|method| method.access == Access::Callback);
-    let message_methods = message_methods.into_iter().map(effect_method);
-    let callback_methods = callback_methods.into_iter().map(effect_method);
-    let upload_methods = upload_methods(grain, &quote!(#home::#callbacks));
+    let message_methods = writes.map(effect_method);
+    let upload_methods = upload_methods(grain, &quote!(#home::#uploads));
     let types = [
-        (&messages, "Has the grain's methods, except for reads and callbacks."),
-        (&callbacks, "Has the grain's `#[callback]` methods."),
+        (&messages, "Has the grain's methods, except for reads."),
+        (&uploads, "Has the grain's methods that can complete an upload."),
     ];
     let types = types.map(|(name, doc)| {
         quote! {
@@ -97,20 +74,15 @@ pub(crate) fn expand(grain: &GrainBlock) -> TokenStream {
             #(#message_methods)*
         }
 
-        #[allow(dead_code, clippy::too_many_arguments, reason = "mirrors the grain's own methods")]
-        impl<__Sink: ::granary_sdk::__private::Sink> #home::#callbacks<__Sink> {
-            #(#callback_methods)*
-        }
-
         #upload_methods
     }
 }
 
 /// The methods behind `upload_url`: one for each writing method whose only parameter is a `BlobInfo`.
-fn upload_methods(grain: &GrainBlock, callbacks: &TokenStream) -> Option<TokenStream> {
+fn upload_methods(grain: &GrainBlock, uploads: &TokenStream) -> Option<TokenStream> {
     let completes_upload = |method: &&Method| {
         let takes_info = matches!(&method.params[..], [param] if is_named(&param.ty, "BlobInfo"));
-        takes_info && method.read.is_none() && method.task_role.is_none() && method.access != Access::Callback
+        takes_info && method.read.is_none() && method.task_role.is_none()
     };
     let methods = Vec::from_iter(grain.callable().filter(completes_upload).map(|method| {
         let (Method { ident, attrs, .. }, name, receiver) = (method, method.name(), client::receiver(method));
@@ -126,7 +98,7 @@ fn upload_methods(grain: &GrainBlock, callbacks: &TokenStream) -> Option<TokenSt
     (!methods.is_empty()).then(|| {
         quote! {
             #[allow(dead_code, reason = "mirrors the grain's own methods")]
-            impl #callbacks<::granary_sdk::blobs::NewUpload<'_>> {
+            impl #uploads<::granary_sdk::blobs::NewUpload<'_>> {
                 #(#methods)*
             }
         }
@@ -165,21 +137,14 @@ fn names(grain: &GrainBlock) -> (Ident, Ident, Ident) {
     (
         format_ident!("{}_effects", client::home(grain), span = span),
         format_ident!("{ident}Messages", span = span),
-        format_ident!("{ident}Callbacks", span = span),
+        format_ident!("{ident}Uploads", span = span),
     )
 }
 
 fn effect_method(method: &Method) -> TokenStream {
     let Method { ident, attrs, .. } = method;
     let name = method.name();
-    // The host supplies a callback's last argument.
-    let (params, check) = match method.params.split_last() {
-        Some((Param { ty, .. }, leading)) if method.access == Access::Callback => (
-            leading,
-            quote_spanned!(ty.span()=> ::granary_sdk::__private::is_callback_result::<#ty>();),
-        ),
-        _ => (method.params.as_slice(), TokenStream::new()),
-    };
+    let params = &method.params;
     let args: Vec<&Ident> = params.iter().map(|param| &param.ident).collect();
     let types: Vec<&Type> = params.iter().map(|param| &param.ty).collect();
     let (typed, tuple) = if params.is_empty() {
@@ -192,11 +157,10 @@ fn effect_method(method: &Method) -> TokenStream {
     quote! {
         #(#attrs)*
         pub fn #ident(#receiver, #(#args: #types),*)
-            -> ::core::result::Result<__Sink::Recorded, ::granary_sdk::effects::EffectError>
+            -> ::core::result::Result<(), ::granary_sdk::effects::EffectError>
         {
             #[allow(unused_imports, reason = "only a mistake takes this")]
             use ::granary_sdk::__private::Mistaken as _;
-            #check
             __Sink::record(&self.0, #typed.call(__Sink::target(&self.0), #name, #tuple))
         }
     }

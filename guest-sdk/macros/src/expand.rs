@@ -8,6 +8,7 @@ use syn::{Error, Ident, Item, ItemImpl, Result, Type, parse_quote};
 use crate::client;
 use crate::effects::{self, Access};
 use crate::handlers;
+use crate::jiff;
 use crate::options::{Migrate, Options, Step};
 use crate::parse::{GrainBlock, Marks, Mistakes};
 use crate::signature::{Method, Param};
@@ -15,7 +16,6 @@ use crate::tasks;
 
 /// `#[grain(options)] block`.
 pub(crate) fn grain(options: TokenStream, block: TokenStream) -> TokenStream {
-    let block = crate::log_write::resolve(block.clone()).unwrap_or(block);
     let expanded = expand(options, block.clone());
     expanded.unwrap_or_else(|mistakes| {
         // The block stays: without it every use of its functions would be a mistake, too.
@@ -40,9 +40,6 @@ fn expand(options: TokenStream, block: TokenStream) -> Result<TokenStream> {
     let implementation = implementation(&grain, mistakes.any());
     let mistakes = mistakes.all().map(Error::into_compile_error);
     let mut block = grain.block.clone();
-    if grain.options.edition >= 2 {
-        crate::own_errors::mark(&mut block);
-    }
     crate::propagate::rewrite(&mut block);
     let client = client::expand(&grain);
     let effects = effects::expand(&grain);
@@ -103,7 +100,9 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
     let window = grain.options.idempotency_window.as_ref().map(|window| {
         quote!(const IDEMPOTENCY_WINDOW: ::core::option::Option<&'static str> = ::core::option::Option::Some(#window);)
     });
-    let edition = edition(&grain.options);
+    let retry_for = grain.options.retry_for.as_ref().map(
+        |time| quote!(const RETRY_FOR: ::core::option::Option<&'static str> = ::core::option::Option::Some(#time);),
+    );
     let init = grain.options.init.as_ref().map(|path| {
         quote_spanned!(path.span()=> const INIT_HOOK: ::core::option::Option<fn()> = ::core::option::Option::Some(#path);)
     });
@@ -123,7 +122,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
             const DURABILITY: ::granary_sdk::Durability = ::granary_sdk::Durability::#durability;
             const PLACEMENT: ::granary_sdk::Placement = ::granary_sdk::Placement::#placement;
             #window
-            #edition
+            #retry_for
             #stateless
             #init
 
@@ -150,15 +149,6 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
             #acts
         }
     }
-}
-
-/// The constants of `Grain` whose defaults are those of edition 1.
-fn edition(options: &Options) -> Option<TokenStream> {
-    let edition = options.edition;
-    let retry_for = options.retry_for.as_ref().map(
-        |time| quote!(const RETRY_FOR: ::core::option::Option<&'static str> = ::core::option::Option::Some(#time);),
-    );
-    (edition >= 2).then(|| quote!(const EDITION: u32 = #edition; #retry_for))
 }
 
 fn acts(grain: &GrainBlock) -> TokenStream {
@@ -244,13 +234,13 @@ fn describe(grain: &GrainBlock) -> TokenStream {
         let presence = method.presence.map(|presence| quote!(.presence(#presence)));
         let params = method.params.iter().map(|param| {
             let name = param.name();
-            let typed = typed(&param.ty);
-            quote_spanned!(param.ty.span()=> .param(#name, #typed.schema_read(), #typed.is_required()))
+            let (described, typed) = (typed(&jiff::described(&param.ty)), typed(&param.ty));
+            quote_spanned!(param.ty.span()=> .param(#name, #described.schema_read(), #typed.is_required()))
         });
         let error = error
             .iter()
             .map(|error| quote_spanned!(error.span()=> .error::<<#error as ::granary_sdk::MethodError>::Callee>()));
-        let typed = typed(value);
+        let typed = typed(&jiff::described(value));
         let made = quote_spanned!(value.span()=>
             ::granary_sdk::__private::Method::#kind(#name, #doc, #typed.schema_written()));
         quote! {
@@ -329,7 +319,7 @@ fn migrate(migrate: &Migrate) -> TokenStream {
 
 fn dispatch(grain: &GrainBlock) -> TokenStream {
     let ordinary = || grain.methods.iter().filter(|method| !method.is_task());
-    let arms = ordinary().map(|method| arm(method, grain.options.edition));
+    let arms = ordinary().map(arm);
     let names = ordinary().map(|method| {
         let name = method.name();
         let cfgs = &method.cfgs;
@@ -361,12 +351,12 @@ fn dispatch(grain: &GrainBlock) -> TokenStream {
 }
 
 /// One method of the dispatcher: reads the arguments, calls, writes the value.
-fn arm(method: &Method, edition: u32) -> TokenStream {
+fn arm(method: &Method) -> TokenStream {
     let name = method.name();
     let Method { ident, cfgs, .. } = method;
     let ctx = method.takes_context.then(|| quote!(ctx,));
     let (read, args) = arguments(method);
-    let reply = reply(method, edition, &quote!(Self::#ident(self, #ctx #(#args),*)));
+    let reply = reply(method, &quote!(Self::#ident(self, #ctx #(#args),*)));
     quote! {
         #(#cfgs)*
         #name => {
@@ -394,22 +384,18 @@ pub(crate) fn arguments(method: &Method) -> (TokenStream, Vec<TokenStream>) {
 }
 
 /// The code that encodes what `call` returns.
-pub(crate) fn reply(method: &Method, edition: u32, call: &TokenStream) -> TokenStream {
+pub(crate) fn reply(method: &Method, call: &TokenStream) -> TokenStream {
     let name = method.name();
     let (value, call) = (&method.value, handlers::response(method, call));
-    let (reply, reply_result) = match edition {
-        1 => (quote!(reply), quote!(reply_result)),
-        _ => (quote!(finite_reply), quote!(finite_reply_result)),
-    };
     if let Some(error) = &method.error {
         let typed = typed(&parse_quote!(::core::result::Result<#value, #error>));
-        quote!(#typed.#reply_result(#name, #call))
+        quote!(#typed.reply_result(#name, #call))
     } else {
         let typed = typed(value);
         let is_value = quote_spanned!(value.span()=> #typed.is_value(););
         quote! {
             #is_value
-            #typed.#reply(#name, &#call)
+            #typed.reply(#name, &#call)
         }
     }
 }

@@ -6,21 +6,18 @@ use syn::spanned::Spanned;
 use syn::{Attribute, Error, Meta, Result, parse_quote_spanned};
 
 use crate::effects::Access;
-use crate::options::Options;
 use crate::signature::Method;
 use crate::types::is_named;
 
 /// Applies a method's `#[http]` attribute, after all others.
-pub(crate) fn mark(mut method: Method, mark: Option<Attribute>, options: Option<&Options>) -> Result<Method> {
+pub(crate) fn mark(mut method: Method, mark: Option<Attribute>) -> Result<Method> {
     let Some(mark) = mark else { return Ok(method) };
     let why = if !cfg!(feature = "http") {
         "`#[http]` requires granary-sdk's feature `http`: add it in Cargo.toml"
     } else if !matches!(mark.meta, Meta::Path(_)) {
         "this attribute takes no options: `granary mount` gives a handler its path"
-    } else if options.is_some_and(|options| options.edition < 2) {
-        "`#[http]` requires edition 2: enable granary-sdk's feature `edition-2`, or write `#[grain(edition = 2)]`"
     } else if method.access != Access::Public || (method.task_role.is_some() && !method.is_task()) {
-        "an HTTP handler cannot be internal, a callback, a hook or a signal"
+        "an HTTP handler cannot be internal, a hook or a signal"
     } else if method.params.len() != 1 || !is_named(&method.value, "Response") {
         "an HTTP handler takes `request: Request` and returns `Response` or `Result<Response, E>`, both from \
          `granary_sdk::handlers`"

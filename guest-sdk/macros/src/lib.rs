@@ -15,9 +15,8 @@ mod error;
 mod expand;
 mod formerly;
 mod handlers;
-mod log_write;
+mod jiff;
 mod options;
-mod own_errors;
 mod parse;
 mod presence;
 mod propagate;
@@ -25,7 +24,6 @@ mod remote;
 mod rows;
 mod signature;
 mod sockets;
-mod stored_results;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -44,11 +42,10 @@ use proc_macro::TokenStream;
 /// | `durability = "relaxed"` | `"committed"` | `"committed"`, `"relaxed"` or `"volatile"` |
 /// | `placement = "random"` | `"primary"` | `"primary"`, `"prefer-local"`, `"random"` or `"balanced"` |
 /// | `idempotency_window = "24h"` | `"10m"` | How long a retry gets the cached reply, from `"1s"` to `"30d"` |
-/// | `edition = 2` | That of the feature `edition-2` or `edition-3`, otherwise 1 | The type's edition, from 1 to 3 |
-/// | `retry_for = "24h"` | `"1h"` | From edition 2: how long a failed delivery is retried, from `"1s"` to `"30d"` |
-/// | `workflow` | Off | Each grain runs one task. In edition 2 it is deleted when that task's result expires |
+/// | `retry_for = "24h"` | `"1h"` | How long a failed delivery is retried, from `"1s"` to `"30d"` |
+/// | `workflow` | Off | Each grain runs one task |
 /// | `task_retention = "7d"` | `"24h"` | How long a task's result is kept, from `"1s"` to `"30d"` |
-/// | `delete_after = "30d"` | never | How long a workflow of edition 3 stays after its end, from `"1s"` to `"30d"` |
+/// | `delete_after = "30d"` | never | How long a workflow stays after its end, from `"1s"` to `"30d"` |
 /// | `task_drain = "2m"` | `"90s"` | How long new tasks wait for a pending upgrade, from `"1s"` to `"30d"` |
 /// | `socket_state = Member` | `()` | The type of each WebSocket's state, which deploys compare with the previous one |
 /// | `stateless` | Off | Run each call in a fresh instance, concurrently, on the host that receives it |
@@ -59,7 +56,7 @@ use proc_macro::TokenStream;
 /// | `drops("email", "lines.note")` | None | The fields whose data an upgrade is meant to drop |
 /// | `skip_save_check` | Off | Accept a state that fails the previous revision's round-trip check |
 ///
-/// `stateless` can be combined only with `name`, `edition` and `init`. The `init` function runs when `granary` builds
+/// `stateless` can be combined only with `name` and `init`. The `init` function runs when `granary` builds
 /// or deploys the module, and must not use the clock, random numbers, configuration, calls or effects.
 #[proc_macro_attribute]
 pub fn grain(options: TokenStream, block: TokenStream) -> TokenStream {
@@ -75,7 +72,7 @@ pub fn grain(options: TokenStream, block: TokenStream) -> TokenStream {
 ///
 /// Changes made through interior mutability, such as a `Cell` or a library's random number generator, persist only if a
 /// later turn commits. A generator can therefore repeat its output after a restart. Use `getrandom` for numbers that
-/// must not repeat. In edition 3, a read that changes the saved state fails in tests and under `granary dev`.
+/// must not repeat. A read that changes the saved state fails in tests and under `granary dev`.
 #[proc_macro_attribute]
 pub fn read(_: TokenStream, item: TokenStream) -> TokenStream {
     expand::stray_read(item.into()).into()
@@ -134,6 +131,6 @@ macro_rules! inert_attributes {
 }
 
 inert_attributes!(
-    callback, check, formerly, http, internal, on_close, on_join, on_leave, on_message, row, signal, task, topic, users
+    check, formerly, http, internal, on_close, on_join, on_leave, on_message, row, signal, task, topic, users
 );
 inert_attributes!(non_atomic, on_disconnect, serializable);

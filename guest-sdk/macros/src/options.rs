@@ -20,7 +20,6 @@ pub(crate) struct Options {
     /// The variant of `granary_sdk::Placement`.
     pub(crate) placement: &'static str,
     pub(crate) idempotency_window: Option<String>,
-    pub(crate) edition: u32,
     pub(crate) retry_for: Option<String>,
     pub(crate) stateless: bool,
     pub(crate) init: Option<ExprPath>,
@@ -91,7 +90,6 @@ impl Default for Options {
             durability: "Committed",
             placement: "Primary",
             idempotency_window: None,
-            edition: DEFAULT_EDITION,
             retry_for: None,
             stateless: false,
             init: None,
@@ -143,25 +141,15 @@ impl Options {
                 format!("a `stateless` grain has no state, so it cannot use `{option}`"),
             ));
         }
-        if let Some(retry_for) = seen.iter().find(|option| *option == "retry_for") {
-            options.check_retry_for(retry_for)?;
+        if let Some(retry_for) = seen.iter().find(|option| *option == "retry_for" && options.stateless) {
+            let why = "a `stateless` grain receives no messages, so it cannot use `retry_for`";
+            return Err(syn::Error::new(retry_for.span(), why));
         }
         if let Some(migrate) = seen.iter().find(|option| *option == "migrate") {
             let has_version = seen.iter().any(|option| option == "version");
             options.check_migrate(migrate, has_version)?;
         }
         Ok(options)
-    }
-
-    fn check_retry_for(&self, option: &Ident) -> Result<()> {
-        let mistake = if self.stateless {
-            "a `stateless` grain receives no messages, so it cannot use `retry_for`"
-        } else if self.edition < 2 {
-            "`retry_for` requires edition 2: enable granary-sdk's feature `edition-2`, or write `edition = 2`"
-        } else {
-            return Ok(());
-        };
-        Err(syn::Error::new(option.span(), mistake))
     }
 
     fn check_migrate(&self, option: &Ident, has_version: bool) -> Result<()> {
@@ -193,7 +181,7 @@ impl Options {
             "durability" => self.durability = durability(&value(meta, DURABILITY)?)?,
             "placement" => self.placement = placement(&value(meta, PLACEMENT)?)?,
             "idempotency_window" => self.idempotency_window = Some(duration(meta, WINDOW)?),
-            "edition" => self.edition = edition(&value(meta, EDITION)?)?,
+            "edition" => check_edition(&value(meta, EDITION)?)?,
             "retry_for" => self.retry_for = Some(duration(meta, RETRY_FOR)?),
             "stateless" if meta.input.is_empty() || meta.input.peek(Token![,]) => self.stateless = true,
             "stateless" => return Err(meta.error("`stateless` takes no value: write `#[grain(stateless)]`")),
@@ -220,7 +208,7 @@ fn value<T: Parse>(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<T> {
 }
 
 const UNKNOWN: &str = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \
- \"...\"`, `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `workflow`, \
+ \"...\"`, `idempotency_window = \"...\"`, `retry_for = \"...\"`, `workflow`, \
  `task_retention = \"...\"`, `task_drain = \"...\"`, `delete_after = \"...\"`, `stateless`, `init = path`, `socket_state = Type`, `deny_drops`, `drops(...)`, \
  `skip_save_check`, `version = N` or `migrate = path`";
 
@@ -297,18 +285,13 @@ fn duration(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<String> {
     }
 }
 
-const DEFAULT_EDITION: u32 = if cfg!(feature = "edition-3") {
-    3
-} else if cfg!(feature = "edition-2") {
-    2
-} else {
-    1
-};
-const EDITION: &str = "the edition must be 1, 2 or 3: `edition = 2`";
+const EDITION: &str = "editions were removed, and every method is now all or nothing: follow the steps for 0.6.0 in \
+ Granary's CHANGELOG.md, and then remove this option";
 
-fn edition(literal: &LitInt) -> Result<u32> {
+/// Projects of 0.5.0 may say `edition = 3`, which named the only rules that remain.
+fn check_edition(literal: &LitInt) -> Result<()> {
     match literal.base10_parse() {
-        Ok(edition @ 1..=3) => Ok(edition),
+        Ok(3_u32) => Ok(()),
         _ => Err(syn::Error::new(literal.span(), EDITION)),
     }
 }

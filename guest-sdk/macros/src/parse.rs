@@ -124,7 +124,7 @@ impl GrainBlock {
         formerly::check(&methods, mistakes);
         if !mistakes.any() {
             mistakes.keep(transactions::check_calls(&block, &methods));
-            mistakes.keep(caught_errors::check(&block, &methods, options.edition));
+            mistakes.keep(caught_errors::check(&block, &methods));
         }
         tasks::check(&methods, &options.tasks, mistakes);
         if methods.is_empty() && !mistakes.any() {
@@ -134,7 +134,7 @@ impl GrainBlock {
             ));
         }
         Ok(Self {
-            topics: topics(&mut block, &methods, options.edition, mistakes),
+            topics: topics(&mut block, &methods, mistakes),
             name,
             options,
             ident,
@@ -158,7 +158,7 @@ fn refuse_transaction_marks(block: &mut ItemImpl, mistakes: &mut Mistakes) {
 }
 
 /// Takes the `#[topic]` attributes off the block, and checks all rules for users.
-fn topics(block: &mut ItemImpl, methods: &[Method], edition: u32, mistakes: &mut Mistakes) -> Vec<Topic> {
+fn topics(block: &mut ItemImpl, methods: &[Method], mistakes: &mut Mistakes) -> Vec<Topic> {
     let mut topics = Vec::new();
     for attribute in block.attrs.extract_if(.., |attr| is_mark(attr.path(), "topic")) {
         let topic = mistakes.keep(Topic::parse(&attribute, &topics));
@@ -169,7 +169,6 @@ fn topics(block: &mut ItemImpl, methods: &[Method], edition: u32, mistakes: &mut
         let of_topics = topics.iter().map(|topic| &topic.users);
         for rule in of_topics.chain(methods.iter().map(|method| &method.users)).flatten() {
             mistakes.keep(rule.check_hook(methods));
-            mistakes.keep(rule.check_edition(edition));
         }
     }
     topics
@@ -186,6 +185,7 @@ pub(crate) struct Marks {
     read: Option<Attribute>,
     check: Option<Attribute>,
     internal: Option<Attribute>,
+    /// Only recognized so that its error can say what replaces it.
     callback: Option<Attribute>,
     users: Option<Attribute>,
     http: Option<Attribute>,
@@ -241,7 +241,7 @@ impl Marks {
             formerly,
             row,
             conditional_row: take(|attr| is_conditional_mark(attr, &["row"])),
-            conditional: take(|attr| is_conditional_mark(attr, &["read", "check", "internal", "callback"])),
+            conditional: take(|attr| is_conditional_mark(attr, &["read", "check", "internal"])),
         }
     }
 
@@ -259,23 +259,28 @@ impl Marks {
             read.get_or_insert_default();
         }
         let method = parse_method(function, read, self.task_role[0].is_some(), grain)?;
-        let method = restrict(method, self.internal, self.callback)?;
+        let method = restrict(method, self.internal)?;
         let method = users::open(method, self.users)?;
         let method = presence::hook(method, self.presence, earlier)?;
         let method = formerly::rename(method, &self.formerly)?;
         let method = tasks::mark(method, self.task_role, options)?;
         let method = sockets::hook(method, self.socket, options, earlier)?;
-        let method = handlers::mark(method, self.http, options)?;
+        let method = handlers::mark(method, self.http)?;
         let method = rows::mark(method, &self.row, options, earlier)?;
         transactions::mark(method, self.transaction, options)
     }
 
     fn check_placement(&self, function: &ImplItemFn) -> Result<()> {
+        if let Some(callback) = &self.callback {
+            let why = "`#[callback]` was removed: await `task.fetch` or `task.fetch_stream` in a `#[task]`. See 0.6.0 in \
+                       Granary's CHANGELOG.md";
+            return Err(Error::new_spanned(callback, why));
+        }
         if let Some(conditional) = &self.conditional {
             return Err(Error::new_spanned(
                 conditional,
-                "`#[read]`, `#[check]`, `#[internal]` and `#[callback]` cannot be conditional: write the method twice, \
-                 each with its own `#[cfg]`",
+                "`#[read]`, `#[check]` and `#[internal]` cannot be conditional: write the method twice, each with its \
+                 own `#[cfg]`",
             ));
         }
         if let Some(conditional) = &self.conditional_row {
@@ -317,8 +322,8 @@ impl Marks {
                 "a socket hook must be a function that takes `&mut self`",
             ),
             (
-                self.internal.as_ref().or(self.callback.as_ref()),
-                "`#[internal]` and `#[callback]` must be on a `pub fn` that takes `&self` or `&mut self`",
+                self.internal.as_ref(),
+                "`#[internal]` must be on a `pub fn` that takes `&self` or `&mut self`",
             ),
             (
                 self.transaction.iter().flatten().next(),

@@ -10,7 +10,7 @@ pub(crate) fn hook(mut method: Method, marks: [Option<Attribute>; 3], earlier: &
     for (mark, presence) in marks.into_iter().zip(["join", "leave", "disconnect"]) {
         let Some(mark) = mark else { continue };
         let is_rival = |other: &Method| other.presence == Some(presence) && other.cfgs.is_empty();
-        let is_callable = method.read.is_none() && method.params.len() == 1 && method.access != Access::Callback;
+        let is_callable = method.read.is_none() && method.params.len() == 1;
         let why = if !matches!(mark.meta, Meta::Path(_)) {
             "this attribute takes no options".to_owned()
         } else if presence == "disconnect" && (method.presence.is_some() || earlier.iter().any(is_rival)) {

@@ -8,7 +8,6 @@ use syn::spanned::Spanned;
 use syn::{Attribute, Error, GenericArgument, ImplItemFn, PathArguments, Result, Type};
 
 use crate::client;
-use crate::effects::Access;
 use crate::options::Options;
 use crate::parse::GrainBlock;
 use crate::signature::{Method, plain, type_of};
@@ -37,13 +36,11 @@ pub(crate) fn mark(
 ) -> Result<Method> {
     let Some(mark) = marks.first() else { return Ok(method) };
     let is_rival = |other: &Method| other.indexes.is_some() && (other.cfgs.is_empty() || method.cfgs.is_empty());
-    let why = if options.is_some_and(|options| options.edition < 2) {
-        "`#[row]` requires edition 2: enable granary-sdk's feature `edition-2`, or write `#[grain(edition = 2)]`"
-    } else if options.is_some_and(|options| options.stateless || options.durability == "Volatile") {
+    let why = if options.is_some_and(|options| options.stateless || options.durability == "Volatile") {
         "a stateless or volatile grain cannot have a row, because a row is part of a commit"
     } else if earlier.iter().any(is_rival) {
         "a grain has at most one `#[row]` method: declare all indexes on it"
-    } else if method.is_handler || method.access == Access::Callback || !method.params.is_empty() {
+    } else if method.is_handler || !method.params.is_empty() {
         "a `#[row]` method takes no arguments, because the host calls it after every turn"
     } else if !can_be_struct(row_type(&method)) {
         "a `#[row]` method must return a struct with named fields, or an `Option` of one"

@@ -44,28 +44,20 @@ fn objection(
     earlier: &[Method],
 ) -> Option<String> {
     let is_rival = |other: &Method| other.socket == Some(hook) && (other.cfgs.is_empty() || method.cfgs.is_empty());
-    let has_other_role = method.read.is_some()
-        || method.users.is_some()
-        || method.presence.is_some()
-        || method.task_role.is_some()
-        || method.access == Access::Callback;
+    let has_other_role =
+        method.read.is_some() || method.users.is_some() || method.presence.is_some() || method.task_role.is_some();
     let returns_unit = matches!(bare(&method.value), Type::Tuple(tuple) if tuple.elems.is_empty());
     Some(if !cfg!(feature = "http") {
         format!("`#[on_{hook}]` requires granary-sdk's feature `http`: add it in Cargo.toml")
     } else if !matches!(mark.meta, Meta::Path(_)) {
         "this attribute takes no options".to_owned()
-    } else if options.is_some_and(|options| options.edition < 2) {
-        format!(
-            "`#[on_{hook}]` requires edition 2: enable granary-sdk's feature `edition-2`, or write \
-             `#[grain(edition = 2)]`"
-        )
     } else if options.is_some_and(|options| options.stateless || options.durability == "Volatile") {
         "a stateless or volatile grain cannot have sockets, because they are part of its commits".to_owned()
     } else if method.socket.is_some() || earlier.iter().any(is_rival) {
         "a grain has at most one `#[on_message]` method and one other `#[on_close]` method".to_owned()
     } else if has_other_role {
-        "a socket hook cannot be a read, a task, a signal, a callback or a presence hook. `#[users]` belongs on the \
-         handler that accepts the socket"
+        "a socket hook cannot be a read, a task, a signal or a presence hook. `#[users]` belongs on the handler \
+         that accepts the socket"
             .to_owned()
     } else if method.params.len() != 2 || !returns_unit {
         format!(
@@ -90,7 +82,7 @@ pub(crate) fn constant(methods: &[Method]) -> Option<TokenStream> {
 
 /// The same for the option `socket_state`.
 pub(crate) fn state_constant(options: &Options) -> Option<TokenStream> {
-    let state = options.socket_state.as_ref()?;
+    let state = crate::jiff::described(options.socket_state.as_ref()?);
     let schema = quote_spanned!(state.span()=> ::granary_sdk::describe::socket_state::<#state>);
     Some(quote! {
         const SOCKET_STATE: ::core::option::Option<fn() -> ::granary_sdk::schemars::Schema> =

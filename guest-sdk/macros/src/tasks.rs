@@ -6,7 +6,6 @@ use quote::{format_ident, quote, quote_spanned};
 use syn::{Attribute, Error, FnArg, Ident, ImplItemFn, LitInt, LitStr, Meta, Result, Signature, Type, Visibility};
 
 use crate::client;
-use crate::effects::Access;
 use crate::expand;
 use crate::options::Options;
 use crate::parse::{GrainBlock, Mistakes};
@@ -95,15 +94,12 @@ pub(crate) fn mark(
         "this attribute takes no options".to_owned()
     } else if method.read.is_some() {
         format!("a {name} method cannot be a `#[read]`, because it commits: remove `#[read]`")
-    } else if method.access == Access::Callback || method.presence.is_some() {
-        format!("a {name} method cannot be a callback or a presence hook: send it a message from one")
+    } else if method.presence.is_some() {
+        format!("a {name} method cannot be a presence hook: send it a message from one")
     } else if options.is_some_and(|options| options.stateless) {
         "a `stateless` grain cannot have tasks, because they wait in its memory: remove `stateless`".to_owned()
     } else if options.is_some_and(|options| options.durability == "Volatile") {
         "a volatile grain cannot have tasks, because a crash would lose them: use another `durability`".to_owned()
-    } else if options.is_some_and(|options| options.edition < 2) {
-        "`#[task]` requires edition 2: enable granary-sdk's feature `edition-2`, or write `#[grain(edition = 2)]`"
-            .to_owned()
     } else {
         method.task_role = Some(role);
         return Ok(method);
@@ -202,7 +198,7 @@ fn start_arm(method: &Method) -> TokenStream {
     let Method { ident, cfgs, .. } = method;
     let name = method.name();
     let (read, args) = expand::arguments(method);
-    let reply = expand::reply(method, 2, &quote!(body.await));
+    let reply = expand::reply(method, &quote!(body.await));
     quote! {
         #(#cfgs)*
         #name => {

@@ -249,7 +249,7 @@ fn read_belongs_on_methods() {
     ] {
         refuses_item(
             conditional,
-            "`#[read]`, `#[check]`, `#[internal]` and `#[callback]` cannot be conditional: write the method twice, each \
+            "`#[read]`, `#[check]` and `#[internal]` cannot be conditional: write the method twice, each \
              with its own `#[cfg]`",
         );
     }
@@ -444,21 +444,27 @@ fn a_grain_is_one_known_type() {
 }
 
 #[test]
-fn retry_for_needs_edition_2_and_a_duration() {
+fn edition_3_changes_nothing_and_the_others_point_to_the_changelog() {
     let block = "impl Counter { pub fn add(&mut self) {} }";
-    refuses("edition = 4", block, "the edition must be 1, 2 or 3: `edition = 2`");
+    let expanded = |options| expand::grain(tokens(options), tokens(block)).to_string();
+    assert_eq!(expanded("edition = 3"), expanded(""));
+    let why = "editions were removed, and every method is now all or nothing: follow the steps for 0.6.0 in Granary's \
+               CHANGELOG.md, and then remove this option";
+    for options in ["edition = 1", "edition = 2", "edition = 4"] {
+        refuses(options, block, why);
+    }
+}
+
+#[test]
+fn retry_for_needs_a_duration_and_a_state() {
+    let block = "impl Counter { pub fn add(&mut self) {} }";
     refuses(
-        r#"edition = 1, retry_for = "1h""#,
-        block,
-        "`retry_for` requires edition 2: enable granary-sdk's feature `edition-2`, or write `edition = 2`",
-    );
-    refuses(
-        r#"edition = 2, retry_for = "31d""#,
+        r#"retry_for = "31d""#,
         block,
         r#"`retry_for` must be from "1s" to "30d", such as "90s", "10m", "24h" or "7d""#,
     );
     refuses(
-        r#"edition = 2, retry_for = "1h", stateless"#,
+        r#"retry_for = "1h", stateless"#,
         block,
         "a `stateless` grain receives no messages, so it cannot use `retry_for`",
     );
@@ -467,7 +473,7 @@ fn retry_for_needs_edition_2_and_a_duration() {
 #[test]
 fn options_are_known_and_right() {
     let unknown = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \"...\"`, \
-     `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `workflow`, `task_retention = \"...\"`, \
+     `idempotency_window = \"...\"`, `retry_for = \"...\"`, `workflow`, `task_retention = \"...\"`, \
          `task_drain = \"...\"`, `delete_after = \"...\"`, `stateless`, `init = path`, `socket_state = Type`, `deny_drops`, `drops(...)`, `skip_save_check`, \
          `version = N` or `migrate = path`";
     refuses("colour = \"red\"", "impl Counter {}", unknown);

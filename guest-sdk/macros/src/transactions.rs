@@ -16,8 +16,6 @@ pub(crate) fn mark(mut method: Method, marks: [Option<Attribute>; 2], options: O
         let Some(mark) = mark else { continue };
         let why = if !matches!(mark.meta, Meta::Path(_)) {
             "takes no options"
-        } else if options.is_some_and(|options| options.edition < 3) {
-            "requires edition 3: enable granary-sdk's feature `edition-3`, or write `#[grain(edition = 3)]`"
         } else if method.is_task() {
             "cannot be on a task, whose steps and calls each commit on their own"
         } else if method.indexes.is_some() {

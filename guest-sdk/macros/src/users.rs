@@ -5,7 +5,7 @@ use quote::{ToTokens, quote, quote_spanned};
 use syn::meta::ParseNestedMeta;
 use syn::parse::{ParseStream, Parser};
 use syn::spanned::Spanned;
-use syn::{Attribute, Error, Ident, LitStr, Meta, Path, Result, Token, Type, token};
+use syn::{Attribute, Error, Ident, LitStr, Meta, Result, Token, Type, token};
 
 use crate::effects::Access;
 use crate::expand::typed;
@@ -20,7 +20,7 @@ const TOPIC: &str = "expected `#[topic(\"name\")]`, optionally with `event = TYP
 pub(crate) struct UserRule {
     key: Option<LitStr>,
     hook: Option<Ident>,
-    visitors: Option<Path>,
+    visitors: bool,
 }
 
 /// `#[topic("name", event = Type, users(...))]`.
@@ -35,7 +35,7 @@ pub(crate) struct Topic {
 pub(crate) fn open(mut method: Method, users: Option<Attribute>) -> Result<Method> {
     let Some(users) = users else { return Ok(method) };
     if method.access != Access::Public {
-        let why = "an `#[internal]` or `#[callback]` method cannot be open to users";
+        let why = "an `#[internal]` method cannot be open to users";
         return Err(Error::new_spanned(users, why));
     }
     let rule = method.users.insert(UserRule::default());
@@ -58,19 +58,12 @@ impl UserRule {
             self.key = Some(claim);
         } else if meta.path.is_ident("hook") && self.hook.is_none() {
             self.hook = Some(meta.value().and_then(|value| value.parse()).map_err(explain)?);
-        } else if meta.path.is_ident("visitors") && self.visitors.is_none() && is_flag(meta) {
-            self.visitors = Some(meta.path.clone());
+        } else if meta.path.is_ident("visitors") && !self.visitors && is_flag(meta) {
+            self.visitors = true;
         } else {
             return Err(meta.error(RULE));
         }
         Ok(())
-    }
-
-    pub(crate) fn check_edition(&self, edition: u32) -> Result<()> {
-        let why = "`visitors` requires edition 2: enable granary-sdk's feature `edition-2`, or write \
-                   `#[grain(edition = 2)]`";
-        let too_early = self.visitors.as_ref().filter(|_| edition < 2);
-        too_early.map_or(Ok(()), |visitors| Err(Error::new_spanned(visitors, why)))
     }
 
     /// Refuses a hook that is none of `methods`, or that the host could not call.
@@ -108,7 +101,7 @@ impl ToTokens for UserRule {
         };
         let key = optional(self.key.as_ref().map(LitStr::value));
         let hook = optional(self.hook.as_ref().map(plain));
-        let visitors = self.visitors.as_ref().map(|_| quote!(.visitors()));
+        let visitors = self.visitors.then(|| quote!(.visitors()));
         tokens.extend(quote!(.users(#key, #hook) #visitors));
     }
 }
@@ -163,7 +156,7 @@ impl ToTokens for Topic {
     fn to_tokens(&self, tokens: &mut TokenStream) {
         let Self { name, event, users } = self;
         let event = event.as_ref().map(|event| {
-            let typed = typed(event);
+            let typed = typed(&crate::jiff::described(event));
             quote_spanned!(event.span()=> .event(#typed.schema_written()))
         });
         tokens.extend(quote!(description.topics.push(::granary_sdk::describe::Topic::new(#name) #event #users);));

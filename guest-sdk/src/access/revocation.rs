@@ -18,7 +18,7 @@ use crate::host_functions::{refusal, revoke_tokens, wit};
 /// #[derive(Default, Serialize, Deserialize)]
 /// pub struct Account;
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Account {
 ///     /// Signs out everywhere else, as after a change of password.
 ///     pub fn start_over(&mut self, ctx: &Context) -> Result<String, EffectError> {
@@ -72,6 +72,6 @@ impl Revocation {
             session: self.session.clone(),
             lifetime_ms: self.lifetime_ms,
         };
-        ctx.note_failure(revoke_tokens(ctx, &revocation).map_err(refusal))
+        ctx.note_effect(revoke_tokens(ctx, &revocation).map_err(refusal))
     }
 }

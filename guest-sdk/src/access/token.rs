@@ -25,7 +25,7 @@ use crate::host_functions::{issue_token, refusal};
 /// #[derive(Default, Serialize, Deserialize)]
 /// pub struct Account;
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Account {
 ///     /// For the backend, once it has checked the password.
 ///     pub fn sign_in(&mut self, ctx: &Context) -> Result<String, EffectError> {
@@ -86,6 +86,6 @@ impl Token {
             claims: serde_json::to_string(&self.0.claims).expect("claims are JSON"),
             lifetime_ms: self.0.lifetime_ms,
         };
-        ctx.note_failure(issue_token(ctx, &grant).map_err(refusal))
+        ctx.note_effect(issue_token(ctx, &grant).map_err(refusal))
     }
 }

@@ -1,7 +1,7 @@
-//! The reference entries of the attributes that change how a method of edition 3 commits.
+//! The reference entries of the attributes that change how a method commits.
 
-/// Runs one method of [edition 3](crate#edition-3) under the rules of edition 2: each of its calls commits alone, its
-/// own error keeps its changes, and it sees transient failures.
+/// Runs one method without a transaction: each of its calls commits alone, its error keeps its changes, and it sees
+/// transient failures.
 ///
 /// ```
 /// use granary_sdk::prelude::*;
@@ -11,7 +11,7 @@
 ///     wrong_codes: u32,
 /// }
 ///
-/// #[grain(edition = 3)]
+/// #[grain]
 /// impl Door {
 ///     // Without the attribute, the error would undo the count.
 ///     #[non_atomic]
@@ -32,11 +32,32 @@
 /// The host refuses to call such a method within a transaction. The attribute cannot be on a
 /// [task](macro@crate::task) or the [row](macro@crate::row) method.
 ///
+/// # Deliveries
+///
+/// **A non-atomic message or scheduled run that returns an error after a failed call or effect is undone,** whatever the
+/// error's type, and also if the method has matched on the failure. The same holds for the non-atomic methods that it
+/// calls. To handle a failure and keep the changes, return `Ok`.
+///
+/// The error stands for the method's last failure, unless it is a [`CallError`](crate::CallError::Failed) or an
+/// [`EffectError`](crate::effects::EffectError), or has one in a `#[from]` variant.
+///
+/// | The delivery ends with | The turn | Then |
+/// |---|---|---|
+/// | An error for a transient failure, such as `overloaded` or a callee's `trap` | Undone | Retried for an hour, or `retry_for` |
+/// | An error for a final failure, such as `bad_schedule` or a callee's own error | Undone | A dead letter |
+/// | An error, although no call or effect has failed | Committed | Logged and counted |
+/// | A panic | Undone | Tried five times; like a transient failure if it directly follows one |
+///
+/// Undoing the turn does not undo its calls. A retry does not repeat those that took effect: it gets their recorded
+/// replies. It must make those calls again, with the same arguments and before any other writing call, or it becomes a
+/// dead letter with the code `partly_applied`. It does repeat the failed call, so return `Ok` once a fallback for that
+/// has taken effect.
+///
 #[doc(inline)]
 pub use granary_sdk_macros::non_atomic;
 
-/// Makes a method of [edition 3](crate#edition-3) hold the grains that it reads until it ends, like those that it
-/// writes. Without it, a transfer can commit between two reads.
+/// Makes a method hold the grains that it reads until it ends, like those that it writes. Without it, a transfer can
+/// commit between two reads.
 ///
 /// ```
 /// use granary_sdk::prelude::*;
@@ -46,7 +67,7 @@ pub use granary_sdk_macros::non_atomic;
 ///     balance: u64,
 /// }
 ///
-/// #[grain(edition = 3)]
+/// #[grain]
 /// impl Account {
 ///     #[read]
 ///     pub fn balance(&self) -> u64 {

@@ -1,7 +1,7 @@
 //! The imports `effects`, `http`, `config` and `events`. Each has its own function, so the linker drops unused ones.
 
 use crate::RawCall;
-use crate::effects::{EffectError, Request, Schedule, Timing};
+use crate::effects::{EffectError, Schedule, Timing};
 
 use super::Link;
 use super::generated::granary::grain::effects::{self, TimingKind};
@@ -26,11 +26,6 @@ impl Link {
 
     pub(crate) fn delete_self(&self) -> Result<(), EffectError> {
         Ok(effects::delete_self()?)
-    }
-
-    pub(crate) fn fetch(&self, request: &Request, callback: RawCall) -> Result<u64, EffectError> {
-        let head = serde_json::to_vec(request).expect("a request is made of strings and numbers");
-        Ok(http::fetch(&head, &request.body, &callback.method, &callback.args)?)
     }
 
     pub(crate) fn cancel_fetch(&self, id: u64) -> Result<bool, EffectError> {

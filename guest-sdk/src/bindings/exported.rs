@@ -56,7 +56,7 @@ impl<G: Grain> Exported for LocalKey<RefCell<Instance<G>>> {
             };
             reply.map_err(|fault| {
                 let mut fault = Fault::from(fault);
-                if G::EDITION >= 2 && !instance.is_made() {
+                if !instance.is_made() {
                     fault.kind = FaultKind::ActivationFailed;
                 }
                 fault

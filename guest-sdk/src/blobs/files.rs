@@ -128,12 +128,12 @@ impl Blobs<'_> {
 
     pub(super) fn change<T>(self, name: &str, run: impl FnOnce() -> Result<T, Failure>) -> Result<T, EffectError> {
         let result = check_name(name).and_then(|()| run().map_err(refusal));
-        self.ctx.causes.effect(result)
+        self.ctx.note_effect(result)
     }
 
     fn read<T>(self, name: &str, run: impl FnOnce() -> Result<T, Failure>) -> Result<T, EffectError> {
         let result = check_name(name).and_then(|()| run().map_err(refusal));
-        self.ctx.note_failure(result)
+        self.ctx.note_effect(result)
     }
 }
 

@@ -42,7 +42,7 @@ const SLICE_BYTES: usize = 8 << 20;
 ///     notes: Log<String>,
 /// }
 ///
-/// #[grain(edition = 3)]
+/// #[grain]
 /// impl Diary {
 ///     pub fn write(&mut self, ctx: &Context, note: String) -> Result<u64, EffectError> {
 ///         self.notes.push(ctx, note)
@@ -127,7 +127,7 @@ impl<T> Log<T> {
     /// # Errors
     /// As for [`Blobs::get`](super::Blobs::get) and [`Blobs::put`](super::Blobs::put).
     pub fn drop_before(&mut self, ctx: &Context, index: u64) -> Result<(), EffectError> {
-        ctx.causes.effect(self.remove_before(ctx, index.min(self.len())))
+        ctx.note_effect(self.remove_before(ctx, index.min(self.len())))
     }
 
     /// Deletes all entries. The next one gets the index 0.
@@ -230,7 +230,7 @@ impl<T: Serialize + DeserializeOwned> Log<T> {
     /// or more, and `blob_quota` if the grain's quota is used up.
     pub fn push(&mut self, ctx: &Context, entry: T) -> Result<u64, EffectError> {
         let index = entry::encode(&entry).and_then(|json| self.push_json(ctx, json));
-        ctx.causes.effect(index)
+        ctx.note_effect(index)
     }
 
     /// Replaces an entry, which rewrites its segment.
@@ -240,7 +240,7 @@ impl<T: Serialize + DeserializeOwned> Log<T> {
     /// [`slice`](Self::slice). A segment cannot grow beyond 4 MiB.
     pub fn set(&mut self, ctx: &Context, index: u64, entry: T) -> Result<(), EffectError> {
         let result = entry::encode(&entry).and_then(|json| self.set_json(ctx, index, json));
-        ctx.causes.effect(result)
+        ctx.note_effect(result)
     }
 
     /// Returns copies of those entries in the range that the log has, oldest first.
@@ -250,7 +250,7 @@ impl<T: Serialize + DeserializeOwned> Log<T> {
     /// been deleted. A transient failure if the store is needed and unavailable.
     pub fn slice(&self, ctx: &Context, range: impl RangeBounds<u64>) -> Result<Vec<T>, EffectError> {
         let Range { start, end } = half_open(&range);
-        ctx.note_failure(self.read(ctx, start.max(self.start)..end.min(self.len())))
+        ctx.note_effect(self.read(ctx, start.max(self.start)..end.min(self.len())))
     }
 
     /// Returns a copy of an entry, or `None` if the log does not have it.

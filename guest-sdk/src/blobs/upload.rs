@@ -62,7 +62,7 @@ impl NewUpload<'_> {
                 "`{method}` is a method of `{}`, but an upload goes to this `{own}` grain: write `::<Self>`",
                 self.grain_type
             );
-            return ctx.causes.effect(Err(EffectError::new("unknown_method", why)));
+            return ctx.note_effect(Err(EffectError::new("unknown_method", why)));
         }
         let upload = wit::blobs::Upload {
             name: upload.name,
@@ -80,14 +80,14 @@ impl<'c> Blobs<'c> {
     /// example.
     ///
     /// On the returned value, call the method that is to run when the file has arrived. It must be an atomic writing
-    /// method of edition 3 whose only parameter is a [`BlobInfo`](super::BlobInfo), and should be
+    /// method whose only parameter is a [`BlobInfo`](super::BlobInfo), and should be
     /// [`#[internal]`](macro@crate::internal). It runs as the caller of this turn, and the uploader gets its result. The
     /// blob exists only if it succeeds.
     ///
     /// # Errors
     /// The generated method returns the path, or an [`EffectError`]: `blob_quota`, `too_large` beyond 5 GiB, or
     /// `bad_arguments` for an invalid name, expiry or method.
-    pub fn upload_url<G: Grain>(self, upload: Upload) -> G::CallbackMethods<NewUpload<'c>> {
+    pub fn upload_url<G: Grain>(self, upload: Upload) -> G::UploadMethods<NewUpload<'c>> {
         From::from(NewUpload {
             blobs: self,
             grain_type: G::NAME,

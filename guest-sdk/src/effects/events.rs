@@ -16,8 +16,7 @@ impl Context {
     /// # Errors
     /// `effect_not_allowed`, `bad_topic`, `too_large`, or `bad_arguments` if the event cannot be serialized as JSON.
     pub fn publish(&self, topic: &str, event: &(impl Serialize + ?Sized)) -> Result<(), EffectError> {
-        self.causes
-            .effect(json(self, event).and_then(|json| self.link.publish(topic, &json)))
+        self.note_effect(json(event).and_then(|json| self.link.publish(topic, &json)))
     }
 
     /// Sends an event to the topic's current subscribers when this turn ends, unless it panics.
@@ -37,8 +36,7 @@ impl Context {
     /// # Errors
     /// As for [`Context::publish`], except that reads and volatile types are allowed.
     pub fn publish_ephemeral(&self, topic: &str, event: &(impl Serialize + ?Sized)) -> Result<(), EffectError> {
-        self.causes
-            .effect(json(self, event).and_then(|json| self.link.publish_ephemeral(topic, &json)))
+        self.note_effect(json(event).and_then(|json| self.link.publish_ephemeral(topic, &json)))
     }
 
     /// Returns the position after the topic's last durable event, including this turn's.
@@ -50,13 +48,12 @@ impl Context {
     }
 }
 
-fn json(ctx: &Context, event: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, EffectError> {
+fn json(event: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, EffectError> {
     let invalid = |error| {
         EffectError::new(
             "bad_arguments",
             format!("the event cannot be serialized as JSON: {error}"),
         )
     };
-    let edition = if ctx.causes.is_started() { 2 } else { 1 };
-    finite::to_json(event, edition).map_err(invalid)
+    finite::to_json(event).map_err(invalid)
 }

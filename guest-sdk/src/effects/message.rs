@@ -17,8 +17,6 @@ pub struct Message<'c> {
 }
 
 impl Sink for Message<'_> {
-    type Recorded = ();
-
     fn target(&self) -> &CallTo {
         &self.to
     }
@@ -31,8 +29,7 @@ impl Sink for Message<'_> {
 impl Context {
     /// Sends a one-way message to the grain of type `G` with this key.
     ///
-    /// On the returned value, call the method that the recipient is to run. It can be any method but a read or a
-    /// callback.
+    /// On the returned value, call the method that the recipient is to run. It can be any method but a read.
     ///
     /// ```
     /// # use granary_sdk::prelude::*;
@@ -92,8 +89,7 @@ impl Context {
     /// `unknown_type`, `unknown_method`, `bad_arguments`, `bad_key`, `too_large`, `outbox_full` or
     /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn send_call<T, E>(&self, call: Call<T, E>, delay: Duration) -> Result<(), EffectError> {
-        self.causes
-            .effect(sink::raw(self, call).and_then(|call| self.link.send(call, millis(delay))))
+        self.note_effect(sink::raw(call).and_then(|call| self.link.send(call, millis(delay))))
     }
 
     /// Deletes this grain, its schedules and its pending requests when this turn commits. The turn's reply and the
@@ -104,6 +100,6 @@ impl Context {
     /// # Errors
     /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn delete_self(&self) -> Result<(), EffectError> {
-        self.causes.effect(self.link.delete_self())
+        self.note_effect(self.link.delete_self())
     }
 }

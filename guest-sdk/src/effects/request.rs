@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::Context;
-use crate::finite::{self, Objection};
+use crate::finite;
 
 use super::{EffectError, millis};
 
-/// An HTTP request for [`Context::fetch`](crate::Context::fetch).
+/// An HTTP request for [`Task::fetch`](crate::tasks::Task::fetch) or [`Task::fetch_stream`](crate::tasks::Task::fetch_stream).
 ///
 /// ```
 /// # use granary_sdk::effects::Request;
@@ -19,7 +18,7 @@ use super::{EffectError, millis};
 ///     .json(&json!({"cents": 500}));
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[must_use = "a request does nothing until passed to `ctx.fetch`"]
+#[must_use = "a request does nothing until passed to `task.fetch`"]
 pub struct Request {
     /// The HTTP method.
     pub method: String,
@@ -36,14 +35,14 @@ pub struct Request {
     /// Whether the host must never repeat the request.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub at_most_once: bool,
-    /// The topic to which the response is published while it arrives.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub stream_to: Option<String>,
+    /// Whether the task reads the response in parts.
+    #[serde(rename = "stream", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_streamed: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) placeholders: Vec<Placeholder>,
     /// Why [`Request::json`] failed. Reported by `fetch`, so that the builder needs no `?`.
     #[serde(skip)]
-    json_error: Option<Objection>,
+    json_error: Option<String>,
 }
 
 /// A header of a [`Request`].
@@ -77,7 +76,7 @@ impl Request {
             body: Vec::new(),
             timeout_ms: None,
             at_most_once: false,
-            stream_to: None,
+            is_streamed: false,
             placeholders: Vec::new(),
             json_error: None,
         }
@@ -143,7 +142,7 @@ impl Request {
     /// Sets a JSON body, and `Content-Type: application/json` unless the request has a content type.
     pub fn json(mut self, value: &(impl Serialize + ?Sized)) -> Self {
         let what = format_args!("the request body");
-        (self.body, self.json_error) = Objection::to_json(value, finite::PROJECT_EDITION, what);
+        (self.body, self.json_error) = finite::to_json_or_reason(value, what);
         let mut names = self.headers.iter().map(|header| &header.name);
         if names.any(|name| name.eq_ignore_ascii_case("content-type")) {
             return self;
@@ -151,32 +150,22 @@ impl Request {
         self.header("content-type", "application/json")
     }
 
-    /// Sets the timeout for all attempts together: 30 s by default, and at most 300 s.
+    /// Sets the timeout for all attempts together: 30 s by default, and at most 300 s. For a streamed response, it
+    /// applies to the head and to each chunk.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout_ms = Some(millis(timeout));
         self
     }
 
     /// Disables retries, for a server that ignores `Idempotency-Key`. If the host fails after it may have sent the
-    /// request, the callback gets the error `unknown`.
+    /// request, the task gets the error `unknown`.
     pub fn at_most_once(mut self) -> Self {
         self.at_most_once = true;
         self
     }
 
-    /// Publishes a successful response to a topic of this grain while it arrives, as ephemeral events. The callback
-    /// still gets the whole body.
-    ///
-    /// Each event is an object with `request` (the [`RequestId`](super::RequestId)), `attempt`, `index` and `text`. For
-    /// a `text/event-stream` response, it has `data` and an optional `event` instead of `text`. When `attempt` changes,
-    /// the request was retried: discard the earlier chunks.
-    pub fn stream_to(mut self, topic: impl Into<String>) -> Self {
-        self.stream_to = Some(topic.into());
-        self
-    }
-
-    pub(crate) fn check(&self, ctx: &Context) -> Result<(), EffectError> {
-        Objection::raise(self.json_error.as_ref(), ctx).map_err(|why| EffectError::new("bad_request", why))
+    pub(crate) fn check(&self) -> Result<(), EffectError> {
+        (self.json_error.as_ref()).map_or(Ok(()), |why| Err(EffectError::new("bad_request", why)))
     }
 
     fn with_header(mut self, name: String, value: String, secret: Option<String>) -> Self {
@@ -229,9 +218,7 @@ mod tests {
     #[test]
     fn a_body_without_a_json_form_is_refused() {
         let body = std::collections::BTreeMap::from([((1, 2), 3)]);
-        let checked = Request::post("/")
-            .json(&body)
-            .check(crate::testing::Host::new().outside());
+        let checked = Request::post("/").json(&body).check();
         assert_eq!(checked.unwrap_err().code, "bad_request");
     }
 }

@@ -1,4 +1,4 @@
-//! What a request's callback receives.
+//! The result of an outgoing HTTP request.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Bytes;
 
-/// The result of an HTTP request, and the last parameter of a [`#[callback]`](macro@crate::callback) method. Every
-/// response is `Ok`, whatever its status.
+/// The result of an HTTP request, as a test's mock server returns it. Every response is `Ok`, whatever its status.
 pub type FetchResult = Result<Response, FetchError>;
 
 /// An HTTP response.
@@ -50,8 +49,7 @@ impl Response {
 
     /// Returns the value of the first header with this name, ignoring case.
     pub fn header(&self, name: &str) -> Option<&str> {
-        let found = self.headers.iter().find(|(own, _)| own.eq_ignore_ascii_case(name));
-        found.map(|(_, value)| value.as_str())
+        find_header(&self.headers, name)
     }
 
     /// Returns the body as text, with invalid UTF-8 replaced.
@@ -66,6 +64,11 @@ impl Response {
     pub fn json<T: DeserializeOwned>(&self) -> serde_json::Result<T> {
         serde_json::from_slice(&self.body)
     }
+}
+
+pub(crate) fn find_header<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h str> {
+    let found = headers.iter().find(|(own, _)| own.eq_ignore_ascii_case(name));
+    found.map(|(_, value)| value.as_str())
 }
 
 /// The error of an HTTP request that got no response. The server may still have processed the request.

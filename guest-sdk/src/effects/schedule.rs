@@ -108,15 +108,13 @@ pub struct Timed<'c> {
 }
 
 impl Sink for Timed<'_> {
-    type Recorded = ();
-
     fn target(&self) -> &CallTo {
         &self.to
     }
 
     fn record(&self, call: Call<()>) -> Result<(), EffectError> {
         let schedule = |call| self.ctx.link.schedule(&self.name, &self.timing, call);
-        self.ctx.causes.effect(sink::own(self.ctx, call).and_then(schedule))
+        self.ctx.note_effect(sink::own(self.ctx, call).and_then(schedule))
     }
 }
 
@@ -174,7 +172,7 @@ impl Context {
     /// # Errors
     /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn cancel_schedule(&self, name: &str) -> Result<bool, EffectError> {
-        self.causes.effect(self.link.cancel_schedule(name))
+        self.note_effect(self.link.cancel_schedule(name))
     }
 
     /// Returns this grain's schedules sorted by name, including this turn's changes. Also works in a read.

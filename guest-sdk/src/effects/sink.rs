@@ -5,46 +5,30 @@
 use crate::call::CallTo;
 use crate::{Call, Context, Grain, RawCall};
 
-use super::{EffectError, FetchResult};
+use super::EffectError;
 
 /// Turns the call of a method into an effect.
 pub trait Sink {
-    /// What the generated method returns on success.
-    type Recorded;
-
     /// The grain whose method will run.
     fn target(&self) -> &CallTo;
 
     /// Records the effect in the current turn.
-    fn record(&self, call: Call<()>) -> Result<Self::Recorded, EffectError>;
+    fn record(&self, call: Call<()>) -> Result<(), EffectError>;
 }
 
-/// Implemented only for the type of a callback's last parameter.
-#[diagnostic::on_unimplemented(
-    message = "the last parameter of a `#[callback]` method must be a `FetchResult`",
-    label = "this is `{Self}`",
-    note = "import it: `use granary_sdk::effects::FetchResult;`"
-)]
-pub trait CallbackResult {}
-
-impl CallbackResult for FetchResult {}
-
-/// Compiles only if `T` is [`FetchResult`].
-pub const fn is_callback_result<T: CallbackResult>() {}
-
-pub(super) fn raw<T, E>(ctx: &Context, call: Call<T, E>) -> Result<RawCall, EffectError> {
-    call.into_raw(ctx).map_err(|why| EffectError::new("bad_arguments", why))
+pub(super) fn raw<T, E>(call: Call<T, E>) -> Result<RawCall, EffectError> {
+    call.into_raw().map_err(|why| EffectError::new("bad_arguments", why))
 }
 
 /// As [`raw`], for a method of the turn's own grain. The host gets only the method's name, so it would not notice that
 /// the method belongs to another type.
 pub(super) fn own(ctx: &Context, call: Call<()>) -> Result<RawCall, EffectError> {
-    let call = raw(ctx, call)?;
+    let call = raw(call)?;
     match ctx.grain_type.get() {
         Some(own) if *own != call.grain_type => Err(EffectError::new(
             "unknown_method",
             format!(
-                "`{}` is a method of `{}`, but a schedule or callback runs on this `{own}` grain: write `::<Self>`",
+                "`{}` is a method of `{}`, but a schedule runs on this `{own}` grain: write `::<Self>`",
                 call.method, call.grain_type
             ),
         )),

@@ -45,7 +45,7 @@ pub struct ResponseBody<G> {
 /// #[derive(Default, Serialize, Deserialize)]
 /// pub struct Squares;
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Squares {
 ///     #[http]
 ///     #[task]
@@ -97,7 +97,7 @@ pub async fn stream<G: Grain>(task: &Task<G>, head: Response<()>) -> Result<Resp
 ///     is_done: bool,
 /// }
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Import {
 ///     #[http]
 ///     #[task]

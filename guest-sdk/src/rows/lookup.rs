@@ -29,8 +29,8 @@ const MAX_PAGE_ROWS: usize = 1000;
 /// # Ok::<(), CallError>(())
 /// ```
 ///
-/// Rows are in the order of the index's fields, and then of their grains' keys. In an index over a list, a grain of
-/// edition 3 appears once, at its first element that matches. One of edition 2 appears for each of them.
+/// Rows are in the order of the index's fields, and then of their grains' keys. In an index over a list, a grain
+/// appears once, at its first element that matches.
 ///
 /// During an upgrade, some rows were written by the earlier revision. Make a new field an `Option` or give it a
 /// `#[serde(default)]`, or those rows fail the lookup with `bad_reply`.
@@ -265,10 +265,10 @@ impl<'c, R> Lookup<'c, R> {
             }
         };
         // A lookup changes nothing, so its success must not make an earlier failure look handled.
-        result.or_else(|error| self.ctx.causes.call(Err(error)))
+        self.ctx.note_call(result)
     }
 
-    /// Refuses NaN in every edition, because it would become `null` and so lift a bound.
+    /// Refuses NaN, because it would become `null` and so lift a bound.
     fn encode(&mut self, value: &impl Serialize) -> Option<String> {
         let json = finite::check(value).and_then(|()| serde_json::to_string(value));
         json.map_err(|error| self.mistake = Some(unwritable(&error))).ok()
@@ -296,7 +296,7 @@ impl<'c, R: DeserializeOwned> Lookup<'c, R> {
             let found = found?;
             if only.as_ref().is_some_and(|only| only.key != found.key) {
                 let (code, message) = ("duplicate".to_owned(), "several grains match this lookup".to_owned());
-                return ctx.causes.call(Err(CallError::Failed { code, message }));
+                return ctx.note_call(Err(CallError::Failed { code, message }));
             }
             only = Some(found);
         }

@@ -42,7 +42,7 @@ impl Aws<'_> {
     /// `unknown_secret`, and `bad_request` for a URL that is not percent-encoded or has a secret in its query.
     pub fn sign(&self, ctx: &Context, request: Request) -> Result<Request, EffectError> {
         let seconds = ctx.now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        ctx.note_failure(self.sign_at(ctx, request, &timestamp(seconds)))
+        ctx.note_effect(self.sign_at(ctx, request, &timestamp(seconds)))
     }
 
     fn sign_at(&self, ctx: &Context, mut request: Request, time: &str) -> Result<Request, EffectError> {
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn times_are_those_of_the_calendar() {
         for seconds in (0..5_000_000_000).step_by(1_234_567) {
-            let expected = jiff1::Timestamp::from_second(seconds)
+            let expected = jiff::Timestamp::from_second(seconds)
                 .unwrap()
                 .strftime("%Y%m%dT%H%M%SZ");
             assert_eq!(timestamp(seconds as u64), expected.to_string());

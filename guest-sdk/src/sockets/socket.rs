@@ -48,8 +48,7 @@ impl Socket {
     /// `bad_arguments` unless `code` is from 1000 to 1003, 1007 to 1014 or 3000 to 4999, and `reason` has at most 123
     /// bytes. `effect_not_allowed` as for [`send`](Self::send).
     pub fn close(&self, ctx: &Context, code: u16, reason: &str) -> Result<(), EffectError> {
-        ctx.causes
-            .effect(close_socket(ctx, self.id(), code, reason).map_err(refusal))
+        ctx.note_effect(close_socket(ctx, self.id(), code, reason).map_err(refusal))
     }
 
     /// Returns the state that [`accept`](super::accept) or [`set_state`](Self::set_state) has stored.
@@ -67,7 +66,7 @@ impl Socket {
                 EffectError::new("bad_reply", why)
             })
         });
-        ctx.note_failure(state)
+        ctx.note_effect(state)
     }
 
     /// Replaces the socket's state, as part of this turn's commit.
@@ -77,7 +76,7 @@ impl Socket {
     /// `too_large` above 16 KiB, and `effect_not_allowed` without the option `socket_state`, or as for [`send`](Self::send).
     pub fn set_state(&self, ctx: &Context, state: &(impl Serialize + ?Sized)) -> Result<(), EffectError> {
         let set = |state: String| set_socket_state(ctx, self.id(), &state).map_err(refusal);
-        ctx.causes.effect(encode_state(state).and_then(set))
+        ctx.note_effect(encode_state(state).and_then(set))
     }
 
     /// Returns the [subject](crate::access::User::subject) of the user who has opened the socket. `None` if that was no
@@ -108,7 +107,7 @@ impl Socket {
 }
 
 pub(super) fn encode_state(state: &(impl Serialize + ?Sized)) -> Result<String, EffectError> {
-    let json = finite::to_json(state, 2).map(text);
+    let json = finite::to_json(state).map(text);
     json.map_err(|error| {
         let why = format!("the socket's state cannot be serialized as JSON: {error}");
         EffectError::new("bad_arguments", why)

@@ -15,13 +15,11 @@ impl Context {
     /// }
     /// ```
     pub fn cancel<G: Grain>(&self, key: &str) -> Result<(), EffectError> {
-        self.causes
-            .effect(cancel_task(self, G::NAME, key, None).map_err(refusal))
+        self.note_effect(cancel_task(self, G::NAME, key, None).map_err(refusal))
     }
 
     /// Like [`Context::cancel`], for the task with this [ID](crate::tasks::Task::id) in a grain of any type.
     pub fn cancel_task<G: Grain>(&self, key: &str, id: &str) -> Result<(), EffectError> {
-        self.causes
-            .effect(cancel_task(self, G::NAME, key, Some(id)).map_err(refusal))
+        self.note_effect(cancel_task(self, G::NAME, key, Some(id)).map_err(refusal))
     }
 }

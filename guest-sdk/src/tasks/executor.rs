@@ -116,7 +116,6 @@ impl<G: Grain> Executor<G> {
         let scope = Rc::clone(&running.scope);
         #[cfg(not(target_arch = "wasm32"))]
         let _attached = scope.ctx.link.attach(&ctx.link);
-        scope.ctx.causes.start();
         self.state.replace(state.take());
         let result = running.advance(step, &self.state);
         *state = self.state.take();

@@ -71,7 +71,7 @@ impl Sleep {
     /// # use granary_sdk::{prelude::*, tasks::{Task, WaitError}};
     /// # #[derive(Default, Serialize, Deserialize)]
     /// # pub struct Subscription;
-    /// #[grain(edition = 2)]
+    /// #[grain]
     /// impl Subscription {
     ///     #[task]
     ///     pub async fn bill(task: Task<Self>, mut month: u32) -> Result<(), WaitError> {
@@ -84,7 +84,8 @@ impl Sleep {
     /// ```
     ///
     /// The task starts again when the sleep would have ended. If another wait could end before it, the sleep counts only
-    /// in edition 3, and only once it has won that race. No restart point counts while the task waits for a call or a request, or once it has been cancelled.
+    /// once it has won that race. No restart point counts while the task waits for a call or a request, or once it has been
+    /// cancelled.
     ///
     /// The wait fails with `bad_arguments` if `args` is not a tuple.
     ///
@@ -99,7 +100,7 @@ impl Sleep {
 
 impl<T> Signal<T> {
     /// Makes this wait a restart point, like [`Sleep::restart_with`]. The task starts again at once, and its other
-    /// sleeps, signals and conditions need no mark. In edition 3 it is paused if it then acts before it waits again.
+    /// sleeps, signals and conditions need no mark. It is paused if it then acts before it waits again.
     #[track_caller]
     pub fn restart_with(mut self, args: impl Serialize) -> Self {
         self.0.restart_with(&args);
@@ -118,7 +119,7 @@ impl<G> Until<G> {
 
 impl<T, E> PendingCall<T, E> {
     /// Gives up after `duration`. The task then gets the last failure, and the call never runs afterwards. Without this, a
-    /// task of edition 3 repeats a call [until it is repaired](super#failures). Zero allows one attempt.
+    /// task repeats a call [until it is repaired](super#failures). Zero allows one attempt.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -141,7 +142,7 @@ impl<T, E> PendingCall<T, E> {
 impl PendingFetch {
     /// Repeats the request under the same `Idempotency-Key` after a network error or a status of 408, 429 or 5xx, for at most
     /// twelve hours. The task then gets the last result. With zero, a missing origin or secret fails at once instead of
-    /// waiting for an operator. Needs edition 3.
+    /// waiting for an operator.
     ///
     /// # Panics
     /// If the future has already been polled.
@@ -255,7 +256,7 @@ impl<F: Future> Future for Shield<F> {
     }
 }
 
-fn decode<T: DeserializeOwned>(json: &str, what: &str) -> Result<T, WaitError> {
+pub(super) fn decode<T: DeserializeOwned>(json: &str, what: &str) -> Result<T, WaitError> {
     serde_json::from_str(json).map_err(|error| {
         let why = format!("{what} does not match the type that the task expects: {error}");
         WaitError::new(CallError::<AnyError>::BAD_REPLY, why)

@@ -16,6 +16,7 @@ use crate::{Call, Context, Grain};
 
 use super::futures::{PendingCall, PendingFetch, Shield, Signal, Sleep, Timeout, Until};
 use super::protocol::{Kind, TaskCall, TaskRequest};
+use super::response_stream::PendingStream;
 use super::scope::{Scope, failure};
 use super::wait::Wait;
 
@@ -26,7 +27,7 @@ use super::wait::Wait;
 /// | State | [`with`](Self::with), [`until`](Self::until) |
 /// | Time | [`sleep`](Self::sleep), [`sleep_until`](Self::sleep_until), [`timeout`](Self::timeout) |
 /// | Input | [`signal`](Self::signal), and `url` with the feature `http` |
-/// | Calls and HTTP | [`grain`](Self::grain), [`run`](Self::run), [`fetch`](Self::fetch) |
+/// | Calls and HTTP | [`grain`](Self::grain), [`run`](Self::run), [`fetch`](Self::fetch), [`fetch_stream`](Self::fetch_stream) |
 /// | Cancellation | [`shield`](Self::shield), [`is_cancelled`](Self::is_cancelled) |
 /// | Identity | [`id`](Self::id) |
 ///
@@ -261,18 +262,63 @@ impl<G: Grain> Task<G> {
     /// }
     /// ```
     ///
-    /// The error has the code of a [`FetchError`](crate::effects::FetchError), or that with which
-    /// [`Context::fetch`] would refuse the request.
+    /// The error has the code of a [`FetchError`](crate::effects::FetchError), or `bad_request` for an invalid request.
+    /// A type can reach only the origins that an operator has allowed with `granary origin allow`.
     #[track_caller]
     pub fn fetch(&self, request: Request) -> PendingFetch {
-        let checked = request.check(self).map_err(|error| failure(&error.code, error.message));
+        PendingFetch(self.request(request, false))
+    }
+
+    /// Like [`Task::fetch`], but waits only for the response's head, so that the task reads the body while it arrives.
+    ///
+    /// Once the head has arrived, the request is never sent again. If the host crashes after that, the next read fails.
+    ///
+    /// ```
+    /// # use granary_sdk::{effects::{Request, Response}, prelude::*, tasks::{Task, WaitError}};
+    /// #[derive(Default, Serialize, Deserialize)]
+    /// pub struct Story {
+    ///     text: String,
+    /// }
+    ///
+    /// #[grain]
+    /// impl Story {
+    ///     #[task]
+    ///     pub async fn write(task: Task<Self>) -> Result<(), WaitError> {
+    ///         let mut response = task.fetch_stream(Request::post("https://model.example/stories")).await?;
+    ///         while let Some(event) = response.next_event().await? {
+    ///             task.with(|story| story.text += &event.data);
+    ///         }
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// let host = granary_sdk::testing::Host::new().with::<Story>();
+    /// let task = host.start(host.prepare::<Story>("s").write()).unwrap();
+    /// let body = host.respond_stream(Response::new(200, ""));
+    /// body.write("data: Once\n\n");
+    /// assert_eq!(host.state("s", |story: &Story| story.text.clone()).unwrap(), "Once");
+    /// body.end();
+    /// assert_eq!(task.result(), Some(Ok(())));
+    /// ```
+    #[track_caller]
+    pub fn fetch_stream(&self, request: Request) -> PendingStream {
+        PendingStream {
+            wait: self.request(request, true),
+            scope: Rc::clone(&self.scope),
+        }
+    }
+
+    #[track_caller]
+    fn request(&self, mut request: Request, is_streamed: bool) -> Wait {
+        request.is_streamed = is_streamed;
+        let checked = request.check().map_err(|error| failure(&error.code, error.message));
         let kind = checked.map(|()| {
             Kind::Fetch(TaskRequest {
                 head: serde_json::to_string(&request).expect("a request is made of strings and numbers"),
                 body: request.body,
             })
         });
-        PendingFetch(Wait::new(&self.scope, kind))
+        Wait::new(&self.scope, kind)
     }
 
     /// Protects the waits that `future` begins from [cancellation](super#cancellation). The cancellation stays pending
@@ -355,7 +401,7 @@ impl TaskTarget {
 
 #[track_caller]
 fn pending_call<T, E>(scope: &Rc<Scope>, call: Call<T, E>) -> PendingCall<T, E> {
-    let kind = call.into_raw(&scope.ctx).and_then(|call| {
+    let kind = call.into_raw().and_then(|call| {
         Ok(Kind::Call(TaskCall {
             grain_type: call.grain_type,
             key: call.key,

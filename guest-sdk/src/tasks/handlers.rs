@@ -45,7 +45,7 @@ impl<G: Grain> Task<G> {
     ///     callback_url: String,
     /// }
     ///
-    /// #[grain(edition = 2)]
+    /// #[grain]
     /// impl Video {
     ///     #[task]
     ///     pub async fn transcode(task: Task<Self>) -> Result<Bytes, WaitError> {

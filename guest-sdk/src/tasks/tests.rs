@@ -38,7 +38,7 @@ struct Probe {
     open: bool,
 }
 
-#[grain(edition = 2, workflow, task_retention = "7d", task_drain = "2m")]
+#[grain(workflow, task_retention = "7d", task_drain = "2m")]
 #[allow(unreachable_pub, reason = "a grain's methods are `pub`")]
 impl Probe {
     pub fn set(&mut self, open: bool) {

@@ -60,7 +60,7 @@ impl Wait {
             let is_invalid = matches!(self.stage, Stage::Invalid(_));
             return assert!(is_invalid, "`restart_with` must be called before the future is polled");
         };
-        let why = match finite::to_json(args, 2).map(text) {
+        let why = match finite::to_json(args).map(text) {
             Ok(json) if json == "null" => return *restart = Some("[]".to_owned()),
             Ok(json) if json.starts_with('[') => return *restart = Some(json),
             Ok(_) => "`restart_with` takes the task's arguments as a tuple, such as `(count,)`".to_owned(),

@@ -6,7 +6,7 @@ use crate::{AnyError, CallError, Grain};
 
 use super::Host;
 use super::client::name_of;
-use super::wording::failure;
+use super::errors::failure;
 
 impl Host {
     /// Sends a file to an [upload URL](crate::blobs::Blobs::upload_url), and returns the result of the URL's method. The

@@ -13,8 +13,8 @@ use crate::call::Failure;
 use crate::effects::EffectError;
 use crate::{Grain, RawCall};
 
+use super::errors::{failure, refusal};
 use super::notebook::Notebook;
-use super::wording::{failure, refusal};
 
 /// The type and method of the call that stands for a lookup outside a turn, also on a [`Transport`](super::Transport).
 pub(super) const LOOKUP: (&str, &str) = ("#rows", "find");

@@ -79,9 +79,9 @@ impl Config for OneType {
         let request = requests::decode(head, &[]);
         requests::check(&request, body)?;
         check(RequestOptions {
-            is_in_parts: false,
+            is_in_parts: request.is_streamed,
             is_at_most_once: request.at_most_once,
-            stream_to: request.stream_to.as_deref(),
+            stream_to: None,
         })?;
         Ok(Vec::from_iter(request.url.split('/').take(3)).join("/").into())
     }

@@ -16,7 +16,7 @@ use super::imports::read_schedules;
 const ROUNDS: usize = 100_000;
 
 impl Host {
-    /// Runs all messages, schedules, callbacks, tasks and close hooks that are due, and all that they cause. This
+    /// Runs all messages, schedules, tasks and close hooks that are due, and all that they cause. This
     /// does not advance the clock, so a retry after a transient failure needs [`Host::advance`].
     ///
     /// Effects stay pending until then, so a test can inspect the state in between. On a seeded host, messages from
@@ -46,6 +46,7 @@ impl Host {
             self.local().settle();
             // A grain whose state fails to load stays on its revision, as after `Host::upgrade`.
             let has_more = !self.local().upgrade_released().is_empty();
+            let has_more = self.offer_parts() || has_more;
             #[cfg(feature = "http")]
             let has_more = self.serve_clients() || has_more;
             if !has_more {

@@ -14,8 +14,8 @@ use crate::{Call, Grain};
 
 use super::Host;
 use super::client::name_of;
+use super::errors::refusal;
 use super::notebook::Notes;
-use super::wording::refusal;
 
 impl Host {
     /// Runs a grain's [`#[on_join]`](macro@crate::on_join) method as if this user had connected, and then

@@ -1,4 +1,4 @@
-//! Dead letters and failed deliveries, as the engine reports them. Those of edition 2 fail the test unless it looks.
+//! Dead letters and failed deliveries, as the engine reports them. They fail the test unless it looks.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,15 +10,15 @@ use granary_core::system::{self, Edit, Effects, Retry};
 
 use crate::call::Failure;
 
+use super::errors::{failure, failure_of};
 use super::notebook::Notes;
 use super::tasks::TaskName;
-use super::wording::{failure, reworded};
 use super::{Host, write_log};
 
 /// How many failures the panic message lists.
 const LISTED: usize = 10;
 
-/// A message, scheduled run or callback that its grain could not process.
+/// A message or scheduled run that its grain could not process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadLetter {
@@ -30,14 +30,13 @@ pub struct DeadLetter {
     pub method: String,
     /// The arguments, as a JSON object keyed by parameter name.
     pub args: serde_json::Value,
-    /// The code of the last failure: `trap`, `unknown_method` or `bad_arguments`. In edition 2, it can also be that of
-    /// a failed call or effect, or `partly_applied`.
+    /// The code of the last failure, as in [`FailedDelivery::code`].
     pub code: String,
     /// The message of the last failure.
     pub message: String,
 }
 
-/// A message, scheduled run, callback or task of an edition 2 type that failed at least once, as returned by
+/// A message, scheduled run or task that failed at least once, as returned by
 /// [`Host::take_failures`].
 ///
 /// ```
@@ -60,8 +59,8 @@ pub struct FailedDelivery {
     pub key: String,
     /// The method that was to run.
     pub method: String,
-    /// The code of the last failure: that of the call or effect which caused it, `trap` for a panic, `guest_error` for
-    /// an application error, or `partly_applied`.
+    /// The code of the last failure: `trap` for a panic, `partly_applied`, or that of the method's last failed call or
+    /// effect. An application error without such a failure has `guest_error`.
     pub code: String,
     /// The message of the last failure.
     pub message: String,
@@ -85,7 +84,7 @@ pub enum DeliveryOutcome {
     Retried,
     /// The turn was rolled back, and the delivery is a [dead letter](Host::dead_letters).
     DeadLetter,
-    /// The method returned an error of its own, and the turn was committed. In edition 3, this is also the run of a
+    /// A non-atomic method returned an error of its own, and the turn was committed. This is also the run of a
     /// repeating schedule that its error has rolled back.
     OwnError,
     /// A task ended with an error that neither the test nor another task has received.
@@ -100,8 +99,8 @@ pub enum DeliveryOutcome {
 }
 
 impl Host {
-    /// Returns and clears the failures of messages, schedules and callbacks of [edition 2](crate#editions) types,
-    /// oldest first. Consecutive failures of one delivery make one entry, unless the last is the method's own error.
+    /// Returns and clears the failures of messages, schedules and tasks, oldest first. Consecutive failures of one
+    /// delivery make one entry, unless the last is the method's own error.
     ///
     /// **A failure that the test does not take fails the test** when the host is dropped. For dead letters, calling
     /// [`Host::dead_letters`] is enough. A failure that [`Host::fail_next`] injects into the recipient itself is not
@@ -120,7 +119,7 @@ impl Host {
     /// # pub struct Till;
     /// use granary_sdk::testing::{DeliveryOutcome, Host};
     ///
-    /// #[grain(edition = 2)]
+    /// #[grain]
     /// impl Till {
     ///     pub fn pay(&mut self, ctx: &Context, cents: u64) -> Result<(), CallError> {
     ///         ctx.grain::<Ledger>("main").book(cents)
@@ -142,12 +141,10 @@ impl Host {
         failures.entries.into_iter().map(|entry| entry.failure).collect()
     }
 
-    /// Returns the messages, scheduled runs and callbacks that could not be delivered, oldest first. Each
-    /// panicked five times, no longer matches its method, or in edition 2
-    /// [failed for good](crate::effects#failures-of-the-receiving-method).
+    /// Returns the messages and scheduled runs that
+    /// [failed for good](crate::effects#failures-of-the-receiving-method), oldest first.
     ///
-    /// In edition 2, a dead letter fails the test unless this or [`Host::take_failures`] is called afterwards. In
-    /// edition 1 it does not, so assert that this is empty.
+    /// A dead letter fails the test unless this or [`Host::take_failures`] is called afterwards.
     pub fn dead_letters(&self) -> Vec<DeadLetter> {
         let mut notes = self.notes();
         notes.failures.see_dead_letters();
@@ -165,12 +162,10 @@ impl Notes {
         let report = FailedDelivery::new(DeliveryOutcome::OwnError, grain, &turn.method, failure(error));
         let record = format!("`{}` of {grain} returned an error: {}", report.method, report.message);
         write_log(log::Level::Warn, &record);
-        if !turn.is_of_edition_1 {
-            self.failures.add(None, report);
-        }
+        self.failures.add(None, report);
     }
 
-    /// Reports the undone run of a repeating schedule, which in edition 3 leaves neither a retry nor a dead letter.
+    /// Reports the undone run of a repeating schedule, which leaves neither a retry nor a dead letter.
     pub(super) fn note_skipped_run(&mut self, grain: &GrainName, edits: &[Edit]) {
         let turn = self.turn(grain);
         // Only the first commit after a turn is about that turn.
@@ -190,8 +185,7 @@ impl Notes {
     }
 
     pub(super) fn note_retry(&mut self, grain: &GrainName, retry: &Retry) {
-        let turn = self.turn(grain);
-        if !turn.is_injected && !turn.is_of_edition_1 {
+        if !self.turn(grain).is_injected {
             let report = self.report_of(DeliveryOutcome::Retried, grain, &retry.last);
             self.failures.add(Some(Source::Delivery(retry.attempted.root)), report);
         }
@@ -217,9 +211,7 @@ impl Notes {
             code: report.code.clone(),
             message: report.message.clone(),
         });
-        if !self.turn(grain).is_of_edition_1 {
-            self.failures.add(attempted.map(|it| Source::Delivery(it.root)), report);
-        }
+        self.failures.add(attempted.map(|it| Source::Delivery(it.root)), report);
     }
 
     fn report_of(
@@ -228,12 +220,12 @@ impl Notes {
         grain: &GrainName,
         letter: &system::DeadLetter,
     ) -> FailedDelivery {
-        // A test wants to know the failure that has caused the method's error.
+        // A test wants to know the failure that the method's error stands for.
         let cause = self.turn(grain).fault.as_ref().and_then(|fault| fault.code.as_deref());
         let code = cause
             .filter(|_| *letter.code == *Code::GuestError.as_str())
             .unwrap_or(&letter.code);
-        let failure = reworded(code, letter.detail.to_string(), None);
+        let failure = failure_of(code, letter.detail.to_string(), None);
         FailedDelivery::new(outcome, grain, &letter.message.method, failure)
     }
 }
@@ -321,7 +313,7 @@ impl Failures {
         };
         let what = match self.entries.iter().any(is_task) {
             true => "a task",
-            false => "a message, schedule or callback",
+            false => "a message or schedule",
         };
         (!list.is_empty()).then(|| {
             format!(

@@ -11,8 +11,8 @@ use crate::RawCall;
 use crate::call::Failure;
 
 use super::client::LOOKUP;
+use super::errors::{failure, failure_of};
 use super::imports::unwinding;
-use super::wording::{failure, reworded};
 use super::{Link, fiber};
 
 impl Link {
@@ -31,7 +31,7 @@ impl Link {
         } else {
             unreachable!("`{}` does not wait", function.name)
         };
-        answer.map_err(|it| reworded(&it.code, it.message, it.error))
+        answer.map_err(|it| failure_of(&it.code, it.message, it.error))
     }
 
     pub(crate) fn find(&self, grain_type: &str, lookup: wit::rows::Lookup) -> Result<wit::rows::Page, Failure> {
@@ -39,7 +39,7 @@ impl Link {
             return self.function(wit::rows::FIND, (grain_type.to_owned(), lookup));
         }
         let page = self.look_up_as_client(grain_type, &Lookup::try_from(lookup).map_err(failure)?)?;
-        read_page(&page).map_err(|why| reworded("bad_reply", why, None))
+        read_page(&page).map_err(|why| failure_of("bad_reply", why, None))
     }
 
     pub(crate) fn count(&self, grain_type: &str, lookup: wit::rows::Lookup) -> Result<wit::rows::Tally, Failure> {
@@ -47,7 +47,7 @@ impl Link {
             return self.function(wit::rows::COUNT, (grain_type.to_owned(), lookup));
         }
         let count = self.look_up_as_client(grain_type, &Lookup::try_from(lookup).map_err(failure)?.for_count())?;
-        read_count(&count).map_err(|why| reworded("bad_reply", why, None))
+        read_count(&count).map_err(|why| failure_of("bad_reply", why, None))
     }
 
     fn look_up_as_client(&self, grain_type: &str, lookup: &Lookup) -> Result<Vec<u8>, Failure> {

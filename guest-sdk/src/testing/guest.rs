@@ -24,10 +24,10 @@ use crate::tasks::executor::Suspended;
 use crate::tasks::protocol::{EndedWait, Outcome, Step};
 use crate::{Context, Fault, FaultKind};
 
+use super::errors::failure_of;
 use super::imports::Imports;
 use super::kind::{AnyInstance, GrainKind};
 use super::notebook::Notebook;
-use super::wording::reworded;
 use super::{Link, client, fiber};
 
 const STEP_LOST: &str = "the task's last step was undone, and the test host cannot roll a native future back";
@@ -173,7 +173,7 @@ impl NativeInstance {
                 continue;
             };
             let value = error.error.clone().map(String::into_bytes);
-            let Failure { code, message, .. } = reworded(&error.code, mem::take(&mut error.message), value);
+            let Failure { code, message, .. } = failure_of(&error.code, mem::take(&mut error.message), value);
             (error.code, error.message) = (code, message);
         }
         if self.program.notebook.lock().crashes_at_awaits {
@@ -192,7 +192,7 @@ impl NativeInstance {
     ) -> Result<Result<T, guest::Fault>, TurnFailure> {
         let answer = self.run(ctx, name, code).await.map_err(trap)?;
         // Without an instance, the state could not be loaded.
-        let has_no_state = (self.live.as_ref()).is_none_or(|it| self.program.kind.edition >= 2 && !it.is_made());
+        let has_no_state = (self.live.as_ref()).is_none_or(|it| !it.is_made());
         Ok(answer.map_err(|fault| {
             self.program.notebook.lock().turn(&self.grain).fault = Some(fault.clone());
             engine_fault(fault, has_no_state)
@@ -252,6 +252,15 @@ fn trap(message: String) -> TurnFailure {
 }
 
 fn engine_fault(fault: Fault, has_no_state: bool) -> guest::Fault {
+    // A code that the test has made up has reached the engine as `internal`, and would make it trap the turn.
+    let is_foreign = fault
+        .code
+        .as_deref()
+        .is_some_and(|code| Code::from_word(code).is_none());
+    let code = match is_foreign && fault.kind == FaultKind::GuestError {
+        true => Some(Code::Internal.as_str().to_owned()),
+        false => fault.code,
+    };
     guest::Fault {
         kind: match fault.kind {
             _ if has_no_state => guest::FaultKind::ActivationFailed,
@@ -263,7 +272,7 @@ fn engine_fault(fault: Fault, has_no_state: bool) -> guest::Fault {
         message: fault.message,
         error: fault.error,
         status: fault.status,
-        code: fault.code,
+        code,
     }
 }
 

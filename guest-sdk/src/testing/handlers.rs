@@ -24,7 +24,7 @@ use crate::{AnyError, Call, CallError, Grain};
 
 use self::callers::Callers;
 use super::Host;
-use super::wording::failure;
+use super::errors::failure;
 
 pub(super) use clients::Clients;
 pub use response::PendingResponse;

@@ -23,7 +23,6 @@ use super::kind::{AnyInstance, GrainKind, contract_of};
 use super::link::Link;
 use super::notebook::{Notebook, Notes};
 use super::users;
-use super::wording::reword;
 
 /// An in-process host for unit tests. See the [module documentation](super) for an example.
 ///
@@ -31,7 +30,7 @@ use super::wording::reword;
 /// recent turns and faults.
 ///
 /// # Panics
-/// When it is dropped, if a task, or a message, schedule or callback of an edition 2 type, failed and the test did not
+/// When it is dropped, if a task, a message or a schedule failed and the test did not
 /// [look at that](Host::take_failures).
 #[derive(Debug)]
 pub struct Host {
@@ -39,7 +38,6 @@ pub struct Host {
     outside: Context,
     /// The Rust type of each grain type's current revision.
     types: RefCell<BTreeMap<&'static str, TypeId>>,
-    pub(super) has_faults: bool,
 }
 
 impl Default for Host {
@@ -87,7 +85,6 @@ impl Host {
             outside: Context::new("outside".to_owned(), "test".to_owned(), Link::of_test(client.clone())),
             client,
             types: RefCell::default(),
-            has_faults,
         }
     }
 
@@ -130,13 +127,7 @@ impl Host {
     }
 
     fn deploy<G: Grain>(&self) {
-        let refuse = |why| {
-            panic!(
-                "a host would refuse `{}`: {}",
-                G::NAME,
-                reword(Code::BadModule.as_str(), why)
-            )
-        };
+        let refuse = |why| panic!("a host would refuse `{}`: {why}", G::NAME);
         let (kind, mut contract) = (type_of::<G>(), contract_of::<G>().unwrap_or_else(refuse));
         let previous = self.local().current(&kind).ok();
         // On the test host, no task waits for `task_drain`, and no deploy closes a socket.
@@ -256,7 +247,7 @@ impl Host {
                 .filter(|_| failure.code == Code::UpgradeFailed);
             let fault = own.unwrap_or_else(|| Fault {
                 code: Some(failure.code.as_str().to_owned()),
-                ..Fault::state(reword(failure.code.as_str(), failure.detail))
+                ..Fault::state(failure.detail)
             });
             (key.as_str().to_owned(), fault)
         };

@@ -4,16 +4,16 @@ use std::fmt;
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::guest::{GuestCall, GuestEffect, GuestEvent, GuestFetch, Refusal, TurnHost};
+use granary_core::guest::{GuestCall, GuestEffect, GuestEvent, Refusal, TurnHost};
 use granary_core::id::GrainName;
 use granary_core::system::{self, Cursor, Repeat};
 
 use crate::RawCall;
 use crate::call::Failure;
-use crate::effects::{EffectError, Request, Schedule, Timing};
+use crate::effects::{EffectError, Schedule, Timing};
 
+use super::errors::{failure, failure_of, refusal};
 use super::notebook::Notebook;
-use super::wording::{failure, refusal, reworded};
 use super::{Link, fiber};
 
 pub(super) struct Imports {
@@ -33,7 +33,7 @@ impl Imports {
             return vec![Err(failure(unwinding())); count];
         };
         let replies = replies.into_iter();
-        Vec::from_iter(replies.map(|reply| reply.map_err(|it| reworded(&it.code, it.message, it.error))))
+        Vec::from_iter(replies.map(|reply| reply.map_err(|it| failure_of(&it.code, it.message, it.error))))
     }
 
     pub(super) fn send(&self, call: RawCall, delay_ms: u64) -> Result<(), EffectError> {
@@ -91,20 +91,6 @@ impl Link {
         self.imports()?.effect(GuestEffect::DeleteSelf).map(drop)
     }
 
-    pub(crate) fn fetch(&self, request: &Request, callback: RawCall) -> Result<u64, EffectError> {
-        let imports = self.imports()?;
-        let head = serde_json::to_vec(request).expect("a request is made of strings and numbers");
-        let RawCall { method, args, .. } = callback;
-        let id = imports.host.fetch(GuestFetch {
-            head: &head,
-            body: &request.body,
-            callback: &method,
-            args: &args,
-        });
-        imports.notebook.lock().requests.keep_placeholders(head, request);
-        id.map_err(refused)
-    }
-
     pub(crate) fn cancel_fetch(&self, id: u64) -> Result<bool, EffectError> {
         self.imports()?.host.cancel_fetch(id).map_err(refused)
     }
@@ -149,7 +135,7 @@ fn guest_call(call: RawCall) -> GuestCall {
 }
 
 fn refused(Refusal { code, message }: Refusal) -> EffectError {
-    EffectError::new(code, reworded(code, message, None).message)
+    EffectError::new(code, failure_of(code, message, None).message)
 }
 
 pub(super) fn unwinding() -> CallFailure {

@@ -16,7 +16,6 @@ use crate::{Context, Fault, Grain, describe};
 pub(super) struct GrainKind {
     pub(super) make: fn() -> Box<dyn AnyInstance>,
     pub(super) forget_task: fn(&mut Suspended, &str),
-    pub(super) edition: u32,
     /// The version of its states.
     pub(super) version: u32,
 }
@@ -26,7 +25,6 @@ impl GrainKind {
         Self {
             make: || Box::new(Instance::<G>::new()),
             forget_task: executor::forget::<G>,
-            edition: G::EDITION,
             version: G::VERSION,
         }
     }

@@ -60,7 +60,6 @@ pub(super) struct Notes {
 #[derive(Debug, Default)]
 pub(super) struct Turn {
     pub(super) method: Arc<str>,
-    pub(super) is_of_edition_1: bool,
     /// Whether the test has made it trap.
     pub(super) is_injected: bool,
     /// Whether it is a delivery whose result nobody gets.
@@ -97,7 +96,6 @@ impl Observer for Notebook {
                 };
                 *notes.turn(grain) = Turn {
                     method: running.contract.current_name(method).into(),
-                    is_of_edition_1: !running.contract.undoes_failures(),
                     ..Turn::default()
                 };
             }

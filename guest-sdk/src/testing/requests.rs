@@ -10,6 +10,7 @@ use serde::Deserialize;
 use crate::effects::{FetchError, FetchResult, Header, Request};
 
 use super::Host;
+use super::streams::Stream;
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
@@ -22,8 +23,8 @@ pub(super) struct Requests {
     /// Each pending request's place among those of all grains.
     order: BTreeMap<(GrainName, u64), u64>,
     count: u64,
-    /// The requests whose heads have more than `decode` reads, by those heads.
-    originals: BTreeMap<Vec<u8>, Request>,
+    /// The responses that the test sends piece by piece.
+    pub(super) streams: Vec<Stream>,
 }
 
 /// The JSON of a [`Request`], which users cannot deserialize.
@@ -35,7 +36,8 @@ struct Head {
     timeout_ms: Option<u64>,
     #[serde(default)]
     at_most_once: bool,
-    stream_to: Option<String>,
+    #[serde(default)]
+    stream: bool,
 }
 
 #[derive(Deserialize)]
@@ -47,24 +49,26 @@ struct HeadLine {
 
 impl Host {
     /// Acts as the HTTP server: [settles](Self::settle), passes each pending request to `server` in the order in which
-    /// they were made, and runs the callbacks and tasks. See [`#[callback]`](macro@crate::callback) for an example.
+    /// they were made, and continues the tasks. A [streamed](crate::tasks::Task::fetch_stream) request gets its body at once.
     ///
-    /// Returns the number of requests. Requests that the callbacks make wait for the next `respond`. A request that has
+    /// Returns the number of requests. Requests that the tasks then make wait for the next `respond`. A request that has
     /// no response when its timeout passes fails with `timeout`. Origins are not checked, and secrets appear by name.
+    ///
+    /// ```
+    /// # use granary_sdk::{effects::Response, testing::Host};
+    /// fn accept_charges(host: &Host) {
+    ///     host.respond(|request| match &*request.url {
+    ///         "https://payments.example/charges" => Ok(Response::new(201, "")),
+    ///         _ => Ok(Response::new(404, "")),
+    ///     });
+    /// }
+    /// ```
     pub fn respond(&self, mut server: impl FnMut(&Request) -> FetchResult) -> usize {
-        self.settle();
-        let mut pending = self.local().requests();
-        pending.sort_by_cached_key(|it| {
-            self.notes()
-                .requests
-                .order
-                .get(&(it.grain.clone(), it.id.number))
-                .copied()
-        });
+        let pending = self.unanswered_requests();
         for outgoing in &pending {
-            let request = self.request_of(outgoing);
+            let request = request_of(outgoing);
             let mut result = server(&request);
-            let crashes = self.notes().crashes_at_awaits && outgoing.fetch.callback.reply_to.is_some();
+            let crashes = self.notes().crashes_at_awaits;
             if crashes || self.local().strikes(&outgoing.grain, "its HTTP response is lost") {
                 result = match request.at_most_once {
                     true => Err(FetchError::new(
@@ -81,20 +85,24 @@ impl Host {
         pending.len()
     }
 
-    /// The request as its server receives it. One that the test may get twice has an idempotency key.
-    fn request_of(&self, Outgoing { id, fetch, .. }: &Outgoing) -> Request {
-        let original = self.notes().requests.originals.get(&*fetch.head).cloned();
-        let request = original.map_or_else(|| decode(&fetch.head, &fetch.body), |it| it.body(&*fetch.body));
-        let has_key = request
-            .headers
-            .iter()
-            .any(|it| it.name.eq_ignore_ascii_case(IDEMPOTENCY_KEY));
-        match fetch.callback.reply_to {
-            _ if has_key => request,
-            Some(wait) => request.header(IDEMPOTENCY_KEY, format!("{}-{}", wait.task, wait.number)),
-            None if self.has_faults => request.header(IDEMPOTENCY_KEY, format!("{:016x}-{}", id.generation, id.number)),
-            None => request,
-        }
+    /// Settles, and returns the requests that have no part of their response yet, oldest first.
+    pub(super) fn unanswered_requests(&self) -> Vec<Outgoing> {
+        self.settle();
+        let mut pending = self.local().requests();
+        let Requests { order, streams, .. } = &self.notes().requests;
+        pending.retain(|it| !streams.iter().any(|stream| stream.answers(it)));
+        pending.sort_by_cached_key(|it| order.get(&(it.grain.clone(), it.id.number)).copied());
+        pending
+    }
+}
+
+/// The request as its server receives it, with an idempotency key.
+pub(super) fn request_of(Outgoing { fetch, .. }: &Outgoing) -> Request {
+    let request = decode(&fetch.head, &fetch.body);
+    let has_key = (request.headers.iter()).any(|it| it.name.eq_ignore_ascii_case(IDEMPOTENCY_KEY));
+    match fetch.callback.reply_to.filter(|_| !has_key) {
+        Some(wait) => request.header(IDEMPOTENCY_KEY, format!("{}-{}", wait.task, wait.number)),
+        None => request,
     }
 }
 
@@ -106,12 +114,6 @@ impl Requests {
             false => self.order.remove(&(grain.clone(), number)),
         };
     }
-
-    pub(super) fn keep_placeholders(&mut self, head: Vec<u8>, request: &Request) {
-        if !request.placeholders.is_empty() {
-            self.originals.insert(head, request.clone());
-        }
-    }
 }
 
 pub(super) fn decode(head: &[u8], body: &[u8]) -> Request {
@@ -120,7 +122,7 @@ pub(super) fn decode(head: &[u8], body: &[u8]) -> Request {
     let header = |HeadLine { name, value, secret }| Header { name, value, secret };
     request.headers = head.headers.into_iter().map(header).collect();
     (request.timeout_ms, request.at_most_once) = (head.timeout_ms, head.at_most_once);
-    request.stream_to = head.stream_to;
+    request.is_streamed = head.stream;
     request
 }
 

@@ -14,7 +14,7 @@ use crate::call::Failure;
 use crate::{AnyError, Call, CallError, CalleeError, Context, Grain, RawCall};
 
 use super::client::{Client, name_of};
-use super::wording::failure;
+use super::errors::failure;
 use super::{DeliveryOutcome, Host, requests};
 
 pub(super) use outcomes::{Outcomes, TaskName};
@@ -61,7 +61,7 @@ impl Host {
     /// # use granary_sdk::{prelude::*, tasks::{Task, WaitError}};
     /// # #[derive(Default, Serialize, Deserialize)]
     /// # pub struct Timer;
-    /// #[grain(edition = 2)]
+    /// #[grain]
     /// impl Timer {
     ///     #[task]
     ///     pub async fn ring(task: Task<Self>, seconds: u64) -> Result<(), WaitError> {
@@ -85,7 +85,7 @@ impl Host {
     ///
     /// # Errors
     /// If the host refuses the call, or the method is not a task. `duplicate` or `bad_row` if the row of the first step
-    /// is refused. From edition 3 on, also `trap` if that step panics.
+    /// is refused, and `trap` if that step panics.
     pub fn start<T, E: CalleeError>(&self, call: Call<T, E>) -> Result<TaskHandle<'_, T, E>, CallError<E>> {
         self.start_as(self.outside(), call)
     }
@@ -111,7 +111,7 @@ impl Host {
         call: Call<T, E>,
     ) -> Result<TaskHandle<'_, T, E>, CallError<E>> {
         let client = ctx.link.client().expect("the context belongs to this test host");
-        let call = call.into_raw(ctx).map_err(CallError::bad_arguments)?;
+        let call = call.into_raw().map_err(CallError::bad_arguments)?;
         Ok(self.handle(self.start_task(&client, call).map_err(Failure::read)?))
     }
 
@@ -134,16 +134,7 @@ impl Host {
             .iter()
             .filter_map(|effects| effects.tasks())
             .flat_map(|tasks| tasks.unfinished());
-        let mut names = Vec::from_iter(tasks.map(|(id, ..)| (grain.clone(), id)));
-        names.extend(
-            self.notes()
-                .tasks
-                .unstarted
-                .iter()
-                .filter(|(own, _)| *own == grain)
-                .cloned(),
-        );
-        names.into_iter().map(|name| self.handle(name)).collect()
+        tasks.map(|(id, ..)| self.handle((grain.clone(), id))).collect()
     }
 
     /// Makes tasks see what they would see if their host crashed at every await:
@@ -189,37 +180,14 @@ impl Host {
         if client.describe(&call, |method| method.task) == Some(false) {
             return Err(no_task());
         }
-        let name = client
-            .describe(&call, |method| method.name.clone())
-            .unwrap_or_else(|| method.clone());
-        self.notes().turn(&grain).failure = None;
-        let refusal = match self.local().call(call) {
-            Ok(reply) => {
-                let id = serde_json::from_slice(&reply)
-                    .ok()
-                    .and_then(|it: Started| it.task.parse().ok());
-                return Ok((grain.clone(), id.ok_or_else(no_task)?));
-            }
-            Err(refusal) => refusal,
-        };
-        // A real host refuses every start whose first step is undone. Released tests expect a handle after a panic.
-        let is_edition_2 = self
+        let reply = self
             .local()
-            .current(&grain.kind)
-            .is_ok_and(|it| it.contract.description.edition == 2);
-        if !is_edition_2 || matches!(refusal.code, Code::Duplicate | Code::BadRow) {
-            return Err(failure(refusal.for_guest(true)));
-        }
-        let mut notes = self.notes();
-        let turn = notes.turn(&grain);
-        match turn
-            .failure
-            .take()
-            .filter(|it| it.code == refusal.code && *turn.method == *name && !turn.is_injected)
-        {
-            Some(cause) => Ok(notes.add_unstarted(&grain, cause)),
-            None => Err(failure(refusal.for_guest(true))),
-        }
+            .call(call)
+            .map_err(|refusal| failure(refusal.for_guest(true)))?;
+        let id = serde_json::from_slice(&reply)
+            .ok()
+            .and_then(|it: Started| it.task.parse().ok());
+        Ok((grain.clone(), id.ok_or_else(no_task)?))
     }
 }
 
@@ -259,32 +227,24 @@ impl<T, E> TaskHandle<'_, T, E> {
 
     /// [Cancels](crate::tasks#cancellation) the task and those that only it awaits, and [settles](Host::settle).
     pub fn cancel(&self) {
-        let cancelled = CallFailure::before(Code::Cancelled, "the task was cancelled while it was queued");
-        if !self.host.notes().tasks.end_unstarted(&self.name, failure(cancelled)) {
-            let work = SystemWork::Tasks(self.request(Control::Cancel));
-            self.host
-                .local()
-                .system::<Vec<TaskView>>(&self.name.0, work)
-                .expect("an idle grain takes a control");
-        }
+        let work = SystemWork::Tasks(self.request(Control::Cancel));
+        let cancelled = self.host.local().system::<Vec<TaskView>>(&self.name.0, work);
+        cancelled.expect("an idle grain takes a control");
         self.host.settle();
     }
 
     /// Ends the task with the error `killed`, drops its future, and [settles](Host::settle).
     pub fn kill(&self) {
-        let killed = CallFailure::before(Code::Killed, "the task was killed");
-        if !self.host.notes().tasks.end_unstarted(&self.name, failure(killed)) {
-            let dropped = self.host.local().kill(&self.name.0, self.request(Control::Kill));
-            if let Err(mut cause) = dropped.expect("an idle grain takes a control") {
-                if cause.code == Code::Trap {
-                    cause
-                        .detail
-                        .insert_str(0, "a destructor of the killed task has panicked: ");
-                }
-                self.host
-                    .notes()
-                    .report_task(&self.name, DeliveryOutcome::TaskFailed, failure(cause));
+        let dropped = self.host.local().kill(&self.name.0, self.request(Control::Kill));
+        if let Err(mut cause) = dropped.expect("an idle grain takes a control") {
+            if cause.code == Code::Trap {
+                cause
+                    .detail
+                    .insert_str(0, "a destructor of the killed task has panicked: ");
             }
+            self.host
+                .notes()
+                .report_task(&self.name, DeliveryOutcome::TaskFailed, failure(cause));
         }
         self.host.settle();
     }

@@ -1,9 +1,8 @@
-//! Messages, schedules and outgoing HTTP on the test host.
+//! Messages, schedules and events on the test host.
 
 mod events;
 mod former_names;
 mod messages;
 mod names;
-mod requests;
 mod schedules;
 mod users;

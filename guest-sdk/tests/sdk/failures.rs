@@ -26,7 +26,8 @@ impl Letters {
         self.here
     }
 
-    /// Puts a letter here and into each other box.
+    /// Puts a letter here and into each other box. It is non-atomic, so that a failure shows how far it has come.
+    #[non_atomic]
     pub fn put_all(&mut self, ctx: &Context, to: Vec<String>) -> Result<u32, CallError> {
         self.here += 1;
         for key in to {
@@ -36,6 +37,7 @@ impl Letters {
     }
 
     /// The same at the same time.
+    #[non_atomic]
     pub fn put_at_once(&mut self, ctx: &Context, to: Vec<String>) -> Result<u32, CallError> {
         self.here += 1;
         let calls: Vec<_> = to.iter().map(|key| ctx.prepare::<Letters>(key).put()).collect();
@@ -68,7 +70,7 @@ fn hosts() -> [Host; 2] {
 #[test]
 fn a_refused_call_does_not_reach_its_grain() {
     for host in hosts() {
-        host.fail_next::<Letters>("a", "mailbox_full");
+        host.fail_next::<Letters>("a", &String::from("mailbox_full"));
         assert_eq!(host.grain::<Letters>("a").put().unwrap_err().code(), "mailbox_full");
         assert_eq!(host.grain::<Letters>("a").put(), Ok(1));
     }

@@ -129,7 +129,7 @@ fn the_first_call_activates_and_a_failed_activation_leaves_nothing() {
     let host = host();
     assert_eq!(host.grain::<Shelf>("alice").owner(), Ok("alice".to_owned()));
     let failure = host.grain::<Shelf>("nobody").owner().unwrap_err();
-    assert_eq!(failure.to_string(), "a shelf wants an owner");
+    assert_eq!(failure.to_string(), "`activate` failed: a shelf wants an owner");
     assert_eq!(host.state("nobody", |_: &Shelf| ()), None);
 }
 
@@ -172,7 +172,7 @@ fn a_private_function_is_no_method() {
     assert_eq!(
         failure.to_string(),
         "unknown_method: `store-shelf` has no method `pieces`; \
-         it has: put, clear, owner, take_from, take_from_raw, drop_all, swap"
+         available methods: put, clear, owner, take_from, take_from_raw, drop_all, swap"
     );
 }
 
@@ -190,12 +190,13 @@ fn an_error_of_the_grain_arrives_as_its_own_type() {
 }
 
 #[test]
-fn what_a_method_changed_before_its_error_stands() {
+fn a_callees_error_of_the_same_type_is_passed_on_and_undoes_the_caller() {
     let host = host();
+    host.grain::<Shelf>("a").put(goods("tea", 1), None).unwrap();
     let failure = host.grain::<Shelf>("a").take_from("b".into()).unwrap_err();
     assert_eq!(failure, CallError::Guest(ShelfError::Empty), "its own type by `?`");
     let taken = host.state("a", |shelf: &Shelf| shelf.goods.contains_key("taken"));
-    assert_eq!(taken, Some(true));
+    assert_eq!(taken, Some(false));
 }
 
 #[test]
@@ -274,6 +275,7 @@ fn a_call_that_cannot_be_written_fails_alone() {
 fn an_unknown_type_says_what_the_test_forgot() {
     let failure = Host::new().grain::<Shelf>("a").owner().unwrap_err();
     assert_eq!(failure.code(), "unknown_type");
+    assert!(failure.to_string().ends_with("`.with::<...>()`"), "{failure}");
 }
 
 #[test]
@@ -294,7 +296,7 @@ fn only_a_late_or_unreadable_reply_is_in_doubt() {
 /// A golden file: `GRANARY_WRITE_GOLDEN=1 cargo test` writes it anew.
 #[test]
 fn golden_the_description_is_the_documented_document() {
-    let described = Shelf::describe().to_json();
+    let described = granary_sdk::describe::json::<Shelf>();
     let described: Value = serde_json::from_slice(&described).unwrap();
     let described = format!("{described:#}\n");
     let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/description.json");
@@ -353,6 +355,7 @@ impl Worker {
         self.calls
     }
 
+    #[non_atomic]
     pub fn again(&mut self, ctx: &Context) -> Result<u32, CallError> {
         ctx.grain::<Worker>(ctx.key()).count()
     }

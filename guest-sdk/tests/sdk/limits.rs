@@ -49,7 +49,7 @@ mod handlers {
     #[derive(Default, Serialize, Deserialize)]
     pub struct Upload;
 
-    #[grain(edition = 2)]
+    #[grain]
     impl Upload {
         #[http]
         pub fn put(&mut self, _request: Request) -> Response {

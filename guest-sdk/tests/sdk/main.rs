@@ -6,16 +6,19 @@
 
 mod atomic;
 mod blobs;
-mod compatibility;
 mod derives;
-mod edition;
 mod effects;
 mod failures;
+mod floats;
 mod grains;
 mod handlers;
+#[cfg(feature = "jiff")]
+mod jiff_types;
 mod limits;
 mod mistakes;
+mod non_atomic;
 mod overlaps;
+mod raw_values;
 mod rows;
 mod simulation;
 mod states;

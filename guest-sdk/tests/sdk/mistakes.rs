@@ -101,7 +101,7 @@ fn a_mistake_with_a_task_is_the_only_error() {
     let source = |options: &str, functions: &str| {
         module_with("use granary_sdk::tasks::Task;", functions).replace("#[grain]", &format!("#[grain({options})]"))
     };
-    assert_eq!(errors(&source("edition = 2, workflow", TASK)), [""; 0]);
+    assert_eq!(errors(&source("workflow", TASK)), [""; 0]);
     for (functions, expect) in [
         ("pub async fn run(task: Task<Self>) {}", "write `#[task]"),
         ("#[task] pub async fn run(&mut self) {}", "cannot take `self`"),
@@ -121,18 +121,13 @@ fn a_mistake_with_a_task_is_the_only_error() {
         ("#[signal] pub fn go(&mut self) {}", "requires a `#[task]` method"),
         ("#[signal] fn go(&mut self) {}", "must be on a `pub fn`"),
     ] {
-        one(&source("edition = 2", functions), expect);
+        one(&source("", functions), expect);
     }
     for (options, functions, expect) in [
-        ("edition = 1", TASK, "requires edition 2"),
-        ("edition = 2, stateless", TASK, "`stateless` grain cannot have tasks"),
-        (
-            "edition = 2, durability = \"volatile\"",
-            TASK,
-            "volatile grain cannot have tasks",
-        ),
-        ("edition = 2, task_drain = \"0s\"", TASK, "`task_drain` must be from"),
-        ("edition = 2, workflow", "", "`workflow` requires a `#[task]` method"),
+        ("stateless", TASK, "`stateless` grain cannot have tasks"),
+        ("durability = \"volatile\"", TASK, "volatile grain cannot have tasks"),
+        ("task_drain = \"0s\"", TASK, "`task_drain` must be from"),
+        ("workflow", "", "`workflow` requires a `#[task]` method"),
     ] {
         one(&source(options, functions), expect);
     }

@@ -15,6 +15,14 @@ pub struct Stock {
 
 #[grain]
 impl Stock {
+    #[non_atomic]
+    pub fn visit(&mut self, ctx: &Context, other: String) -> Result<(), CallError> {
+        ctx.grain::<Stock>(other).stay()
+    }
+
+    #[non_atomic]
+    pub fn stay(&mut self) {}
+
     pub fn put(&mut self, pieces: i64) -> i64 {
         self.pieces += pieces;
         self.pieces
@@ -30,6 +38,7 @@ impl Stock {
     }
 
     /// Reads what the other one has, and writes it back with more: another call may have come between.
+    #[non_atomic]
     pub fn move_carelessly(&mut self, ctx: &Context, to: String, pieces: i64) -> Result<(), CallError> {
         let there = ctx.grain::<Stock>(&to);
         let has = there.pieces()?;
@@ -57,6 +66,8 @@ impl Stock {
         Ok(())
     }
 
+    /// Non-atomic, so that no conflict runs it again.
+    #[non_atomic]
     pub fn log(&mut self, ctx: &Context) -> Result<(), CallError> {
         log::info!("{} begins", ctx.key());
         ctx.grain::<Stock>("shared").put(1)?;
@@ -118,19 +129,17 @@ fn the_same_seed_is_the_same_run() {
 }
 
 #[test]
-fn two_calls_that_wait_for_each_other_end_with_a_deadlock_for_one() {
+fn two_non_atomic_calls_that_wait_for_each_other_end_with_a_deadlock_for_one() {
     let mut outcomes = BTreeSet::new();
     for seed in 0..50 {
         let host = Host::seeded(seed).with::<Stock>();
         let ctx = host.outside();
         let [there, back] = ctx.all([("a", "b"), ("b", "a")].map(|(from, to)| {
             let shop = ctx.prepare::<Stock>(from);
-            shop.move_to(to.to_owned(), 1)
+            shop.visit(to.to_owned())
         }));
         let code = |reply: Result<(), CallError>| reply.err().map(|failure| failure.code().to_owned());
         outcomes.insert((code(there), code(back)));
-        let pieces = ["a", "b"].map(|key| host.grain::<Stock>(key).pieces().unwrap());
-        assert_eq!(pieces.iter().sum::<i64>(), 0);
     }
     let deadlock = Some("deadlock".to_owned());
     let all = [(None, None), (None, deadlock.clone()), (deadlock, None)];
@@ -143,13 +152,13 @@ fn a_grain_that_waits_for_calls_at_the_same_time_is_called_by_none_of_them() {
         let host = host.with::<Stock>();
         let to = ["b", "a", "c"].map(str::to_owned).to_vec();
         assert_eq!(host.grain::<Stock>("a").spread(to).unwrap_err().code(), "deadlock");
-        assert_eq!(host.grain::<Stock>("b").pieces(), Ok(1));
-        assert_eq!(host.grain::<Stock>("c").pieces(), Ok(1));
+        assert_eq!(host.grain::<Stock>("b").pieces(), Ok(0));
+        assert_eq!(host.grain::<Stock>("c").pieces(), Ok(0));
     }
 }
 
 #[test]
-fn a_panic_among_calls_that_overlap_leaves_no_trace_in_its_grain() {
+fn a_panic_among_calls_that_overlap_leaves_no_trace() {
     seeds(0..20, |host| {
         let host = host.with::<Stock>();
         let ctx = host.outside();
@@ -162,7 +171,7 @@ fn a_panic_among_calls_that_overlap_leaves_no_trace_in_its_grain() {
         assert_eq!(fell.unwrap_err().to_string(), "trap: the shelf of a fell");
         assert_eq!(put.unwrap(), 1);
         assert_eq!(host.state("a", |stock: &Stock| stock.pieces), Some(1));
-        assert_eq!(host.grain::<Stock>("shared").pieces(), Ok(2));
+        assert_eq!(host.grain::<Stock>("shared").pieces(), Ok(0));
     });
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 use std::time::Duration;
 
-use granary_sdk::effects::{EffectError, FetchResult, Request, Response};
+use granary_sdk::effects::{EffectError, Request, Response};
 use granary_sdk::prelude::*;
 use granary_sdk::tasks::Task;
 use granary_sdk::testing::{Host, seeds, simulate};
@@ -17,7 +17,7 @@ pub struct Journal {
     lines: Vec<String>,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Journal {
     pub fn append(&mut self, line: String) {
         self.lines.push(line);
@@ -34,7 +34,7 @@ pub struct Till {
     sales: u32,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Till {
     pub fn sell(&mut self, ctx: &Context) -> Result<u32, CallError> {
         ctx.grain::<Journal>("j").append(format!("sale {}", ctx.new_id()))?;
@@ -43,6 +43,7 @@ impl Till {
     }
 
     /// After a crash, the retry reads another number. Its `append` is then another call, and takes effect too.
+    #[non_atomic]
     pub fn sell_carelessly(&mut self, ctx: &Context) -> Result<u32, CallError> {
         let journal = ctx.grain::<Journal>("j");
         journal.append(format!("sale {}", journal.count()?))?;
@@ -50,6 +51,7 @@ impl Till {
         Ok(self.sales)
     }
 
+    #[non_atomic]
     pub fn sell_with_time(&mut self, ctx: &Context) -> Result<(), CallError> {
         ctx.grain::<Journal>("j").append(format!("sale at {:?}", ctx.now()))
     }
@@ -58,15 +60,10 @@ impl Till {
         ctx.schedule::<Self>("sale").after(DAY).sell()
     }
 
-    pub fn charge(&mut self, ctx: &Context) -> Result<(), EffectError> {
-        let request = Request::post("https://bank.example/");
-        ctx.fetch::<Self>(request).charged().map(drop)
-    }
-
-    #[callback]
-    pub fn charged(&mut self, ctx: &Context, result: FetchResult) -> Result<(), CallError> {
-        assert!(result.is_ok());
-        self.sell(ctx).map(drop)
+    #[task]
+    pub async fn charge(task: Task<Self>) -> Result<u32, CallError> {
+        task.fetch(Request::post("https://bank.example/")).await?;
+        task.grain::<Self>(task.key()).sell().await
     }
 
     #[task]
@@ -122,14 +119,14 @@ fn a_crash_does_not_push_a_timer_out_of_an_advance() {
 }
 
 #[test]
-fn calls_messages_callbacks_and_tasks_take_effect_once() {
+fn calls_messages_requests_and_tasks_take_effect_once() {
     let repeats = Cell::new(0);
     simulate(0..100, |host| {
         let host = shop(host);
         assert_eq!(host.grain::<Till>("a").sell(), Ok(1));
         let task = host.start(host.prepare::<Till>("a").sell_later()).unwrap();
         host.outside().send::<Till>("a").sell().unwrap();
-        host.grain::<Till>("a").charge().unwrap();
+        host.outside().send::<Till>("a").charge().unwrap();
         let mut keys = Vec::new();
         host.respond(|request| {
             keys.push(request.headers[0].value.clone());
@@ -171,7 +168,7 @@ mod handlers {
         count: u32,
     }
 
-    #[grain(edition = 2)]
+    #[grain]
     impl Desk {
         #[row(unique(by_count(count)))]
         pub fn row(&self) -> Self {
@@ -190,6 +187,7 @@ mod handlers {
         }
 
         #[http]
+        #[non_atomic]
         pub fn sell(&mut self, ctx: &Context, _request: Request) -> Result<Response, CallError> {
             ctx.grain::<Journal>("j").append("sale".into())?;
             Ok(Response::default())
@@ -213,7 +211,7 @@ mod handlers {
     }
 
     #[test]
-    fn faults_find_a_handler_whose_call_is_repeated() {
+    fn faults_find_a_non_atomic_handler_whose_call_is_repeated() {
         assert_only_faults_find(|host| {
             let host = shop(host).with::<Desk>();
             host.request::<Desk>("d", "sell", Request::new("")).unwrap();

@@ -3,6 +3,8 @@
 mod concurrency;
 mod failures;
 mod grains;
+mod requests;
+mod streams;
 mod upgrades;
 mod waits;
 mod workflows;

@@ -3,13 +3,13 @@
 
 use proc_macro2::{TokenStream, TokenTree};
 use quote::{ToTokens, quote, quote_spanned};
-use syn::DeriveInput;
 use syn::spanned::Spanned;
+use syn::{DeriveInput, Type};
 
 use super::{for_each_fields, options, with_self_named};
 
 /// Types of uuid, rust_decimal, chrono and jiff.
-const TYPES: [&str; 12] = [
+const TYPES: [&str; 13] = [
     "Uuid",
     "Decimal",
     "DateTime",
@@ -22,6 +22,7 @@ const TYPES: [&str; 12] = [
     "Time",
     "Timestamp",
     "Zoned",
+    "ZonedDateTime",
 ];
 
 /// Options under which a field's type still needs the derived trait. With any other, the type is not checked.
@@ -36,8 +37,8 @@ const HARMLESS: [&str; 8] = [
     "tag",
 ];
 
-/// Calls `check`, a function of the SDK's `features`, for each such type.
-pub(super) fn checks(input: &DeriveInput, check: &TokenStream) -> Option<TokenStream> {
+/// Calls `check`, a function of the SDK's `features`, with what `checked` makes of each such type.
+pub(super) fn checks(input: &DeriveInput, check: &TokenStream, checked: fn(&Type) -> Type) -> Option<TokenStream> {
     let mut input = with_self_named(input);
     let mut is_plain = input.generics.params.is_empty() && is_harmless(&input.attrs);
     if let syn::Data::Enum(data) = &input.data {
@@ -53,6 +54,7 @@ pub(super) fn checks(input: &DeriveInput, check: &TokenStream) -> Option<TokenSt
     });
     let checks = types
         .iter()
+        .map(checked)
         .map(|ty| quote_spanned!(ty.span()=> ::granary_sdk::__private::#check::<#ty>();));
     (is_plain && !types.is_empty()).then(|| quote!(const _: () = { #(#checks)* };))
 }

@@ -14,7 +14,7 @@ fn refuses(options: &str, block: &str, expect: &str) {
 #[cfg(not(feature = "http"))]
 fn a_socket_hook_names_its_feature() {
     let block = format!("impl Room {{ {HOOK} }}");
-    refuses("edition = 2", &block, "requires granary-sdk's feature `http`");
+    refuses("", &block, "requires granary-sdk's feature `http`");
 }
 
 #[test]
@@ -32,23 +32,19 @@ fn a_mistake_with_a_socket_hook_is_the_only_error() {
         (format!("#[on_close] {HOOK}"), "at most one"),
         (format!("{HOOK} {}", HOOK.replace("heard", "other")), "at most one"),
     ] {
-        refuses("edition = 2", &block(&functions), expect);
+        refuses("", &block(&functions), expect);
     }
     for (options, expect) in [
-        ("edition = 1", "requires edition 2"),
-        ("edition = 2, stateless", "cannot have sockets"),
-        ("edition = 2, durability = \"volatile\"", "cannot have sockets"),
+        ("stateless", "cannot have sockets"),
+        ("durability = \"volatile\"", "cannot have sockets"),
     ] {
         refuses(options, &block(HOOK), expect);
     }
 }
 
 #[test]
-fn visitors_is_a_flag_of_edition_2() {
+fn visitors_is_a_flag() {
     let method = |rule: &str| format!("impl Room {{ #[users({rule})] pub fn join(&mut self) {{}} }}");
-    let topic = "#[topic(\"news\", users(visitors))] impl Room { pub fn join(&mut self) {} }";
-    refuses("edition = 1", &method("visitors"), "`visitors` requires edition 2");
-    refuses("edition = 1", topic, "`visitors` requires edition 2");
-    refuses("edition = 2", &method("visitors = false"), "or `users(visitors)`");
-    refuses("edition = 2", &method("visitors, visitors"), "or `users(visitors)`");
+    refuses("", &method("visitors = false"), "or `users(visitors)`");
+    refuses("", &method("visitors, visitors"), "or `users(visitors)`");
 }

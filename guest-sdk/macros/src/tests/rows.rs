@@ -26,12 +26,11 @@ fn a_mistake_with_the_row_method_is_the_only_error() {
         (ROW.replace("[row]", "[row = \"a\"]"), "expected `index("),
         (format!("{ROW} {}", ROW.replace("fn row", "fn other")), "at most one"),
     ] {
-        refuses("edition = 2", &functions, expect);
+        refuses("", &functions, expect);
     }
     for (options, expect) in [
-        ("edition = 1", "requires edition 2"),
-        ("edition = 2, stateless", "cannot have a row"),
-        ("edition = 2, durability = \"volatile\"", "cannot have a row"),
+        ("stateless", "cannot have a row"),
+        ("durability = \"volatile\"", "cannot have a row"),
     ] {
         refuses(options, ROW, expect);
     }
@@ -64,10 +63,6 @@ fn a_mistake_with_an_index_is_the_only_error() {
         ),
         ("index(one(a, b), users(a = \"sub\", fields(c)))", "reveals `b`"),
     ] {
-        refuses(
-            "edition = 2",
-            &ROW.replace("[row]", &format!("[row({indexes})]")),
-            expect,
-        );
+        refuses("", &ROW.replace("[row]", &format!("[row({indexes})]")), expect);
     }
 }

@@ -16,10 +16,9 @@ fn block(attributes: &str, function: &str) -> String {
 }
 
 #[test]
-fn a_mark_belongs_on_an_ordinary_method_of_edition_3() {
+fn a_mark_belongs_on_an_ordinary_method() {
     for name in MARKS {
         let mark = format!("#[{name}]");
-        refuses("edition = 2", &block(&mark, METHOD), "requires edition 3");
         for (block, expect) in [
             (
                 block(&mark, "#[task] pub async fn run(task: Task<Self>) {}"),
@@ -37,7 +36,7 @@ fn a_mark_belongs_on_an_ordinary_method_of_edition_3() {
             ),
             (format!("{mark} {}", block("", METHOD)), "put it on each method"),
         ] {
-            refuses("edition = 3", &block, expect);
+            refuses("", &block, expect);
         }
     }
 }
@@ -45,12 +44,12 @@ fn a_mark_belongs_on_an_ordinary_method_of_edition_3() {
 #[test]
 fn serializable_needs_a_transaction() {
     refuses(
-        "edition = 3",
+        "",
         &block("#[serializable] #[non_atomic]", METHOD),
         "cannot be combined",
     );
     refuses(
-        "edition = 3, stateless",
+        "stateless",
         &block("#[serializable]", "pub fn sum(&self) {}"),
         "in a stateless type",
     );
@@ -63,13 +62,9 @@ fn a_call_through_self_needs_the_same_mark() {
             format!("#[{name}]"),
             "pub fn sell(&mut self) { assert_eq!(self.pay(), ()); }",
         );
-        refuses(
-            "edition = 3",
-            &block(&mark, &format!("{METHOD} {caller}")),
-            "through `self`",
-        );
+        refuses("", &block(&mark, &format!("{METHOD} {caller}")), "through `self`");
         let both = block(&mark, &format!("{METHOD} {mark} {caller}"));
-        assert_eq!(mistakes(expand::grain(tokens("edition = 3"), tokens(&both))), [""; 0]);
+        assert_eq!(mistakes(expand::grain(tokens(""), tokens(&both))), [""; 0]);
     }
 }
 
@@ -85,12 +80,8 @@ fn the_error_of_a_call_through_self_must_pass() {
             }}"
         )
     };
-    let accepts = |options, block: String| {
-        assert_eq!(
-            mistakes(expand::grain(tokens(options), tokens(&block))),
-            [""; 0],
-            "{block}"
-        );
+    let accepts = |block: String| {
+        assert_eq!(mistakes(expand::grain(tokens(""), tokens(&block))), [""; 0], "{block}");
     };
     for code in [
         "let _ = self.pay(); Ok(1)",
@@ -102,11 +93,10 @@ fn the_error_of_a_call_through_self_must_pass() {
         "match self.pay().map_err(log) { Ok(_) => Ok(1), Err(_) => Ok(0) }",
         "Ok([1].iter().filter_map(|_| self.pay().ok()).sum())",
     ] {
-        refuses("edition = 3", &till("", code), "through `self` is caught");
-        accepts("edition = 3", till("#[non_atomic]", code));
-        accepts("edition = 2", till("", code));
-        accepts("edition = 3", till("", &code.replace("pay", "look")));
-        accepts("edition = 3", till("", &code.replace("pay", "helper")));
+        refuses("", &till("", code), "through `self` is caught");
+        accepts(till("#[non_atomic]", code));
+        accepts(till("", &code.replace("pay", "look")));
+        accepts(till("", &code.replace("pay", "helper")));
     }
     for code in [
         "self.pay()",
@@ -114,6 +104,6 @@ fn the_error_of_a_call_through_self_must_pass() {
         "match self.pay()? { 0 => return self.pay(), _ => self.pay() }",
         "self.pay().unwrap(); [1].iter().map(|_| self.pay()).sum()",
     ] {
-        accepts("edition = 3", till("", code));
+        accepts(till("", code));
     }
 }

@@ -22,7 +22,7 @@ impl ::granary_sdk::Grain for Counter {
     type Client<'c> = __counter_a463ce9b::CounterClient<'c>;
     type Calls = __counter_a463ce9b::CounterCalls;
     type MessageMethods<__Sink> = __counter_a463ce9b_effects::CounterMessages<__Sink>;
-    type CallbackMethods<__Sink> = __counter_a463ce9b_effects::CounterCallbacks<__Sink>;
+    type UploadMethods<__Sink> = __counter_a463ce9b_effects::CounterUploads<__Sink>;
     #[cfg(not(target_arch = "wasm32"))]
     type RemoteMethods<__Backend> = __counter_a463ce9b_remote::CounterRemote<__Backend>;
     type TaskClient = __counter_a463ce9b_tasks::CounterTaskClient;
@@ -322,7 +322,7 @@ impl __counter_a463ce9b::CounterCalls {
     reason = "only `Context` makes these types, and only if a crate asks"
 )]
 mod __counter_a463ce9b_effects {
-    ///Has the grain's methods, except for reads and callbacks.
+    ///Has the grain's methods, except for reads.
     #[derive(Debug, Clone)]
     #[must_use = "nothing happens until one of the grain's methods is called on this"]
     pub struct CounterMessages<S>(pub(super) S);
@@ -331,11 +331,11 @@ mod __counter_a463ce9b_effects {
             Self(sink)
         }
     }
-    ///Has the grain's `#[callback]` methods.
+    ///Has the grain's methods that can complete an upload.
     #[derive(Debug, Clone)]
     #[must_use = "nothing happens until one of the grain's methods is called on this"]
-    pub struct CounterCallbacks<S>(pub(super) S);
-    impl<S> ::core::convert::From<S> for CounterCallbacks<S> {
+    pub struct CounterUploads<S>(pub(super) S);
+    impl<S> ::core::convert::From<S> for CounterUploads<S> {
         fn from(sink: S) -> Self {
             Self(sink)
         }
@@ -354,7 +354,7 @@ impl<
         &self,
         n: i64,
         note: Option<String>,
-    ) -> ::core::result::Result<__Sink::Recorded, ::granary_sdk::effects::EffectError> {
+    ) -> ::core::result::Result<(), ::granary_sdk::effects::EffectError> {
         #[allow(unused_imports, reason = "only a mistake takes this")]
         use ::granary_sdk::__private::Mistaken as _;
         __Sink::record(
@@ -366,7 +366,7 @@ impl<
     pub fn mirror(
         &self,
         to: String,
-    ) -> ::core::result::Result<__Sink::Recorded, ::granary_sdk::effects::EffectError> {
+    ) -> ::core::result::Result<(), ::granary_sdk::effects::EffectError> {
         #[allow(unused_imports, reason = "only a mistake takes this")]
         use ::granary_sdk::__private::Mistaken as _;
         __Sink::record(
@@ -376,14 +376,6 @@ impl<
         )
     }
 }
-#[allow(
-    dead_code,
-    clippy::too_many_arguments,
-    reason = "mirrors the grain's own methods"
-)]
-impl<
-    __Sink: ::granary_sdk::__private::Sink,
-> __counter_a463ce9b_effects::CounterCallbacks<__Sink> {}
 #[allow(
     dead_code,
     unnameable_types,

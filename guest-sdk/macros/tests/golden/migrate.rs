@@ -10,7 +10,7 @@ impl ::granary_sdk::Grain for Room {
     type Client<'c> = __room_c91c7e60::RoomClient<'c>;
     type Calls = __room_c91c7e60::RoomCalls;
     type MessageMethods<__Sink> = __room_c91c7e60_effects::RoomMessages<__Sink>;
-    type CallbackMethods<__Sink> = __room_c91c7e60_effects::RoomCallbacks<__Sink>;
+    type UploadMethods<__Sink> = __room_c91c7e60_effects::RoomUploads<__Sink>;
     #[cfg(not(target_arch = "wasm32"))]
     type RemoteMethods<__Backend> = __room_c91c7e60_remote::RoomRemote<__Backend>;
     type TaskClient = __room_c91c7e60_tasks::RoomTaskClient;
@@ -153,7 +153,7 @@ impl __room_c91c7e60::RoomCalls {
     reason = "only `Context` makes these types, and only if a crate asks"
 )]
 mod __room_c91c7e60_effects {
-    ///Has the grain's methods, except for reads and callbacks.
+    ///Has the grain's methods, except for reads.
     #[derive(Debug, Clone)]
     #[must_use = "nothing happens until one of the grain's methods is called on this"]
     pub struct RoomMessages<S>(pub(super) S);
@@ -162,11 +162,11 @@ mod __room_c91c7e60_effects {
             Self(sink)
         }
     }
-    ///Has the grain's `#[callback]` methods.
+    ///Has the grain's methods that can complete an upload.
     #[derive(Debug, Clone)]
     #[must_use = "nothing happens until one of the grain's methods is called on this"]
-    pub struct RoomCallbacks<S>(pub(super) S);
-    impl<S> ::core::convert::From<S> for RoomCallbacks<S> {
+    pub struct RoomUploads<S>(pub(super) S);
+    impl<S> ::core::convert::From<S> for RoomUploads<S> {
         fn from(sink: S) -> Self {
             Self(sink)
         }
@@ -182,7 +182,7 @@ impl<
 > __room_c91c7e60_effects::RoomMessages<__Sink> {
     pub fn say(
         &self,
-    ) -> ::core::result::Result<__Sink::Recorded, ::granary_sdk::effects::EffectError> {
+    ) -> ::core::result::Result<(), ::granary_sdk::effects::EffectError> {
         #[allow(unused_imports, reason = "only a mistake takes this")]
         use ::granary_sdk::__private::Mistaken as _;
         __Sink::record(
@@ -192,14 +192,6 @@ impl<
         )
     }
 }
-#[allow(
-    dead_code,
-    clippy::too_many_arguments,
-    reason = "mirrors the grain's own methods"
-)]
-impl<
-    __Sink: ::granary_sdk::__private::Sink,
-> __room_c91c7e60_effects::RoomCallbacks<__Sink> {}
 #[allow(
     dead_code,
     unnameable_types,

@@ -6,7 +6,7 @@ use http::{HeaderValue, header};
 use crate::blobs::response::{BLOB_HEADER, SANDBOX_HEADER};
 use crate::handlers::Response;
 use crate::testing::Host;
-use crate::testing::wording::failure;
+use crate::testing::errors::failure;
 use crate::{AnyError, CallError};
 
 use super::{Target, failed};

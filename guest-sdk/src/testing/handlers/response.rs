@@ -31,7 +31,7 @@ const BODY_WAIT: Duration = Duration::from_secs(3600);
 /// #[derive(Default, Serialize, Deserialize)]
 /// pub struct Build;
 ///
-/// #[grain(edition = 2)]
+/// #[grain]
 /// impl Build {
 ///     #[http]
 ///     #[task]

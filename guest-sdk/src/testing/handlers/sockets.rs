@@ -13,7 +13,7 @@ use http::header::SEC_WEBSOCKET_PROTOCOL;
 use crate::access::User;
 use crate::handlers::{Request, Response};
 use crate::sockets::{self, ACCEPTED, Close, Message, SOCKET_HEADER};
-use crate::testing::wording::{failure, reworded};
+use crate::testing::errors::{failure, failure_of};
 use crate::testing::{DeliveryOutcome, FailedDelivery, Host};
 use crate::{CallError, FaultKind, Grain};
 
@@ -135,7 +135,7 @@ impl Host {
             (Err(cause), _) if cause.code != Code::NotFound => failure(cause),
             (_, Some(fault)) => {
                 let code = fault.code.filter(|_| fault.kind == FaultKind::CallFailed);
-                reworded(code.as_deref().unwrap_or("guest_error"), fault.message, None)
+                failure_of(code.as_deref().unwrap_or("guest_error"), fault.message, None)
             }
             _ => return,
         };

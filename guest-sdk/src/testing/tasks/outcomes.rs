@@ -10,9 +10,9 @@ use granary_core::system::{DeadLetter, Effects, EventKind, Message, Progress, Ta
 use crate::call::Failure;
 use crate::error::{CANCELLED, PROPAGATED};
 use crate::testing::DeliveryOutcome;
+use crate::testing::errors::{failure, failure_of};
 use crate::testing::failures::{FailedDelivery, Source};
 use crate::testing::notebook::Notes;
-use crate::testing::wording::{failure, reworded};
 
 /// A task's grain and ID.
 pub(in crate::testing) type TaskName = (GrainName, TaskId);
@@ -22,9 +22,6 @@ pub(in crate::testing) struct Outcomes {
     all: BTreeMap<TaskName, Record>,
     /// The waits for other tasks that have neither ended nor been withdrawn.
     listening: BTreeSet<(GrainName, WaitId)>,
-    /// The tasks whose first step has failed in [`Host::start`](crate::testing::Host::start), and that have not ended.
-    /// The engine has undone their start, but the test has a handle for each.
-    pub(super) unstarted: BTreeSet<TaskName>,
     /// The paths of single-use URLs, by the hashes that the engine keeps.
     pub(super) urls: BTreeMap<Arc<str>, String>,
 }
@@ -43,15 +40,6 @@ struct Record {
 impl Outcomes {
     pub(super) fn outcome(&self, task: &TaskName) -> Option<Result<Vec<u8>, Failure>> {
         self.all.get(task)?.outcome.clone()
-    }
-
-    /// Ends an unstarted task, and returns whether it was one.
-    pub(super) fn end_unstarted(&mut self, task: &TaskName, failure: Failure) -> bool {
-        let is_unstarted = self.unstarted.remove(task);
-        if is_unstarted {
-            self.record(task).outcome = Some(Err(failure));
-        }
-        is_unstarted
     }
 
     /// Takes the result of `urls.create`.
@@ -112,24 +100,10 @@ impl Notes {
     pub(in crate::testing) fn note_report(&mut self, task: &TaskName, letter: &DeadLetter, effects: &Effects) {
         let progress = effects.tasks().and_then(|tasks| tasks.progress.get(&task.1));
         if progress.is_some_and(|it| it.is_stalled() && it.dead_letter.is_none()) {
-            let cause = reworded(&letter.code, letter.detail.to_string(), None);
+            let cause = failure_of(&letter.code, letter.detail.to_string(), None);
             let report = FailedDelivery::new(DeliveryOutcome::TaskStalled, &task.0, &letter.message.method, cause);
             self.failures.add(None, report);
         }
-    }
-
-    /// Returns a name for a task whose first step has just failed.
-    pub(super) fn add_unstarted(&mut self, grain: &GrainName, cause: CallFailure) -> TaskName {
-        let task = (grain.clone(), TaskId(self.new_id() as u64));
-        self.tasks.record(&task).method = Arc::clone(&self.turn(grain).method);
-        self.tasks.unstarted.insert(task.clone());
-        if cause.code == Code::Trap {
-            self.report_task(&task, DeliveryOutcome::TaskPaused, failure(cause));
-        } else {
-            self.tasks.end_unstarted(&task, failure(cause.clone()));
-            self.report_task(&task, DeliveryOutcome::TaskFailed, failure(cause));
-        }
-        task
     }
 
     pub(super) fn report_task(&mut self, task: &TaskName, outcome: DeliveryOutcome, failure: Failure) {
@@ -146,7 +120,7 @@ impl Notes {
         };
         let error = match &**result {
             Ok(value) => return record.outcome = Some(Ok(value.to_vec())),
-            Err(it) => reworded(&it.code, it.message.to_string(), it.error.as_deref().map(Vec::from)),
+            Err(it) => failure_of(&it.code, it.message.to_string(), it.error.as_deref().map(Vec::from)),
         };
         let mut told = error.clone();
         if has_stepped && told.error.is_none() {

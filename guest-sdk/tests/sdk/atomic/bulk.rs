@@ -8,7 +8,7 @@ pub struct Importer {
     received: u32,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Importer {
     /// Calls one grain so many times. Its first call sends `messages`, and its last one fails.
     pub fn import(&mut self, ctx: &Context, calls: u32, messages: u32) -> Result<(), CallError> {

@@ -84,7 +84,6 @@ fn the_effects_of_a_callee_happen_only_if_its_caller_commits() {
     assert_eq!(balances(&host, ["a", "b", "shop"]), [99, 90, 10]);
     assert_eq!(host.take_events::<Account, i64>("b", "payments"), [10]);
     assert_eq!(host.schedules::<Account>("b").len(), 1);
-    assert_eq!(host.respond(|_| Ok(granary_sdk::effects::Response::new(200, ""))), 1);
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! What an error undoes in its own grain.
 
-use granary_sdk::effects::Response;
 use granary_sdk::testing::{DeliveryOutcome, Host, take_logs};
 use granary_sdk::{CallError, Committed};
 
@@ -24,7 +23,6 @@ fn an_error_undoes_the_state_the_row_and_the_effects() {
     assert_eq!(host.find::<Account>().by_balance().equals(100).all().unwrap().len(), 2);
     assert!(host.schedules::<Account>("a").is_empty());
     assert!(host.take_events::<Account, i64>("a", "payments").is_empty());
-    assert_eq!(host.respond(|_| Ok(Response::new(200, ""))), 0);
 }
 
 #[test]
@@ -88,14 +86,13 @@ fn a_failed_message_is_a_dead_letter_and_the_next_one_runs() {
 }
 
 #[test]
-fn a_failed_callback_or_schedule_is_a_dead_letter() {
+fn a_failed_schedule_is_a_dead_letter() {
     let host = bank(Host::new());
     host.grain::<Account>("a").pay(100).unwrap();
-    host.respond(|_| Ok(Response::new(200, "")));
     host.advance(MINUTE);
     assert_eq!(balances(&host, ["a", "shop"]), [0, 100]);
     let methods = Vec::from_iter(host.dead_letters().into_iter().map(|letter| letter.method));
-    assert_eq!(methods, ["audited", "add"]);
+    assert_eq!(methods, ["add"]);
 }
 
 #[test]

@@ -1,8 +1,7 @@
-//! The account that these tests share. Its methods change the state before they validate, as edition 3 allows.
+//! The account that these tests share. Its methods change the state before they validate.
 
 use std::time::Duration;
 
-use granary_sdk::effects::{FetchResult, Request};
 use granary_sdk::prelude::*;
 use granary_sdk::tasks::{Task, WaitError};
 use granary_sdk::testing::Host;
@@ -23,7 +22,7 @@ pub struct Account {
     name: Option<String>,
 }
 
-#[grain(edition = 3)]
+#[grain]
 #[topic("payments", event = i64)]
 impl Account {
     #[row(index(by_balance(balance)), unique(by_name(name)))]
@@ -61,15 +60,7 @@ impl Account {
         ctx.send::<Self>("shop").add(cents).unwrap();
         ctx.schedule::<Self>("fee").after(MINUTE).add(-1).unwrap();
         ctx.publish("payments", &cents).unwrap();
-        ctx.fetch::<Self>(Request::post("https://audit.example/"))
-            .audited()
-            .unwrap();
         self.add(-cents)
-    }
-
-    #[callback]
-    pub fn audited(&mut self, _result: FetchResult) -> Result<(), Refused> {
-        self.add(-1)
     }
 
     pub fn subscribe(&mut self, ctx: &Context, cents: i64) {

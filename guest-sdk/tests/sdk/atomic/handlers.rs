@@ -11,7 +11,7 @@ pub struct Site {
     hits: u32,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Site {
     /// Responds with the status in the request's body.
     #[http]

@@ -18,7 +18,7 @@ pub struct Page {
     cache_hits: Cell<u32>,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Page {
     fn activate(ctx: &Context) -> Result<Self, EffectError> {
         ctx.schedule::<Self>("review").after(MINUTE).edit()?;

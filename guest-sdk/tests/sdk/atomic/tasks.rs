@@ -48,7 +48,7 @@ fn each_call_of_a_task_is_a_transaction_whose_error_is_no_dead_letter() {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Watcher;
 
-#[grain(edition = 3)]
+#[grain]
 impl Watcher {
     #[task]
     pub async fn look(task: Task<Self>) -> Option<i64> {

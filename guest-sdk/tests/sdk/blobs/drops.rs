@@ -84,7 +84,7 @@ fn a_log_can_still_delete_its_segments_after_an_upgrade() {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Twins([Log<String>; 2]);
 
-#[grain(name = "journal", edition = 3, version = 2, migrate = Self::migrate)]
+#[grain(name = "journal", version = 2, migrate = Self::migrate)]
 impl Twins {
     fn migrate(saved: SavedState) -> Result<Self, StateError> {
         drop(saved.decode::<Journal>()?);

@@ -14,7 +14,7 @@ pub struct Drive {
     uploaders: Vec<String>,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Drive {
     pub fn put(&mut self, ctx: &Context, names: Vec<String>) -> Result<(), EffectError> {
         let put = |name: &String| ctx.blobs().put_as(name, name, "text/html").map(drop);
@@ -135,7 +135,7 @@ mod downloads {
     #[derive(Default, Serialize, Deserialize)]
     pub struct Pages;
 
-    #[grain(edition = 3)]
+    #[grain]
     impl Pages {
         #[http]
         pub fn page(&mut self, ctx: &Context, request: Request) -> Result<Response, EffectError> {

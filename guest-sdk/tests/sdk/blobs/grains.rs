@@ -18,7 +18,7 @@ pub struct Journal {
     pub others: BTreeMap<String, Log<String>>,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Journal {
     pub fn push(&mut self, ctx: &Context, entries: Vec<String>) -> Result<(), EffectError> {
         entries.into_iter().try_for_each(|it| self.log.push(ctx, it).map(drop))

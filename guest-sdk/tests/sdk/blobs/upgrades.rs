@@ -17,7 +17,7 @@ macro_rules! revision {
             log: $log,
         }
 
-        #[grain(name = "journal", edition = 3, deny_drops)]
+        #[grain(name = "journal", deny_drops)]
         impl $name {
             pub fn touch(&mut self) {}
         }
@@ -75,7 +75,7 @@ pub struct Before {
     lines: Vec<String>,
 }
 
-#[grain(name = "journal", edition = 3)]
+#[grain(name = "journal")]
 impl Before {
     pub fn fill(&mut self, count: u64) {
         self.lines = entries(0..count);
@@ -87,7 +87,7 @@ pub struct After {
     log: Log<String>,
 }
 
-#[grain(name = "journal", edition = 3, version = 2, migrate = Self::migrate, deny_drops)]
+#[grain(name = "journal", version = 2, migrate = Self::migrate, deny_drops)]
 impl After {
     fn migrate(old: Before) -> Self {
         Self { log: old.lines.into() }
@@ -121,7 +121,7 @@ pub struct Letters {
     log: Log<char>,
 }
 
-#[grain(name = "journal", edition = 3)]
+#[grain(name = "journal")]
 impl Letters {
     #[read]
     pub fn get(&self, ctx: &Context, index: u64) -> Result<Option<char>, EffectError> {

@@ -43,8 +43,16 @@ impl Room {
 }
 
 #[test]
+fn a_read_publishes_although_its_grain_has_no_state() {
+    let host = Host::new().with::<Room>();
+    host.grain::<Room>("a").typing().unwrap();
+    assert_eq!(host.take_events::<Room, String>("a", "messages"), ["..."]);
+}
+
+#[test]
 fn a_test_sees_the_events_of_turns_that_did_not_panic() {
     let host = Host::new().with::<Room>();
+    host.join::<Room>("a", "ann");
     let room = host.grain::<Room>("a");
     assert_eq!(room.typing(), Ok((true, "start".into())));
     let cursor = room.say("messages".into(), "hi".into()).unwrap();
@@ -66,22 +74,11 @@ fn users_join_and_leave_by_hooks_that_clients_cannot_call() {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-pub struct OldTable;
-
-#[grain(edition = 2)]
-impl OldTable {
-    #[users]
-    pub fn sit(&mut self, ctx: &Context) -> Option<String> {
-        ctx.connection()
-    }
-}
-
-#[derive(Default, Serialize, Deserialize)]
 pub struct Table {
     players: Vec<String>,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Table {
     #[users]
     pub fn sit(&mut self, ctx: &Context) -> Vec<String> {
@@ -102,15 +99,14 @@ impl Table {
 }
 
 #[test]
-fn two_connections_of_a_user_are_two_players_from_edition_3_on() {
-    let host = Host::new().with::<Table>().with::<OldTable>();
+fn two_connections_of_a_user_are_two_players() {
+    let host = Host::new().with::<Table>();
     let [first, second] = ["1", "2"].map(|id| host.connection(granary_sdk::access::User::new("ann"), id));
     first.grain::<Table>("a").sit().unwrap();
     assert_eq!(second.grain::<Table>("a").sit().unwrap(), ["1", "2"]);
     assert!(second.grain::<Table>("a").left("1".into()).is_err());
     host.disconnect::<Table>("a", "1");
     assert_eq!(host.grain::<Table>("a").sit().unwrap(), ["2"]);
-    assert_eq!(first.grain::<OldTable>("a").sit(), Ok(None));
 }
 
 #[test]

@@ -63,6 +63,7 @@ fn pending_work_and_old_callers_reach_a_renamed_method() {
 fn the_description_lists_former_names_only_where_there_are_some() {
     let described: Value = serde_json::from_slice(&granary_sdk::describe::json::<Renamed>()).unwrap();
     let mut expected = serde_json::to_value(Renamed::describe()).unwrap();
+    expected["edition"] = json!(3);
     expected["methods"][0]["formerly"] = json!(["finish", "end"]);
     assert_eq!(described, expected);
     assert_eq!(Renamed::FORMER_NAMES, [("finish", "complete"), ("end", "complete")]);

@@ -33,6 +33,11 @@ impl Room {
         Err("asked to fail".to_owned())
     }
 
+    #[non_atomic]
+    pub fn post_anyway(&mut self, ctx: &Context, text: String) -> Result<(), String> {
+        self.post_then(ctx, text, false)
+    }
+
     pub fn post_later(&mut self, ctx: &Context, to: String, text: String, ms: u64) -> Result<(), CallError> {
         let later = ctx.send_after::<Inbox>(to, Duration::from_millis(ms));
         Ok(later.deliver(ctx.key().into(), text)?)
@@ -132,11 +137,12 @@ fn seeds_interleave_senders_and_keep_the_order_of_each() {
 }
 
 #[test]
-fn a_trap_discards_messages_and_an_error_keeps_them() {
+fn a_trap_or_an_error_discards_messages_unless_the_error_commits() {
     let host = chat(Host::new());
     let room = host.grain::<Room>("a");
     assert_eq!(room.post_then("lost".into(), true).unwrap_err().code(), "trap");
-    assert_eq!(room.post_then("kept".into(), false).unwrap_err().code(), "guest_error");
+    assert_eq!(room.post_then("lost".into(), false).unwrap_err().code(), "guest_error");
+    assert_eq!(room.post_anyway("kept".into()).unwrap_err().code(), "guest_error");
     host.settle();
     assert_eq!(lines(&host, "alice"), ["a: kept"]);
 }
@@ -174,19 +180,21 @@ fn a_repeated_call_that_only_sends_sends_once() {
 }
 
 #[test]
-fn a_message_that_keeps_trapping_becomes_a_dead_letter_and_blocks_nothing() {
+fn a_message_that_keeps_failing_becomes_a_dead_letter_and_blocks_nothing() {
     let host = chat(Host::new());
     for text in ["poison", "refuse", "after"] {
         host.grain::<Room>("a").post(text.into()).unwrap();
     }
     host.settle();
-    assert_eq!(lines(&host, "alice"), ["a: refuse", "a: after"]);
+    assert_eq!(lines(&host, "alice"), ["a: after"]);
     let dead = host.dead_letters();
-    let summary: Vec<_> = dead
+    let mut summary: Vec<_> = dead
         .iter()
         .map(|dead| (&*dead.key, &*dead.method, &*dead.code))
         .collect();
-    assert_eq!(summary, [("alice", "deliver", "trap"), ("bob", "deliver", "trap")]);
+    let of = |key| [(key, "deliver", "trap"), (key, "deliver", "guest_error")];
+    summary.sort_by_key(|(key, ..)| *key);
+    assert_eq!(summary, [of("alice"), of("bob")].concat());
     assert_eq!(dead[0].args, json!({"room": "a", "text": "poison"}));
 }
 
@@ -252,7 +260,7 @@ fn only_grains_reach_an_internal_method() {
         host.context("a").grain::<Inbox>("alice").deliver(room(), text()),
         Ok(())
     );
-    let described: Value = serde_json::from_slice(&Inbox::describe().to_json()).unwrap();
+    let described: Value = serde_json::to_value(Inbox::describe()).unwrap();
     assert_eq!(described["methods"][0]["visibility"], "internal");
     assert_eq!(described["methods"][1].get("visibility"), None);
 }

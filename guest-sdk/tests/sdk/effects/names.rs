@@ -14,16 +14,7 @@ mod own {
             $(#[derive(Serialize, Deserialize, JsonSchema)] pub struct $name;)*
         };
     }
-    types!(
-        PostMessages,
-        PostCallbacks,
-        Request,
-        Response,
-        Schedule,
-        Message,
-        Sink,
-        S
-    );
+    types!(PostMessages, PostUploads, Request, Response, Schedule, Message, Sink, S);
 
     #[derive(Debug, Serialize, Deserialize, JsonSchema, GrainError)]
     pub struct EffectError;
@@ -54,7 +45,7 @@ macro_rules! post {
     };
 }
 post!(
-    send(PostMessages, PostCallbacks),
+    send(PostMessages, PostUploads),
     fetch(Request, Response),
     schedule(Schedule),
     record(Message),
@@ -70,7 +61,7 @@ fn a_grain_keeps_its_own_names() {
     let host = Host::new().with::<Post>();
     let to = || host.outside().send::<Post>("a");
     let sent = [
-        to().send((PostMessages, PostCallbacks)),
+        to().send((PostMessages, PostUploads)),
         to().fetch((Request, Response)),
         to().schedule((Schedule,)),
         to().record((Message,)),

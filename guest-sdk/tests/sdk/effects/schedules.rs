@@ -195,7 +195,7 @@ fn a_bad_schedule_is_refused() {
         (
             clock.cron("0 0 30 2 *".into(), "UTC".into()),
             "bad_schedule",
-            "no future time",
+            "never matches",
         ),
         (
             clock.cron("* * * * *".into(), "Mars/Olympus".into()),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use granary_sdk::access::{Action, Caller, User};
-use granary_sdk::effects::{EffectError, FetchError, FetchResult, Request};
+use granary_sdk::effects::EffectError;
 use granary_sdk::prelude::*;
 use granary_sdk::serde_json::{self, json};
 use granary_sdk::testing::Host;
@@ -61,15 +61,7 @@ impl Inbox {
     }
 
     pub fn start(&mut self, ctx: &Context) -> Result<(), EffectError> {
-        ctx.schedule::<Self>("soon").after(Duration::ZERO).note()?;
-        ctx.fetch::<Self>(Request::get("https://example.com/"))
-            .fetched()
-            .map(drop)
-    }
-
-    #[callback]
-    pub fn fetched(&mut self, ctx: &Context, _result: FetchResult) {
-        self.note(ctx);
+        ctx.schedule::<Self>("soon").after(Duration::ZERO).note()
     }
 
     #[read]
@@ -117,11 +109,8 @@ fn a_method_sees_who_calls_it() {
     ann.grain::<Inbox>("a").note().unwrap();
     inbox.note().unwrap();
     inbox.start().unwrap();
-    host.respond(|_| Err(FetchError::new("timeout", "")));
-    assert_eq!(
-        inbox.list().unwrap(),
-        ["user Ann", "service", "schedule soon", "Callback"]
-    );
+    host.settle();
+    assert_eq!(inbox.list().unwrap(), ["user Ann", "service", "schedule soon"]);
     let later = serde_json::from_value::<Caller>(json!({"kind": "transaction", "id": 1}));
     assert_eq!(later.unwrap(), Caller::Other);
 }

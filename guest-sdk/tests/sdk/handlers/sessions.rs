@@ -17,7 +17,7 @@ pub struct Club {
     left: Vec<SystemTime>,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Club {
     #[read]
     pub fn issue(&self, ctx: &Context, subject: String, session: Option<String>) -> Result<String, EffectError> {

@@ -20,7 +20,7 @@ pub struct Ticker {
     closed: Vec<(bool, Option<String>, u8)>,
 }
 
-#[grain(edition = 2, socket_state = u8)]
+#[grain(socket_state = u8)]
 impl Ticker {
     #[http]
     pub fn follow(&mut self, ctx: &Context, request: Request) -> Result<Response, EffectError> {
@@ -81,7 +81,7 @@ pub struct Ticker2 {
     topics: BTreeMap<Socket, String>,
 }
 
-#[grain(name = "ticker", edition = 2)]
+#[grain(name = "ticker")]
 impl Ticker2 {
     #[on_message]
     pub fn heard(&mut self, ctx: &Context, socket: Socket, _message: Message) -> Result<(), EffectError> {
@@ -92,7 +92,7 @@ impl Ticker2 {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Door;
 
-#[grain(edition = 2, stateless)]
+#[grain(stateless)]
 impl Door {
     #[http]
     pub fn route(&self, ctx: &Context, request: Request) -> Response {
@@ -212,7 +212,7 @@ fn a_query_does_not_handle_an_earlier_failure() {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Undeclared;
 
-#[grain(edition = 2)]
+#[grain]
 impl Undeclared {
     #[http]
     pub fn join(&mut self, ctx: &Context, request: Request) -> Response<String> {

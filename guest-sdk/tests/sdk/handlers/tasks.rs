@@ -5,7 +5,7 @@ use std::time::Duration;
 use granary_sdk::handlers::{self, Request, Response};
 use granary_sdk::prelude::*;
 use granary_sdk::tasks::{Task, WaitError};
-use granary_sdk::testing::{DeliveryOutcome, Host};
+use granary_sdk::testing::Host;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -15,7 +15,7 @@ pub struct Job {
     is_ready: bool,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Job {
     /// Gives the URL an hour, and then waits for another.
     #[task]
@@ -66,7 +66,7 @@ pub struct Feed {
     done: u32,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Feed {
     /// Stays silent for an hour with the query `silent`. Then it ends its body, and works for another.
     #[http]
@@ -132,8 +132,7 @@ fn the_head_of_a_stream_is_checked_and_counts_instead_of_the_result() {
         (response.status().as_u16(), &response.body()[..]),
         (206, &b"begin end"[..])
     );
-    assert!(report("/?101").unwrap().received().is_none());
-    assert_eq!(host.take_failures()[0].outcome, DeliveryOutcome::TaskPaused);
+    assert_eq!(report("/?101").unwrap_err().code(), "trap");
     let task = host.start(host.prepare::<Job>("j").stream_to_nobody()).unwrap();
     assert_eq!(task.result(), Some(Ok(true)));
 }

@@ -12,7 +12,7 @@ use granary_sdk::testing::Host;
 #[derive(Default, Serialize, Deserialize)]
 pub struct Cart;
 
-#[grain(edition = 2)]
+#[grain]
 #[topic("offers", users(visitors))]
 #[topic("orders", users)]
 impl Cart {

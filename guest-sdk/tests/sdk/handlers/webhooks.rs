@@ -42,7 +42,7 @@ fn webhook(request: &Request) -> Webhook {
     webhook.sender(sender.map_or("", |name| name.to_str().unwrap()))
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Inbox {
     #[http]
     pub fn receive(&mut self, ctx: &Context, request: Request) -> Result<Response, EffectError> {
@@ -70,7 +70,7 @@ pub struct Inbox2 {
     sum: u32,
 }
 
-#[grain(name = "inbox", edition = 2)]
+#[grain(name = "inbox")]
 impl Inbox2 {
     #[http]
     pub fn receive(&mut self, ctx: &Context, request: Request) -> Response {
@@ -81,7 +81,7 @@ impl Inbox2 {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Door;
 
-#[grain(edition = 2, stateless)]
+#[grain(stateless)]
 impl Door {
     #[http]
     pub fn route(&self, ctx: &Context, request: Request) -> Response {

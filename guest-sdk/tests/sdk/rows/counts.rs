@@ -9,7 +9,7 @@ use super::grains::{Card, Member, club, code};
 #[derive(Default, Serialize, Deserialize)]
 pub struct Census;
 
-#[grain(edition = 3)]
+#[grain]
 impl Census {
     #[read]
     pub fn size(&self, ctx: &Context, team: String) -> Result<Count, CallError> {

@@ -20,7 +20,7 @@ macro_rules! subject {
             $(#[$attribute])*
             pub struct Subject { $($fields)* }
 
-            #[grain(edition = 2)]
+            #[grain]
             impl Subject {
                 #[row($($indexes)*)]
                 pub fn row(&self) -> Self {
@@ -138,19 +138,19 @@ subject!(nested, { address: Address }, index(one(address)));
 subject!(lists, { a: Vec<u8>, b: Vec<u8> }, index(both(a, b)));
 
 #[test]
-#[should_panic = "in the index `one`, `b` is not a property of the row's JSON"]
+#[should_panic = "index `one`: the row has no property `b`"]
 fn a_field_must_be_in_the_json() {
     let _ = Host::new().with::<skipped::Subject>();
 }
 
 #[test]
-#[should_panic = "`address` is not a boolean, a number, a time, a text or a list of those"]
+#[should_panic = "`address` cannot be indexed"]
 fn a_struct_cannot_be_indexed() {
     let _ = Host::new().with::<nested::Subject>();
 }
 
 #[test]
-#[should_panic = "more than one field is a list"]
+#[should_panic = "at most one field may be a list"]
 fn an_index_has_at_most_one_list() {
     let _ = Host::new().with::<lists::Subject>();
 }

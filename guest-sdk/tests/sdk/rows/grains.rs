@@ -22,7 +22,7 @@ pub struct Member {
     pub card: Option<Card>,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Member {
     #[row(unique(by_name(name)), index(by_tag(tags), users(fields(tags))))]
     #[row(index(by_team(team, score), users(team = "org.teams", fields(name, score))))]

@@ -29,10 +29,10 @@ fn rows_are_found_by_equality_prefix_and_range() {
 }
 
 #[test]
-fn a_list_has_an_entry_for_each_distinct_element() {
+fn any_element_of_a_list_finds_its_grain_once() {
     let host = club();
     assert_eq!(keys(host.find::<Member>().by_tag().equals("go")), "ad");
-    assert_eq!(keys(host.find::<Member>().by_tag().prefix("go")), "ada");
+    assert_eq!(keys(host.find::<Member>().by_tag().prefix("go")), "ad");
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn a_visitor_needs_a_rule_for_visitors() {
     let (subject, ctx) = (visitor.subject.clone(), host.user(visitor));
     assert_eq!(code(ctx.find::<Member>().by_tag().page()), "forbidden");
     let user = host.user(User::new("zoe"));
-    assert_eq!(keys(user.find::<Member>().by_tag().decode::<Value>()), "becada");
+    assert_eq!(keys(user.find::<Member>().by_tag().decode::<Value>()), "becad");
     assert_eq!(ctx.find::<Member>().own().equals(subject).first(), Ok(None));
 }
 

@@ -1,4 +1,4 @@
-//! In edition 3, a lookup returns a grain once, and a refused call leaves no row.
+//! A lookup returns a grain once, and a refused call leaves no row.
 
 use granary_sdk::access::User;
 use granary_sdk::prelude::*;
@@ -11,7 +11,7 @@ pub struct Post {
     size: u32,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Post {
     #[row(index(by_tag(tags), users(fields(tags, size))), index(by_size(size)))]
     pub fn row(&self) -> Self {

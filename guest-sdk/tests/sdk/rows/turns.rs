@@ -116,10 +116,10 @@ fn an_invalid_row_undoes_the_turn() {
         (noted("panic"), "asked to panic"),
         (noted("call"), "cannot call"),
         (noted("find"), "cannot call"),
-        (noted("effect"), "cannot have effects"),
-        (noted(&"x".repeat(16 << 10)), "the limit is 16384"),
-        (card(None, "", 0, &["x"; 257]), "the limit is 256"),
-        (card(Some(&"x".repeat(1100)), "", 0, &[]), "the limit is 1024"),
+        (noted("effect"), "only available in a grain's write methods"),
+        (noted(&"x".repeat(16 << 10)), "may have 16384"),
+        (card(None, "", 0, &["x"; 257]), "at most 256 elements"),
+        (card(Some(&"x".repeat(1100)), "", 0, &[]), "more than 1024 bytes"),
     ] {
         let error = host.grain::<Member>("a").set(Some(card)).unwrap_err();
         assert!(
@@ -206,7 +206,7 @@ mod handlers {
         path: String,
     }
 
-    #[grain(edition = 2)]
+    #[grain]
     impl Site {
         #[row(unique(by_path(path)))]
         pub fn row(&self) -> Self {

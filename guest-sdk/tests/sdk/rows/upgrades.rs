@@ -18,7 +18,7 @@ pub struct Row {
     initial: Option<char>,
 }
 
-#[grain(name = "member", edition = 2)]
+#[grain(name = "member")]
 impl Next {
     #[row(index(by_team(team, name)), unique(by_initial(initial)), unique(one_per_team(team)))]
     pub fn row(&self) -> Option<Row> {
@@ -61,7 +61,7 @@ pub struct Shortened {
     card: Option<Card>,
 }
 
-#[grain(name = "member", edition = 2)]
+#[grain(name = "member")]
 impl Shortened {
     #[row(unique(by_name(name)), index(by_initial(initial)))]
     pub fn row(&self) -> Option<Row> {
@@ -133,7 +133,7 @@ pub struct Tally {
     count: u32,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Tally {
     #[row(index(by_count(count)))]
     pub fn row(&self) -> Self {

@@ -21,7 +21,7 @@ pub struct Desk {
     bell: Option<oneshot::Sender<u32>>,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Desk {
     pub fn ring(&mut self, value: u32) {
         self.bell.take().unwrap().send(value).unwrap();
@@ -101,6 +101,6 @@ fn tasks_share_a_mutex_across_their_waits() {
 #[test]
 fn a_condition_that_uses_the_handle_fails_in_the_tasks_own_step() {
     let host = Host::new().with::<Desk>();
-    host.start(host.prepare::<Desk>("a").impure()).unwrap();
-    assert!(host.take_failures()[0].message.contains("used outside that task"));
+    let error = host.start(host.prepare::<Desk>("a").impure()).unwrap_err();
+    assert!(error.to_string().contains("used outside that task"), "{error}");
 }

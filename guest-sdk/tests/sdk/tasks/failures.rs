@@ -7,7 +7,7 @@ use granary_sdk::testing::{DeliveryOutcome, Host, Waiting, take_logs};
 use super::grains::{Clerk, ClerkError, SECOND, clerk, host, total};
 
 #[test]
-fn a_call_ends_with_an_error_instead_of_a_dead_letter() {
+fn a_call_that_is_not_repeated_ends_with_an_error_instead_of_a_dead_letter() {
     let host = host();
     for (grain_type, method, code) in [
         ("clerk", "refuse", "guest_error"),
@@ -21,8 +21,7 @@ fn a_call_ends_with_an_error_instead_of_a_dead_letter() {
         assert_eq!(task.unwrap().result(), Some(Ok(code.into())), "{method}");
     }
     assert_eq!(host.dead_letters(), []);
-    let failures = host.take_failures();
-    assert!(failures.len() == 1 && failures[0].method == "trap", "{failures:?}");
+    assert_eq!(host.take_failures(), []);
 }
 
 #[test]
@@ -131,12 +130,11 @@ fn a_second_cancellation_spares_the_compensation() {
 }
 
 #[test]
-fn a_task_without_a_step_is_cancelled_outright() {
+fn a_message_whose_first_step_panics_is_a_dead_letter_and_leaves_no_task() {
     let host = host();
-    let task = host.start(clerk("a").doomed()).unwrap();
-    assert_eq!(host.take_failures()[0].outcome, DeliveryOutcome::TaskPaused);
-    task.cancel();
-    assert!(task.result().unwrap().unwrap_err().is_cancelled());
+    host.outside().send::<Clerk>("a").doomed().unwrap();
+    assert!(host.tasks::<Clerk>("a").is_empty());
+    assert_eq!(host.dead_letters()[0].code, "trap");
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -153,7 +151,7 @@ impl Drop for Visit {
     }
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Room {
     #[task]
     pub async fn visit(task: Task<Self>, panics: bool) -> Result<(), CallError> {

@@ -21,7 +21,7 @@ pub enum ClerkError {
     Call(CallError),
 }
 
-#[grain(edition = 2)]
+#[grain]
 #[topic("progress", event = String)]
 impl Clerk {
     pub fn add(&mut self, n: i64) -> i64 {
@@ -97,7 +97,8 @@ impl Clerk {
     #[task]
     pub async fn code_of(task: Task<Self>, grain_type: String, method: String) -> String {
         let call: Call<()> = Call::new(&grain_type, "b", &method, &[(); 0]);
-        task.run(call).await.unwrap_err().code().to_owned()
+        let result = task.run(call).retry_for(Duration::ZERO).await;
+        result.unwrap_err().code().to_owned()
     }
 
     #[task]

@@ -13,7 +13,7 @@ macro_rules! revision {
             ticks: Vec<(u32, u32)>,
         }
 
-        #[grain(name = "clock", edition = 2)]
+        #[grain(name = "clock")]
         impl $name {
             #[read]
             pub fn version(&self) -> u32 {

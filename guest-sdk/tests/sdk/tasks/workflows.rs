@@ -12,7 +12,7 @@ pub struct Run {
     is_started: bool,
 }
 
-#[grain(edition = 2, workflow, task_retention = "1m")]
+#[grain(workflow, delete_after = "1m")]
 impl Run {
     #[task]
     pub async fn run(task: Task<Self>) -> Result<(), CallError> {
@@ -66,7 +66,7 @@ fn run(key: &str) -> RunCalls {
 }
 
 #[test]
-fn a_workflow_runs_once_and_is_deleted_after_its_retention() {
+fn a_workflow_runs_once_and_is_deleted_after_its_delay() {
     let host = Host::new().with::<Run>();
     let start = || host.start(host.prepare::<Run>("a").run());
     let is_started = || host.state("a", |run: &Run| run.is_started);
@@ -80,7 +80,7 @@ fn a_workflow_runs_once_and_is_deleted_after_its_retention() {
 }
 
 #[test]
-fn a_task_that_outlasts_the_retention_keeps_the_grain_until_it_ends() {
+fn a_task_that_outlasts_the_delay_keeps_the_grain_until_it_ends() {
     let host = Host::new().with::<Run>();
     host.start(run("a").leave()).unwrap();
     host.advance(99 * SECOND);
@@ -154,7 +154,7 @@ fn a_workflow_may_await_its_own_method_but_not_send_or_schedule_it() {
 #[test]
 fn a_refused_start_leaves_the_key_free() {
     let host = Host::new().with::<Run>();
-    let refused = host.start(Call::<u32>::new("run", "a", "count", &("three",))).unwrap();
-    assert_eq!(refused.result().unwrap().unwrap_err().code(), "bad_arguments");
+    let refused = host.start(Call::<u32>::new("run", "a", "count", &("three",)));
+    assert_eq!(refused.unwrap_err().code(), "bad_arguments");
     assert_eq!(host.start(run("a").count(3)).unwrap().result(), Some(Ok(3)));
 }

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use granary_sdk::effects::{EffectError, FetchResult, Request, Response};
+use granary_sdk::effects::EffectError;
 use granary_sdk::prelude::*;
-use granary_sdk::serde_json::{self, Value, json};
+use granary_sdk::serde_json::{self, Value};
 use granary_sdk::testing::DeliveryOutcome::{DeadLetter, Retried};
 use granary_sdk::testing::{self, Fail, Host};
 
@@ -15,7 +15,7 @@ pub struct Payer {
     paid: Vec<u64>,
 }
 
-#[grain(edition = 2, retry_for = "1m")]
+#[grain(retry_for = "1m")]
 impl Payer {
     fn activate(ctx: &Context) -> Self {
         if ctx.key() == "member" {
@@ -28,26 +28,31 @@ impl Payer {
         Self::default()
     }
 
+    #[non_atomic]
     pub fn relay_or_refund(&mut self, ctx: &Context) -> Result<(), CallError> {
         let paid = ctx.grain::<Payer>("relay").pay(keys(&["a", "down"]), 1);
         paid.inspect_err(|_| book(ctx, "a", 0).unwrap())
     }
 
+    #[non_atomic]
     pub fn relay_and_audit(&mut self, ctx: &Context) -> Result<(), CallError> {
         let paid = ctx.grain::<Payer>("relay").pay(keys(&["a", "audit"]), 1);
         paid.inspect_err(|_| book(ctx, "audit", 0).unwrap())
     }
 
+    #[non_atomic]
     pub fn pay_or_refund(&mut self, ctx: &Context) -> Result<(), CallError> {
         book(ctx, "a", 1)?;
         Ok(book(ctx, "down", 1).or_else(|error| book(ctx, "a", 0).and(Err(error)))?)
     }
 
+    #[non_atomic]
     pub fn pay(&mut self, ctx: &Context, ledgers: Vec<String>, cents: u64) -> Result<(), CallError> {
         self.paid.push(cents);
         Ok(ledgers.iter().try_for_each(|key| book(ctx, key, cents))?)
     }
 
+    #[non_atomic]
     pub fn pay_all(&mut self, ctx: &Context, ledgers: Vec<String>, cents: u64) -> Result<(), CallError> {
         self.paid.push(cents);
         let calls = ledgers.iter().map(|key| ctx.prepare::<Ledger>(key).book(cents));
@@ -58,6 +63,7 @@ impl Payer {
     }
 
     /// Passes a payment on to another payer, and hides the code of a failure.
+    #[non_atomic]
     pub fn relay(&mut self, ctx: &Context, via: Vec<String>, ledgers: Vec<String>) -> Result<(), &'static str> {
         self.paid.push(1);
         let is_paid = match via.split_first() {
@@ -68,51 +74,31 @@ impl Payer {
     }
 
     /// Falls back on the ledger `a`, and then needs `down` after all.
+    #[non_atomic]
     pub fn pay_somewhere(&mut self, ctx: &Context) -> Result<(), CallError> {
         book(ctx, "down", 1).or_else(|_| book(ctx, "a", 1))?;
         Ok(book(ctx, "down", 2)?)
     }
 
-    pub fn pay_by_old(&mut self, ctx: &Context) -> Result<(), CallError> {
-        ctx.grain::<OldPayer>("old").pay()
-    }
-
+    #[non_atomic]
     pub fn pay_the_time(&mut self, ctx: &Context) -> Result<(), CallError> {
         let millis = ctx.now().duration_since(UNIX_EPOCH).unwrap().subsec_millis();
         self.pay(ctx, keys(&["a", "down"]), millis.into())
     }
 
+    #[non_atomic]
     pub fn pay_unless_cancelled(&mut self, ctx: &Context) -> Result<(), CallError> {
         let ledgers = ctx.config("cancelled").map_or(keys(&["a", "down"]), |_| Vec::new());
         self.pay(ctx, ledgers, 1)
     }
 
+    #[non_atomic]
     pub fn insist(&mut self, ctx: &Context, ledger: String) {
         book(ctx, &ledger, 1).unwrap();
     }
 
     pub fn start(&mut self, ctx: &Context) -> Result<(), EffectError> {
-        ctx.schedule::<Self>("pay").after(SECOND).pay(keys(&["down"]), 2)?;
-        ctx.fetch::<Self>(Request::get("https://bank.example/")).fetched()?;
-        Ok(())
-    }
-
-    #[callback]
-    pub fn fetched(&mut self, ctx: &Context, result: FetchResult) -> Result<(), CallError> {
-        self.pay(ctx, keys(&["down"]), result.unwrap().status.into())
-    }
-}
-
-#[derive(Default, Serialize, Deserialize)]
-pub struct OldPayer {
-    turns: u32,
-}
-
-#[grain(edition = 1)]
-impl OldPayer {
-    pub fn pay(&mut self, ctx: &Context) -> Result<(), CallError> {
-        self.turns += 1;
-        Ok(book(ctx, "down", 1)?)
+        ctx.schedule::<Self>("pay").after(SECOND).pay(keys(&["a", "down"]), 2)
     }
 }
 
@@ -120,7 +106,7 @@ impl OldPayer {
 #[derive(Serialize, Deserialize)]
 pub struct Branch;
 
-#[grain(edition = 2)]
+#[grain]
 impl Branch {
     fn activate(ctx: &Context) -> Result<Self, String> {
         ctx.send::<Ledger>("a").book(7)?;
@@ -130,6 +116,7 @@ impl Branch {
         book(ctx, ctx.key(), 1).map(|()| Self).map_err(|_| "no ledger".into())
     }
 
+    #[non_atomic]
     pub fn open(&mut self) {}
 }
 
@@ -138,10 +125,7 @@ fn keys(keys: &[&str]) -> Vec<String> {
 }
 
 fn with_types(host: Host) -> Host {
-    host.with::<Payer>()
-        .with::<OldPayer>()
-        .with::<Branch>()
-        .with::<Ledger>()
+    host.with::<Payer>().with::<Branch>().with::<Ledger>()
 }
 
 fn paid(host: &Host, key: &str) -> Vec<u64> {
@@ -242,17 +226,16 @@ fn retries_end_after_retry_for_or_an_hour() {
 }
 
 #[test]
-fn schedules_and_callbacks_are_retried_with_their_first_result() {
+fn a_schedule_is_retried_like_a_message() {
     let host = with_types(Host::new());
     host.grain::<Payer>("p").start().unwrap();
-    assert_eq!(host.respond(|_| Ok(Response::new(201, ""))), 1);
-    host.advance(40 * SECOND);
-    assert_eq!(host.respond(|_| Ok(Response::new(500, ""))), 0);
-    assert_eq!(host.take_failures().len(), 2);
+    host.advance(10 * SECOND);
     recover(&host);
-    let mut paid = paid(&host, "p");
-    paid.sort_unstable();
-    assert_eq!(paid, [2, 201]);
+    one_failure(&host, Retried, "trap");
+    assert_eq!(
+        [paid(&host, "p"), entries(&host, "a"), entries(&host, "down")],
+        [[2]; 3]
+    );
 }
 
 #[test]
@@ -275,14 +258,6 @@ fn nested_turns_are_undone_and_pass_up_whether_the_failure_is_transient() {
 }
 
 #[test]
-fn a_transient_code_is_final_if_the_callee_committed() {
-    let host = with_types(Host::new());
-    host.outside().send::<Payer>("p").pay_by_old().unwrap();
-    host.settle();
-    one_failure(&host, DeadLetter, "trap");
-}
-
-#[test]
 fn a_retry_that_calls_differently_or_not_at_all_is_partly_applied() {
     for method in ["pay_the_time", "pay_unless_cancelled"] {
         let host = with_types(Host::new());
@@ -291,7 +266,7 @@ fn a_retry_that_calls_differently_or_not_at_all_is_partly_applied() {
         host.settle();
         host.set_config::<Payer>("cancelled", "");
         recover(&host);
-        assert!(host.dead_letters()[0].message.contains("`book` of ledger/a"));
+        assert!(host.dead_letters()[0].message.contains("`book` of `ledger/a`"));
         assert_eq!(one_failure(&host, DeadLetter, "partly_applied"), 2);
         assert_eq!((paid(&host, "p").len(), entries(&host, "a").len()), (0, 1));
         assert!(entries(&host, "down").is_empty());
@@ -316,7 +291,7 @@ fn a_failed_activate_changes_nothing() {
     let host = with_types(Host::new());
     assert_eq!(
         host.grain::<Branch>("down").open().unwrap_err().to_string(),
-        "no ledger"
+        "`activate` failed: no ledger"
     );
     host.outside().send::<Branch>("forbidden").open().unwrap();
     host.settle();
@@ -354,7 +329,7 @@ fn each_payment_takes_effect_once_whatever_fails() {
 }
 
 #[test]
-#[should_panic(expected = "`pay` of payer/p became a dead letter: guest_error: the ledger is closed")]
+#[should_panic(expected = "`pay` of payer/p became a dead letter: guest_error: its call of `book`")]
 fn a_failure_that_nobody_takes_fails_the_test() {
     let host = with_types(Host::new());
     assert_eq!(host.dead_letters(), []);
@@ -363,28 +338,7 @@ fn a_failure_that_nobody_takes_fails_the_test() {
 }
 
 #[test]
-fn edition_1_commits_a_failed_delivery_and_logs_it() {
-    let host = with_types(Host::new());
-    host.outside().send::<OldPayer>("old").pay().unwrap();
-    host.advance(10 * SECOND);
-    assert_eq!(host.state("old", |payer: &OldPayer| payer.turns), Some(1));
-    let [(log::Level::Warn, record)] = &testing::take_logs()[..] else {
-        panic!("expected one warning");
-    };
-    assert!(
-        record.starts_with("`pay` of old-payer/old returned an error"),
-        "{record}"
-    );
-}
-
-#[test]
-fn the_description_has_the_edition_from_2_on() {
-    use granary_sdk::describe::json;
-
-    let mut described: Value = serde_json::from_slice(&json::<Payer>()).unwrap();
-    let fields = described.as_object_mut().unwrap();
-    assert_eq!(fields.remove("edition"), Some(json!(2)));
-    assert_eq!(fields.remove("retry_for"), Some(json!("1m")));
-    assert_eq!(described, serde_json::to_value(Payer::describe()).unwrap());
-    assert_eq!(json::<OldPayer>(), OldPayer::describe().to_json());
+fn the_description_has_the_time_of_retries() {
+    let described: Value = serde_json::from_slice(&granary_sdk::describe::json::<Payer>()).unwrap();
+    assert_eq!(described["retry_for"], "1m");
 }

@@ -12,7 +12,7 @@ pub struct Clerk {
     turns: u32,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Clerk {
     fn activate(ctx: &Context) -> Result<Self, String> {
         match ctx.key() {
@@ -21,6 +21,7 @@ impl Clerk {
         }
     }
 
+    #[non_atomic]
     pub fn serve(&mut self, ctx: &Context) -> Result<(), String> {
         self.turns += 1;
         match ctx.key() {
@@ -36,8 +37,9 @@ pub struct Visitor {
     last: Option<CallError>,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Visitor {
+    #[non_atomic]
     pub fn visit(&mut self, ctx: &Context, clerks: Vec<String>) {
         self.outcomes.clear();
         for key in clerks {
@@ -47,6 +49,11 @@ impl Visitor {
             self.outcomes.push(error.committed());
             self.last = Some(error);
         }
+    }
+
+    #[non_atomic]
+    pub fn book(&mut self, ctx: &Context) -> Committed {
+        book(ctx, "closed", 1).unwrap_err().committed()
     }
 
     pub fn recall(&mut self) -> Option<Committed> {
@@ -77,6 +84,12 @@ fn the_answer_is_yes_only_if_the_callee_kept_its_changes() {
         assert_eq!(outcomes(&host), [by_call], "{key}");
         assert_eq!(turns() - before, u32::from(by_call == Yes), "{key}");
     }
+}
+
+#[test]
+fn the_error_of_an_atomic_callee_has_undone_it() {
+    let host = start();
+    assert_eq!(host.grain::<Visitor>("v").book(), Ok(No));
 }
 
 #[test]

@@ -12,7 +12,7 @@ pub struct Ledger {
     entries: Vec<u64>,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Ledger {
     /// Panics until the test configures the ledger, if its key is `down`.
     pub fn book(&mut self, ctx: &Context, cents: u64) -> Result<(), String> {
