@@ -7315,7 +7315,7 @@ pub mod granary {
                 pub status: ::core::option::Option<u16>,
                 /// The error code of the failed call or effect that caused this error, such as `deadlock`, or `guest_error` for
                 /// a callee's application error. `call-failed` always has one. `guest-error` and `activation-failed`
-                /// have one unless the error is the guest's own.
+                /// have that of the method's last failed call or effect, unless the guest knows that the error is its own.
                 pub code: ::core::option::Option<_rt::String>,
             }
             impl ::core::fmt::Debug for Fault {
@@ -8897,7 +8897,9 @@ ranary:grain/effect-grain-with-all-of-its-exports-removed@0.1.0\x04\0\x0b2\x01\0
 cessed-by\x02\x0dwit-component\x070.264.0\x10wit-bindgen-rust\x060.64.1";
 #[cfg(not(target_family = "wasm"))]
 const _: () = {
-    #[unsafe(export_name = "__wit_bindgen_world_granaryX3AgrainX400X2E1X2E0X2Feffect_grain_with_all_of_its_exports_removed")]
+    #[unsafe(
+        export_name = "__wit_bindgen_world_granaryX3AgrainX400X2E1X2E0X2Feffect_grain_with_all_of_its_exports_removed"
+    )]
     unsafe extern "C" fn __wit_bindgen_world(len: *mut usize) -> *const u8 {
         if !len.is_null() {
             unsafe {

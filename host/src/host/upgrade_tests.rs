@@ -3,7 +3,7 @@
 
 mod world;
 
-use granary_core::api::{CallFailure, Code, Durability};
+use granary_core::api::{Code, Durability};
 use granary_core::id::Revision;
 use granary_core::reply_table::TableTime;
 use granary_core::reply_table::absent::AbsentTables;

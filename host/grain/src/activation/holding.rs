@@ -162,7 +162,9 @@ impl Activation {
             release,
         } = *conclusion;
         out.extend(release.map(Output::Transaction));
-        let effects = (!is_undone).then_some(*effects);
+        // A read of a new grain is undone only to discard `activate`, so its ephemeral events stand.
+        let has_read = !running.may_commit && matches!(end, TurnEnd::Done(_));
+        let effects = (!is_undone || has_read).then_some(*effects);
         if is_undone {
             self.undo(out);
         }

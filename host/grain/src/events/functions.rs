@@ -12,7 +12,11 @@ pub(crate) fn publish(scope: &Scope, effects: &mut TurnEffects, event: GuestEven
     let invalid = |error| CallFailure::before(Code::BadArguments, format!("the event is not JSON: {error}"));
     let json = json::one_line(event.json).map_err(invalid)?.into();
     if event.is_ephemeral {
-        return effects.publish_ephemeral(event.topic, json);
+        // The effects of `activate` are discarded in a read, and the read's own events are not.
+        return match scope.is_dry_run() {
+            true => Ok(()),
+            false => effects.publish_ephemeral(event.topic, json),
+        };
     }
     scope.check_commits()?;
     effects.publish(event.topic, json)

@@ -143,7 +143,9 @@ impl<G: Guest> Turn<'_, G> {
         let has_activated = activates_apart && failed.is_none();
         let answer = match (failed, plan) {
             (Some(answer), _) => answer,
-            (None, None) if is_atomic_read => Box::pin(read_only(imports, self.guest, id, method, args)).await,
+            (None, None) if is_atomic_read && !contract.description.stateless => {
+                Box::pin(read_only(imports, self.guest, id, method, args)).await
+            }
             (None, None) => self.guest.call(imports.clone(), key, id, method, args).await,
             (None, Some(plan)) => Box::pin(TaskGuest::new(imports, self.guest, id).run(plan, method, args)).await,
         };

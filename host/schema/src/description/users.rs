@@ -275,7 +275,7 @@ mod tests {
             (ruled(json!({"key": ""})), json!([]), "must name a claim"),
             (ruled(json!({"role": "x"})), json!([]), "unknown field `role`"),
             (ruled(json!({"key": null})), json!([]), "null, expected a string"),
-            (ruled(json!(true)), json!([]), "is not an object"),
+            (ruled(json!(true)), json!([]), "methods[0].users: invalid type"),
             (internal, json!([]), "cannot be open to users"),
             (open(), json!([{"name": "a/b"}]), "topic name \"a/b\" is invalid"),
             (open(), json!([{"name": "a"}, {"name": "a"}]), "defined twice"),

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use granary_core::api::{CallFailure, Code};
-use granary_core::guest::LogLevel;
 use granary_core::id::{GrainId, GrainType, Revision};
 use granary_core::identity::Identity;
 use granary_core::message::Reply;
