@@ -30,12 +30,13 @@ pub(crate) fn trap_repeats_no_request(world: &mut dyn World) {
         world.until_equal(0.0, || hosts.metric("granary_outgoing_pending"));
         assert_eq!(hosts.metric("granary_dead_letters_total"), 1.0);
         assert_eq!(hosts.metric("granary_failed_turns_total"), 5.0);
-    }
 
-    world.crash();
-    world.call("fetcher/a/set_broken", json!([false]));
-    world.retry_all("fetcher/a");
-    until_results(world, "a", 1);
+        // The test host cannot retry a step, because it cannot roll a native future back.
+        world.crash();
+        world.call("fetcher/a/set_broken", json!([false]));
+        world.retry_all("fetcher/a");
+        until_results(world, "a", 1);
+    }
     assert_eq!(world.request_count("/once"), 1);
 }
 
