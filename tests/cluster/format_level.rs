@@ -57,7 +57,7 @@ fn slow_the_level_of_a_database_rises_to_the_baseline_at_once_and_further_with_i
     let mut cluster = Cluster::of(start);
     cluster.deploy("counter");
     // Releases up to 0.4.0 record no level.
-    let baseline = r"FROM granary.tables WHERE bytes = '\x05'";
+    let baseline = r"FROM granary.metadata WHERE bytes = '\x05'";
     let forget = format!("WITH gone AS (DELETE {baseline} RETURNING 1) SELECT count(*) FROM gone");
     assert_eq!(server.sql(&database, &forget), "1");
     cluster.hosts.push(start());
