@@ -19,7 +19,14 @@ fn slow_ids_and_a_callees_status_are_the_same_on_every_host() {
     cluster.deploy("invoice");
     let ids = call("invoice/a/ids", r#"[["refusing"]]"#).header("idempotency-key", "k");
     let first = cluster.hosts[0].client().send(&ids).value();
-    cluster.hosts[0].client().call("invoice/a/wrap", "[]").expect(409);
+    // The calls below change nothing, so they would not create the grains that are to migrate.
+    let line = r#"["67e55044-10b1-426f-9247-bb680e5fe0c8", "1", "2026-03-01T00:00:00Z", "2026-04-01T00:00:00Z"]"#;
+    for key in ["a", "refusing"] {
+        cluster.hosts[0]
+            .client()
+            .call(&format!("invoice/{key}/add"), line)
+            .expect(200);
+    }
     for at in 0..3 {
         cluster.migrate(at, "invoice/a", at).expect(200);
         cluster.migrate(at, "invoice/refusing", (at + 1) % 3).expect(200);

@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use granary_tests::seed::Random;
-use granary_tests::{Cluster, Reply, Request, wait};
+use granary_tests::{Cluster, Request, wait};
 
 use crate::targets::{Line, Targets};
 
@@ -22,7 +22,7 @@ pub(crate) struct Bankers(Vec<JoinHandle<Done>>);
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Done {
     pub(crate) moved: u64,
-    /// Refused by the account's own rules, or as part of a circle.
+    /// Refused by the account's own rules.
     pub(crate) refused: u64,
     /// Repeated requests.
     pub(crate) repeats: u64,
@@ -75,7 +75,8 @@ fn work(targets: &Targets, thread: usize, mut random: Random) -> Done {
                     done.moved += 1;
                     break;
                 }
-                Ok(reply) if is_final(&reply) => {
+                // The host stores this error, so a repeat would get it again.
+                Ok(reply) if reply.json()["code"] == "guest_error" => {
                     done.refused += 1;
                     break;
                 }
@@ -92,31 +93,17 @@ fn work(targets: &Targets, thread: usize, mut random: Random) -> Done {
     done
 }
 
-/// Returns whether the account has answered: the same request gets the same answer from now on.
-fn is_final(reply: &Reply) -> bool {
-    let problem = reply.json();
-    problem["committed"] == "yes" && problem["retryable"] != true
-}
-
-/// Checks that all money is in accounts, or left in transfers whose end their account can't find out.
+/// Checks that all money is in the accounts.
 pub(crate) fn check(cluster: &Cluster) {
     let mut client = cluster.running().next().unwrap().client();
-    let mut sum = |method: &str| -> i64 {
-        let mut of = |account: u64| {
-            wait::until("an account can be read", || {
-                let reply = client.call(&format!("sync-bank/b{account}/{method}"), "[]");
-                (reply.status == 200).then(|| reply.integer())
-            })
-        };
-        (0..ACCOUNTS).map(&mut of).sum()
+    let balance = |account: u64| {
+        wait::until("an account can be read", || {
+            let reply = client.call(&format!("sync-bank/b{account}/balance"), "[]");
+            (reply.status == 200).then(|| reply.integer())
+        })
     };
-    let (there, in_doubt) = (sum("balance"), sum("in_doubt"));
-    let all = START * i64::try_from(ACCOUNTS).unwrap();
-    println!(
-        "of {all} cents {there} are in accounts, {in_doubt} left in transfers whose end their account doesn't know"
-    );
-    assert!(
-        (all - in_doubt..=all).contains(&there),
-        "{there} and {in_doubt} of {all}"
+    assert_eq!(
+        (0..ACCOUNTS).map(balance).sum::<i64>(),
+        START * i64::try_from(ACCOUNTS).unwrap()
     );
 }

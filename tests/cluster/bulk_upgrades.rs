@@ -52,11 +52,11 @@ fn slow_a_dry_run_tries_every_grain_once_whichever_hosts_have_it() {
         cluster.hosts[0].client().call(&path, "[1]").expect(200);
     }
     let module = built::module_bytes("shape-2");
-    let request = Request::new("POST", "/v1/modules/shape/dry-run").body(module);
+    let request = Request::dry_run("shape", &module, "");
     // A replica outside a commit's quorum receives it a moment later.
     let expected = serde_json::json!([true, FAILING + 10, FAILING, []]);
     wait::until_equal("all grains are tried", expected, || {
-        let report = cluster.hosts[1].client().send(&request).value();
+        let report = cluster.hosts[1].client().send(&request).value()["types"][0]["check"].take();
         ["complete", "checked", "failed", "drops"]
             .iter()
             .map(|name| report[name].clone())

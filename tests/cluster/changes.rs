@@ -43,7 +43,7 @@ fn rounds_under_load(cluster: Cluster) {
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
                     let number = done.load(Ordering::Relaxed) + 1;
-                    let request = trade(kind, &key, None).header("idempotency-key", &number.to_string());
+                    let request = trade(kind, &key, "trade").header("idempotency-key", &number.to_string());
                     assert_eq!(client.send(&request).integer() as u64, number);
                     done.store(number, Ordering::Relaxed);
                 }

@@ -1,5 +1,5 @@
-//! Calls between grains on different hosts that wait for each other: one call of each circle fails long before its
-//! deadline.
+//! Calls between grains on different hosts that wait for each other: one call of each circle of non-atomic methods fails long
+//! before its deadline, and transactions run again.
 
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -11,10 +11,8 @@ use serde_json::{Value, json};
 /// The longest median time until a circle is found; a single one may meet a machine that is busy. Measured in soak. In
 /// an ordinary run the error code tells, since a circle that isn't found ends with the deadline's code.
 const TOLD: Duration = Duration::from_millis(300);
-/// So many circles are enough for a median.
-const CIRCLES: usize = 15;
-/// In so many rounds [`CIRCLES`] transfers meet on any machine.
-const ROUNDS: usize = 200;
+/// Pairs of transfers that cross. Not all of them meet.
+const ROUNDS: usize = 100;
 const START: i64 = 1000;
 
 #[test]
@@ -24,11 +22,11 @@ fn slow_circles_of_other_shapes_are_told_at_once() {
     let mut places = Places::new(&cluster);
     close_circles(&mut places, 2);
     a_circle_with_a_call_that_was_passed_on_is_told_at_once(&mut places);
-    transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made(&cluster);
+    transfers_that_cross_between_hosts_all_succeed(&cluster);
 }
 
-/// Two transfers that cross end only when one gives way: soon, long before its deadline.
-fn transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made(cluster: &Cluster) {
+/// Of two transfers that cross, one gives way and runs again.
+fn transfers_that_cross_between_hosts_all_succeed(cluster: &Cluster) {
     cluster.deploy("sync-bank");
     let mut client = cluster.hosts[0].client();
     let keys: Vec<String> = (0..12).map(|key| format!("a{key}")).collect();
@@ -43,28 +41,17 @@ fn transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made(c
         .iter()
         .find(|key| holder(key) != holder(one))
         .expect("grains are spread");
-    let (mut told, mut rounds) = (Vec::new(), 0);
-    while told.len() < CIRCLES && rounds < ROUNDS {
+    for round in 0..ROUNDS {
         let transfer = |from: &str, to: &str, at: usize| {
             let (path, body) = (format!("sync-bank/{from}/transfer"), json!([to, 1]));
             call_in_background(&cluster.hosts[at % 3], path, &body)
         };
-        let both = [transfer(one, other, rounds), transfer(other, one, rounds + 1)];
-        rounds += 1;
-        for (reply, began, ended) in both.map(|thread| thread.join().unwrap()) {
-            if reply.status != 200 {
-                reply.problem(508, "deadlock");
-                told.push(ended - began);
-            }
+        for thread in [transfer(one, other, round), transfer(other, one, round + 1)] {
+            thread.join().unwrap().0.expect(200);
         }
     }
-    assert!(told.len() >= CIRCLES, "{} met in {rounds} rounds", told.len());
-    assert_told_at_once(told);
-    let sum: i64 = [one, other]
-        .map(|key| client.call(&format!("sync-bank/{key}/balance"), "[]").integer())
-        .iter()
-        .sum();
-    assert_eq!(sum, 2 * START);
+    let balances = [one, other].map(|key| client.call(&format!("sync-bank/{key}/balance"), "[]").integer());
+    assert_eq!(balances, [START; 2]);
 }
 
 #[test]
@@ -85,18 +72,18 @@ fn close_circles(places: &mut Places<'_>, hosts: usize) {
         let busy: Vec<Occupied> = seconds.iter().map(|key| occupy(&cluster.hosts[0], key)).collect();
         let call = |host: usize| {
             let next = json!(["probe", firsts[(host + 1) % hosts], "add", [1]]);
-            let path = format!("probe/{}/call", firsts[host]);
+            let path = format!("probe/{}/call_separately", firsts[host]);
             call_in_background(
                 &cluster.hosts[round % 3],
                 path,
-                &json!(["probe", seconds[host], "call", next]),
+                &json!(["probe", seconds[host], "call_separately", next]),
             )
         };
         let calls: Vec<_> = (0..hosts).map(call).collect();
         let closed = close(cluster, &seconds, busy);
         let mut codes = Vec::new();
         for call in calls {
-            let (reply, _, ended) = call.join().unwrap();
+            let (reply, ended) = call.join().unwrap();
             let outcome = reply.value()["value"].take();
             codes.push(outcome["code"].as_str().unwrap().to_owned());
             if outcome["code"] == "deadlock" {
@@ -124,8 +111,12 @@ fn a_circle_with_a_call_that_was_passed_on_is_told_at_once(places: &mut Places<'
         let [busy_one, busy_other] = [0, 2].map(|host| places.take(host));
         let mut client = cluster.hosts[0].client();
         let call = |from: &str, through: &str, to: &str| {
-            let call = json!(["probe", through, "call", ["probe", to, "add", [1]]]);
-            call_in_background(&cluster.hosts[round % 3], format!("probe/{from}/call"), &call)
+            let call = json!(["probe", through, "call_separately", ["probe", to, "add", [1]]]);
+            call_in_background(
+                &cluster.hosts[round % 3],
+                format!("probe/{from}/call_separately"),
+                &call,
+            )
         };
         // The first host remembers where the other grain is, and isn't told that it moves.
         client
@@ -138,7 +129,7 @@ fn a_circle_with_a_call_that_was_passed_on_is_told_at_once(places: &mut Places<'
         let busy = [&busy_one, &busy_other].map(|key| occupy(&cluster.hosts[0], key));
         let calls = [call(&one, &busy_one, &other), call(&other, &busy_other, &one)];
         let closed = close(cluster, &[busy_one, busy_other], busy.into());
-        for (reply, _, ended) in calls.map(|call| call.join().unwrap()) {
+        for (reply, ended) in calls.map(|call| call.join().unwrap()) {
             if reply.value()["value"]["code"] == "deadlock" {
                 told.push(ended.saturating_duration_since(closed));
             }
@@ -169,14 +160,10 @@ pub(crate) fn assert_told_at_once(mut told: Vec<Duration>) {
     soak::measured(&figure, median <= TOLD);
 }
 
-/// Calls on a thread; returns the reply with the call's beginning and end.
-fn call_in_background(host: &Host, path: String, body: &Value) -> JoinHandle<(Reply, Instant, Instant)> {
+/// Calls on a thread; returns the reply with the time of its arrival.
+fn call_in_background(host: &Host, path: String, body: &Value) -> JoinHandle<(Reply, Instant)> {
     let (mut client, body) = (host.client(), body.to_string());
-    std::thread::spawn(move || {
-        let began = Instant::now();
-        let reply = client.call(&path, &body);
-        (reply, began, Instant::now())
-    })
+    std::thread::spawn(move || (client.call(&path, &body), Instant::now()))
 }
 
 /// Probes that nobody has called yet, by the host that they will be on.

@@ -85,7 +85,7 @@ fn calls_return_values_and_errors(host: &Host, language: Language) {
     for mut client in language.connect(&[host.url()]) {
         assert_eq!(client.ok(&deposit(5)), 5);
         let withdraw = |amount: Value| json!({"op": "call", "method": "withdraw", "args": {"amount": amount}});
-        let declined = client.fails(&withdraw(json!(7)), "guest_error", "yes");
+        let declined = client.fails(&withdraw(json!(7)), "guest_error", "no");
         assert_eq!(declined["error"], json!({"Missing": {"amount": 2}}));
         client.fails(&withdraw(json!(-1)), "trap", "no");
         client.fails(&withdraw(json!("7")), "bad_arguments", "no");

@@ -159,8 +159,8 @@ fn slow_keyed_calls_and_reads_outlast_a_dead_host_and_never_deny_a_commit() {
         cluster.migrate(0, &format!("probe/{key}"), at);
     }
     // A grain on another host that has no stored reply says so, which leaves no doubt.
-    let cycle = json!(["probe", "y", "call", ["probe", "x", "add", [1]]]);
-    let outcome = client.send(&keyed("x/call", "cycle", "50s", cycle)).value();
+    let cycle = json!(["probe", "y", "call_separately", ["probe", "x", "add", [1]]]);
+    let outcome = client.send(&keyed("x/call_separately", "cycle", "50s", cycle)).value();
     assert_eq!(outcome["value"]["code"], "deadlock", "{outcome}");
     let trapped = client.send(&keyed("y/trap_now", "trap", "50s", json!([])));
     assert_eq!(trapped.problem(500, "trap")["committed"], "no");

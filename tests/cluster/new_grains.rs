@@ -21,10 +21,10 @@ fn slow_first_calls_run_speculatively_and_once() {
         return;
     }
     let mut cluster = Cluster::start(3);
-    cluster.deploy("counter");
+    cluster.deploy("probe");
     let mut client = cluster.hosts[0].client();
     for key in 0..KEYS {
-        assert_eq!(client.call(&format!("counter/new{key}/add"), "[1]").integer(), 1);
+        assert_eq!(client.call(&format!("probe/new{key}/add"), "[1]").integer(), 1);
     }
     // A host that is suspected for a moment makes the others take two rounds.
     assert!(total(&cluster, SPECULATIONS) > 0);
@@ -32,24 +32,21 @@ fn slow_first_calls_run_speculatively_and_once() {
     // Looking at an absent grain leaves a promise on its replicas, which later refuse all lower ballots in its slot.
     // The host that misses this asks too low.
     cluster.hosts[2].stop();
-    cluster.hosts[0].served("counter/sink/add", "[0]");
+    cluster.hosts[0].served("probe/sink/add", "[0]");
     for key in 0..KEYS {
-        let path = format!("/v1/dead-letters?type=counter&key=absent{key}");
+        let path = format!("/v1/dead-letters?type=probe&key=absent{key}");
         client.fetch(&path).expect(200);
     }
     // Messages for it are queued until the dial fails, which no metric shows.
     std::thread::sleep(2 * DIAL_TIMEOUT);
     cluster.hosts[2].start_again();
     cluster.settle();
-    for key in 0..KEYS {
-        let (method, args, result) = [("add", "[1]", 1), ("mirror", r#"["sink"]"#, 0)][key % 2];
-        assert_eq!(
-            client.call(&format!("counter/absent{key}/{method}"), args).integer(),
-            result
-        );
+    for key in (0..KEYS).step_by(2) {
+        assert_eq!(client.call(&format!("probe/absent{key}/add"), "[1]").integer(), 1);
+        // Unlike a transaction's, this call would outlast its caller's abort.
+        let path = format!("probe/absent{}/call_separately", key + 1);
+        let outcome = client.call(&path, r#"["probe", "sink", "add", [1]]"#).value();
+        assert_eq!(outcome["value"], 1 + key / 2, "an aborted turn calls nobody");
     }
     assert!(total(&cluster, ABORTED) > 0);
-    let sink = client.fetch("/v1/grains/counter/sink/get");
-    let commits: usize = sink.expect(200).header("granary-seq").unwrap().parse().unwrap();
-    assert_eq!(commits, 1 + KEYS / 2, "an aborted turn calls nobody");
 }

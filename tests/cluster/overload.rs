@@ -19,7 +19,10 @@ fn slow_a_host_refuses_the_surplus_that_others_pass_on_to_it() {
     cluster.deploy("probe");
     let keys: Vec<usize> = (0..200)
         .filter(|key| {
-            cluster.hosts[0].client().call(&path(*key), "[1]").expect(200);
+            cluster.hosts[0]
+                .client()
+                .call(&format!("probe/busy-{key}/add"), "[1]")
+                .expect(200);
             cluster.holder(&format!("probe/busy-{key}")) == 0
         })
         .take(40)

@@ -82,7 +82,7 @@ impl World {
     /// Deploys the second revision, or rolls it back.
     fn toggle_revision(&mut self) {
         let reply = match self.is_upgraded {
-            true => self.client().send(&Request::new("POST", "/v1/modules/shape/rollback")),
+            true => self.client().roll_back("shape"),
             false => self.client().deploy("shape", &built::module_bytes("shape-2")),
         };
         assert!(reply.status < 300, "{}", reply.text());

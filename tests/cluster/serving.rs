@@ -45,7 +45,7 @@ fn smoke_any_host_takes_any_call_deploys_for_all_and_knows_of_all_grains() {
 fn slow_grains_call_one_another_across_hosts_and_circles_are_refused_at_once() {
     let cluster = Cluster::start(3);
     cluster.deploy("counter");
-    cluster.deploy("sync-bank");
+
     cluster.deploy("probe");
     for key in 0..20 {
         let from = &cluster.hosts[key % 3];

@@ -71,7 +71,7 @@ fn slow_what_was_under_way_on_a_host_that_stops_is_finished_there() {
     let fan_out = |parent: &str, held: &str| {
         let mut calls: Vec<Value> = vec![call(held, "wait_at", json!([gate]))];
         calls.extend(children.iter().map(|child| call(child, "add", json!([1]))));
-        let path = format!("/v1/grains/probe/{parent}/call_all");
+        let path = format!("/v1/grains/probe/{parent}/call_all_separately");
         let mut client = cluster.hosts[0].client();
         let request = Request::new("POST", path).header("granary-timeout", "60s");
         client.write(&request.body(json!([calls]).to_string())).unwrap();

@@ -1,4 +1,6 @@
 //! Traces: what a request has led to on all hosts, for a collector.
+//!
+//! **Not here:** the spans of a transaction (`holds.rs`).
 
 use granary_tests::collector::Collector;
 use granary_tests::{Cluster, Request, wait};
@@ -17,7 +19,7 @@ fn slow_a_request_is_followed_through_grains_and_hosts() {
     let mut places = Places::new(&cluster);
     let [near, far] = [1, 2].map(|host| places.take(host));
     let call = |trace: &str, flags: &str, key: &str, callee: serde_json::Value| {
-        let request = Request::new("POST", format!("/v1/grains/probe/{key}/call"))
+        let request = Request::new("POST", format!("/v1/grains/probe/{key}/call_separately"))
             .header("traceparent", &format!("00-{trace}-00f067aa0ba902b7-{flags}"))
             .body(callee.to_string());
         cluster.hosts[0].client().send(&request).expect(200);
@@ -33,7 +35,7 @@ fn slow_a_request_is_followed_through_grains_and_hosts() {
             "\
 POST /v1/grains/{{type}}/{{key}}/{{method}} 200
   to {near_host}
-    probe.call
+    probe.call_separately
       turn
         to {far_host}
           probe.{method}

@@ -170,9 +170,7 @@ fn slow_deploys_restarts_a_join_and_a_stop_fail_no_transfer() {
         transfers.progress();
         host.restart();
         transfers.progress();
-        host.client()
-            .send(&Request::new("POST", "/v1/modules/teller/rollback"))
-            .expect(200);
+        host.client().roll_back("teller").expect(200);
         for _ in 0..2 {
             cluster.admit(prepared_member(port::own(), &[]));
         }

@@ -90,11 +90,11 @@ test('the busiest grains are compared by what one likes', async () => {
 test('waits are drawn while they last, and deadlocks are remembered', async () => {
   await go('Waits');
   const call = (type, key, method, args) => ({ grain_type: type, key, method, args });
-  const slow = hosts[1].call('probe/first', 'call', call('probe', 'second', 'sleep_ms', [4000]));
+  const slow = hosts[1].call('probe/first', 'call_separately', call('probe', 'second', 'sleep_ms', [4000]));
   await row('probe/first').getByText('probe/second').waitFor();
   await sound(page, 'waits');
   await slow;
-  await hosts[2].call('probe/one', 'call', call('probe', 'two', 'call', ['probe', 'one', 'get', []]));
+  await hosts[2].call('probe/one', 'call_separately', call('probe', 'two', 'call_separately', ['probe', 'one', 'get', []]));
   await row('deadlock').first().waitFor();
 });
 

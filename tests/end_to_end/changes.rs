@@ -107,7 +107,7 @@ fn the_history_lists_deploys_and_a_rollback_undoes_the_last_as_a_whole() {
 #[test]
 fn slow_a_rollback_drops_the_fields_that_its_deploy_added_and_says_so() {
     let host = start();
-    host.client().send(&trade("left", "a", None)).expect(200);
+    host.client().send(&trade("left", "a", "trade")).expect(200);
     let dropped = "the data in `notes` would be dropped from 1 of 1, such as right/stock-a";
     let tried = granary(&host, &["rollback", "--dry-run"]);
     assert!(tried.ok().contains(dropped), "{tried:?}");
@@ -139,8 +139,7 @@ fn slow_one_type_is_not_rolled_back_from_under_another_that_may_call_it() {
         "{said}"
     );
     assert!(said.contains("--allow trader-2.annotate,trader-2.remind"), "{said}");
-    let of_one_type = Request::new("POST", "/v1/modules/trader-2/rollback");
-    host.client().send(&of_one_type).problem(409, "breaking_change");
+
     granary(
         &host,
         &["rollback", "trader-2", "--allow=trader-2.annotate,trader-2.remind"],
@@ -175,8 +174,7 @@ fn pending_work_that_would_not_fit_stops_a_deploy_and_a_rollback() {
         said.contains("pending work for `annotate` would no longer fit: 2 schedules"),
         "{said}"
     );
-    let of_one_type = Request::new("POST", "/v1/modules/right/rollback");
-    host.client().send(&of_one_type).problem(409, "breaking_change");
+    host.client().roll_back("right").problem(409, "breaking_change");
 
     let allowed = "&allow=left.annotate,left.remind,right.annotate,right.remind";
     host.client()
@@ -203,7 +201,7 @@ fn pending_work_that_would_not_fit_stops_a_deploy_and_a_rollback() {
     assert_eq!(revisions(&host), [1, 1]);
 }
 
-/// Rolls back while a turn of `trader-2` waits between its `take` and its `annotate`.
+/// Rolls back while `trade_separately` of `trader-2` waits between its `take` and its `annotate`.
 fn overtake(host: &Host, key: &str, begin: impl FnOnce(&mut Client)) -> Client {
     let mut caller = host.client();
     begin(&mut caller);
@@ -222,7 +220,7 @@ fn overtake(host: &Host, key: &str, begin: impl FnOnce(&mut Client)) -> Client {
 #[test]
 fn a_keyed_call_that_a_rollback_overtakes_runs_again_without_repeating_its_calls() {
     let host = start();
-    let request = trade("left", "a", Some("gate")).header("idempotency-key", "k");
+    let request = trade("left", "a", "trade_separately").header("idempotency-key", "k");
     let reply = overtake(&host, "a", |caller| caller.write(&request).unwrap())
         .read()
         .unwrap();
@@ -233,7 +231,7 @@ fn a_keyed_call_that_a_rollback_overtakes_runs_again_without_repeating_its_calls
 #[test]
 fn slow_it_fails_if_the_older_code_would_make_other_calls() {
     let host = start();
-    let request = trade("left", "dear", Some("gate")).header("idempotency-key", "k");
+    let request = trade("left", "dear", "trade_separately").header("idempotency-key", "k");
     let reply = overtake(&host, "dear", |caller| caller.write(&request).unwrap())
         .read()
         .unwrap();
@@ -244,7 +242,7 @@ fn slow_it_fails_if_the_older_code_would_make_other_calls() {
 #[test]
 fn slow_a_call_without_a_key_that_has_changed_another_grain_does_not_run_again() {
     let host = start();
-    let request = trade("left", "a", Some("gate"));
+    let request = trade("left", "a", "trade_separately");
     let reply = overtake(&host, "a", |caller| caller.write(&request).unwrap())
         .read()
         .unwrap();
@@ -255,7 +253,7 @@ fn slow_a_call_without_a_key_that_has_changed_another_grain_does_not_run_again()
 #[test]
 fn slow_a_message_that_a_rollback_overtakes_is_retried() {
     let host = start();
-    let send = Request::new("POST", "/v1/send/left/a/trade").body(r#"["right", "gate"]"#);
+    let send = Request::new("POST", "/v1/send/left/a/trade_separately").body(r#"["right"]"#);
     overtake(&host, "a", |caller| assert!(caller.send(&send).status < 300));
     wait::until_equal("the message has run", (1, 1), || counts(&host, "left", "a"));
     assert_eq!(

@@ -37,8 +37,8 @@ fn smoke_what_keeps_trapping_becomes_a_dead_letter_that_can_be_retried_or_droppe
     assert_eq!(host.metric("granary_failed_turns_total"), Some(10.0));
     assert_eq!(
         read(&host, "d", "received"),
-        json!([1]),
-        "retries do not repeat a turn's calls"
+        json!([]),
+        "each attempt's call is undone with it"
     );
     assert!(host.stop().success());
     host.start_again();
@@ -63,6 +63,7 @@ fn smoke_what_keeps_trapping_becomes_a_dead_letter_that_can_be_retried_or_droppe
         "retrying 1 dead letter"
     );
     until_received(&host, "b", json!([2, 1]));
+    until_received(&host, "d", json!([1]));
     granary(&host, &["dead-letters", "retry", "courier/b", &id]).expect(1);
     assert_eq!(
         granary(&host, &["dead-letters", "drop", "courier/c", "--all"]).ok(),
@@ -104,6 +105,6 @@ fn slow_a_message_that_no_longer_fits_is_a_dead_letter_at_once_and_survives_a_ro
         .send(&Request::new("POST", "/v1/dead-letters/t/b/retry"))
         .expect(200);
     until_drained(&host, "t/b");
-    client.send(&Request::new("POST", "/v1/modules/t/rollback")).expect(200);
+    client.roll_back("t").expect(200);
     assert_eq!(until_listed(&host, "", 1)[0]["code"], "unknown_method");
 }

@@ -2,7 +2,7 @@
 
 use granary_tests::cli::granary;
 use granary_tests::{Host, Reply, Request, built};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// `values-2` refuses the first grain, drops an undeclared field of the next two, and a declared one of the last.
 fn start() -> Host {
@@ -17,8 +17,11 @@ fn start() -> Host {
 }
 
 fn dry_run(host: &Host, kind: &str, query: &str, module: &[u8]) -> Reply {
-    let request = Request::new("POST", format!("/v1/modules/{kind}/dry-run?{query}"));
-    host.client().send(&request.body(module))
+    host.client().send(&Request::dry_run(kind, module, query))
+}
+
+fn check(host: &Host, kind: &str, query: &str, module: &[u8]) -> Value {
+    dry_run(host, kind, query, module).value()["types"][0]["check"].take()
 }
 
 fn logs(host: &Host) -> String {
@@ -46,19 +49,19 @@ fn a_dry_run_reports_failures_and_dropped_fields_and_changes_nothing() {
         ],
         "pending": [], "pending_skipped": [],
     });
-    let mut report = dry_run(&host, "values", "allow_breaking=true", &module).value();
+    let mut report = check(&host, "values", "&allow_breaking=true", &module);
     let breaking = report.as_object_mut().unwrap().remove("breaking").unwrap();
     assert_eq!(breaking[0]["allowed"], true);
     assert_eq!(report, expected);
     assert_eq!(observe(), before);
     assert!(!logs(&host).contains("checking"));
 
-    let sample = dry_run(&host, "values", "allow_breaking=true&sample=2", &module).value();
+    let sample = check(&host, "values", "&allow_breaking=true&sample=2", &module);
     assert_eq!((&sample["checked"], &sample["complete"]), (&json!(2), &json!(false)));
-    dry_run(&host, "values", "", &module).problem(409, "breaking_change");
-    dry_run(&host, "values", "sample=0", &module).problem(400, "bad_arguments");
+    assert_eq!(check(&host, "values", "", &module)["breaking"][0]["allowed"], false);
+    dry_run(&host, "values", "&sample=0", &module).problem(400, "bad_arguments");
     dry_run(&host, "values", "", b"no module").problem(422, "bad_module");
-    assert_eq!(dry_run(&host, "new", "", &module).value()["checked"], 0);
+    assert_eq!(check(&host, "new", "", &module)["checked"], 0);
     host.client().fetch("/v1/modules/new").expect(404);
 }
 
@@ -94,7 +97,7 @@ fn slow_a_dry_run_sees_grains_that_are_only_in_memory() {
     let module = built::module_bytes("probe-volatile");
     host.client().deploy("probe", &module).expect(201);
     host.client().call("probe/a/add", "[1]").expect(200);
-    let report = dry_run(&host, "probe", "", &granary_tests::releases::revised(&module, 1)).value();
+    let report = check(&host, "probe", "", &granary_tests::releases::revised(&module, 1));
     assert_eq!(
         (&report["checked"], &report["failed"]),
         (&json!(1), &json!(0)),

@@ -109,11 +109,11 @@ fn slow_a_bad_request_or_response_changes_nothing() {
                 .contains("panicked")
         );
     }
-    assert_eq!(host.client().call("site/a/writes", "[]").integer(), 0);
     assert_eq!(
         app.send(&post("/?error", b"")).problem(422, "guest_error")["error"],
         "no such thing"
     );
+    assert_eq!(host.client().call("site/a/writes", "[]").integer(), 0);
     app.send(&post("/", &[0; 3000])).expect(201);
 }
 

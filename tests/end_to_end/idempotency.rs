@@ -23,7 +23,7 @@ fn probe() -> (Host, Client) {
     (host, client)
 }
 
-/// a adds 7 and calls m. m calls b, which adds 3 and commits, and at the same time a slow grain. The kill comes while a
+/// Each call commits alone: a adds 7 and calls m, and m calls both b, which adds 3, and a slow grain. The kill comes while a
 /// and m wait for the slow one: b has committed, a and m have not.
 #[test]
 fn a_retry_after_the_caller_was_killed_has_one_effect_in_each_grain() {
@@ -33,8 +33,8 @@ fn a_retry_after_the_caller_was_killed_has_one_effect_in_each_grain() {
         {"grain_type": "probe", "key": "b", "method": "add", "args": [3]},
         {"grain_type": "probe", "key": "slow", "method": "add", "args": [0]},
     ]);
-    let body = json!([7, "probe", "m", "call_all", [calls]]).to_string();
-    let request = keyed("probe/a/pass_on", "k", &body);
+    let body = json!([7, "probe", "m", "call_all_separately", [calls]]).to_string();
+    let request = keyed("probe/a/pass_on_separately", "k", &body);
     let mut killed = host.client();
     killed.write(&request).unwrap();
     wait::until_equal("the callee has committed", 3, || value(&mut client, "b"));

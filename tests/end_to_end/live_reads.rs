@@ -20,7 +20,7 @@ fn a_live_read_follows_everything_that_it_has_read() {
     live_reads::a_page_follows_all_that_it_shows(&[&host]);
     live_reads::a_failed_read_follows_its_callees(&[&host]);
     live_reads::a_read_beyond_the_limits_ends(&[&host]);
-    live_reads::only_edition_3_follows(&host);
+    live_reads::a_callees_type_is_followed(&host);
 }
 
 #[test]

@@ -47,7 +47,12 @@ fn small_grains_share_instances_through_traps_restarts_and_crashes() {
         let checksum = client.call("probe/large/checksum", "").value();
         client.call("probe/1/trap_after_write", "[100]").problem(500, "trap");
         client.call("probe/2/grow", "[3]").expect(200);
-        // Each of these grains holds an instance while it waits for the next.
+        for depth in 0..10 {
+            client
+                .call(&format!("probe/chain{}/add", "%2B".repeat(depth)), "[1]")
+                .expect(200);
+        }
+        // Each of those grains holds an instance while it waits for the next.
         assert_eq!(client.call("probe/chain/chain", "[9]").integer(), 9);
         add(&mut client, 2);
         until_metric(&host, "granary_parked_grains", (GRAINS + 10) as f64);

@@ -1,4 +1,4 @@
-//! `granary dev` fails a read of edition 3 that changes the saved state. Other hosts do not check.
+//! `granary dev` fails a read that changes the saved state. Other hosts do not check.
 
 use std::fs;
 use std::process::Command;

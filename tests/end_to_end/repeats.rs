@@ -94,7 +94,11 @@ impl Kind {
         let (verb, path, body) = match self {
             Kind::Value => ("POST", "/add", "[5]".to_owned()),
             Kind::GuestError => ("POST", "/fail_after_write", "[5]".to_owned()),
-            Kind::PassedOn => ("POST", "/pass_on", format!(r#"[5, "probe", "{key}", "get", []]"#)),
+            Kind::PassedOn => (
+                "POST",
+                "/pass_on_separately",
+                format!(r#"[5, "probe", "{key}", "get", []]"#),
+            ),
             Kind::Deletion => ("DELETE", "", String::new()),
         };
         let request = Request::new(verb, format!("/v1/grains/probe/{key}{path}")).header("idempotency-key", key);
@@ -104,7 +108,11 @@ impl Kind {
     fn check_reply(self, reply: Reply) {
         match self {
             Kind::Value => assert_eq!(reply.integer(), 5),
-            Kind::GuestError => assert_eq!(reply.problem(422, "guest_error")["committed"], "yes"),
+            Kind::GuestError => {
+                // Only the stored error still has this value after a later add.
+                let problem = reply.problem(422, "guest_error");
+                assert_eq!([&problem["committed"], &problem["error"]], ["no", "the value is 5 now"]);
+            }
             Kind::PassedOn => assert_eq!(reply.problem(508, "deadlock")["committed"], "yes"),
             Kind::Deletion => assert_eq!(reply.expect(204).status, 204),
         }
@@ -121,8 +129,8 @@ impl Kind {
     /// The grain's value after the request.
     fn after(self) -> i64 {
         match self {
-            Kind::Deletion => 0,
-            Kind::Value | Kind::GuestError | Kind::PassedOn => 5,
+            Kind::Deletion | Kind::GuestError => 0,
+            Kind::Value | Kind::PassedOn => 5,
         }
     }
 
@@ -215,7 +223,7 @@ fn slow_whichever_host_of_three_is_killed_at_whatever_step_a_repeat_finds_one_ef
             let key = format!("{kind:?}-{step:?}-{killed}");
             let client = &mut cluster.hosts[1].client();
             kind.prepare(client, &key);
-            assert_eq!(value(client, &key), kind.before());
+            assert_eq!(client.call(&format!("probe/{key}/add"), "[0]").integer(), kind.before());
             cluster.migrate(0, &format!("probe/{key}"), 0);
             let killer = Killer::attach(&cluster.hosts[killed], step);
             if let Ok(reply) = client.try_send(&kind.request(&key))

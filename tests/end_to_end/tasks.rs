@@ -14,7 +14,7 @@ use granary_tests::{Client, Cluster, Host, Reply, Request, built, postgres, reco
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::own_crate::new_script_of_edition_2;
+use crate::own_crate::new_script;
 use crate::typescript::{has_tools, link_packages};
 
 const HOUR: &str = "[3600000]";
@@ -62,12 +62,13 @@ fn every_kind_of_wait(host: &Host) {
             1
         );
     }
-    for (method, code) in [
-        ("refuse", "guest_error"),
-        ("failing", "guest_error"),
-        ("nope", "unknown_method"),
+    // A method that another grain lacks would be awaited, but no deploy can reach the task's own grain.
+    for (key, method, code) in [
+        ("callee", "refuse", "guest_error"),
+        ("callee", "failing", "guest_error"),
+        ("calls", "nope", "unknown_method"),
     ] {
-        let args = json!(["callee", method]).to_string();
+        let args = json!([key, method]).to_string();
         assert_eq!(call(host, "worker/calls/relay_error", &args).value(), code);
     }
     let failed = call(host, "worker/calls/failing", "[]");
@@ -89,10 +90,9 @@ fn every_kind_of_wait(host: &Host) {
 
     let server = WebServer::start(|_, _| (200, "grüß".into()));
     let args = json!([server.url("/page")]).to_string();
-    call(host, "worker/waits/download", &args).problem(409, "origin_not_allowed");
-    drop_report(host, "worker/waits", "origin_not_allowed");
+    let download = start(host, "worker/waits/download", &args);
     server.allow(host, "worker");
-    assert_eq!(call(host, "worker/waits/download", &args).value(), "grüß");
+    assert_eq!(result(host, &download).value(), "grüß", "it has waited for its origin");
 }
 
 fn signals(host: &Host) {
@@ -182,7 +182,7 @@ fn operators(host: &Host) {
 fn traps(host: &Host) {
     call(host, "worker/fragile/set_broken", "[true]").expect(200);
     let fragile = start(host, "worker/fragile/fragile", "[]");
-    let relay = start(host, "worker/calls/relay_error", r#"["trapping", "trap"]"#);
+
     wait::until_equal("the task is paused", json!("paused"), || {
         view(host, &fragile)["state"].take()
     });
@@ -214,7 +214,7 @@ fn traps(host: &Host) {
     assert_eq!(result(host, &fragile).value(), "done");
     assert_eq!(view(host, &stalled)["waits"], json!([]));
     granary(host, &["tasks", "kill", "worker/fragile", id(&stalled)]).ok();
-    assert_eq!(result(host, &relay).value(), "trap");
+
     assert_eq!(granary(host, &["dead-letters"]).ok(), "");
 }
 
@@ -456,7 +456,7 @@ fn slow_typescript_tasks_do_the_same() {
         return;
     }
     let (mut host, directory) = (Host::start(), TempDir::new().unwrap());
-    let project = new_script_of_edition_2(directory.path(), "workers");
+    let project = new_script(directory.path(), "workers");
     link_packages(&project, "project", &["package.json"]);
     let script = fs::read_to_string(built::repository().join("guest-sdk/typescript/test/guests/worker.ts")).unwrap();
     fs::write(project.join("src/index.ts"), &script).unwrap();

@@ -94,45 +94,37 @@ fn a_deadlock_that_is_passed_on_keeps_its_code(host: &Host) {
 }
 
 #[test]
-fn slow_crossing_transfers_do_not_wait_for_each_other() {
+fn slow_crossing_transfers_all_succeed() {
     let host = Host::start();
     host.deploy("sync-bank");
     let mut client = host.client();
     client.call("sync-bank/alice/deposit", "[1000]").expect(200);
     client.call("sync-bank/bob/deposit", "[1000]").expect(200);
-    let mut deadlocks = 0;
     for _ in 0..200 {
         let there = call_in_background(host.address(), "sync-bank/alice/transfer", r#"["bob", 1]"#);
         let back = call_in_background(host.address(), "sync-bank/bob/transfer", r#"["alice", 1]"#);
-        for (reply, took) in [there.join().unwrap(), back.join().unwrap()] {
-            if reply.status != 200 {
-                told_at_once(took);
-                let code = reply.json()["code"].as_str().unwrap().to_owned();
-                assert!(code == "deadlock" || code == "guest_error", "{}", reply.text());
-                assert!(reply.text().contains("deadlock"), "{}", reply.text());
-                deadlocks += 1;
-            }
+        for (reply, _) in [there.join().unwrap(), back.join().unwrap()] {
+            reply.expect(200);
         }
     }
-    println!("{deadlocks} deadlocks among 400 transfers");
     let balances = ["alice", "bob"].map(|key| client.fetch(&format!("/v1/grains/sync-bank/{key}/balance")).integer());
-    assert_eq!(
-        balances.iter().sum::<i64>(),
-        2000,
-        "no money is made or lost: {balances:?}"
-    );
+    assert_eq!(balances, [1000, 1000]);
 }
 
 /// a waits for m1, b for m2; then m1 calls b, and m2 calls a. The middle grains are busy until a and b wait for them,
-/// so the circle closes every time. The call that closes it fails.
+/// so the circle closes every time. The call that closes it fails, because all are non-atomic.
 fn a_circle_of_suspended_turns_is_found_once(host: &Host) {
     for round in 0..5 {
         let key = |name: &str| format!("{name}-{round}");
         let busy = ["m1", "m2"].map(|middle| occupy(host, &key(middle)));
         let through = |from: &str, middle: &str, to: &str| {
             let call = json!(["probe", key(to), "add", [1]]);
-            let body = forward(&key(middle), "call", call);
-            call_in_background(host.address(), &format!("probe/{}/call", key(from)), &body.to_string())
+            let body = forward(&key(middle), "call_separately", call);
+            call_in_background(
+                host.address(),
+                &format!("probe/{}/call_separately", key(from)),
+                &body.to_string(),
+            )
         };
         let calls = [through("a", "m1", "b"), through("b", "m2", "a")];
         let mut asking = host.client();

@@ -31,13 +31,11 @@ fn get(client: &mut Client, key: &str, method: &str) -> i64 {
     client.fetch(&format!("/v1/grains/shape/{key}/{method}")).integer()
 }
 
-fn post(client: &mut Client, path: &str) -> Reply {
-    client.send(&Request::new("POST", format!("/v1/modules/shape/{path}")))
-}
-
 /// Upgrades all grains, and waits for the end.
 fn upgrade_all(client: &mut Client) -> Value {
-    post(client, "upgrade").expect(202);
+    client
+        .send(&Request::new("POST", "/v1/modules/shape/upgrade"))
+        .expect(202);
     wait::until("all grains were tried", || {
         let status = client.fetch("/v1/modules/shape/upgrade").value();
         (status["running"] == false).then_some(status)
@@ -53,8 +51,8 @@ fn smoke_a_type_goes_back_with_all_its_states() {
     assert_eq!(client.call("shape/written/add", "[2]").integer(), 7);
     assert_eq!(get(&mut client, "stuck-error", "shape"), 1);
 
-    let back = post(&mut client, "rollback").expect(200).json();
-    assert_eq!(back["revision"], 1, "{back}");
+    let back = client.roll_back("shape").expect(200).json();
+    assert_eq!(back["types"][0]["module"]["revision"], 1, "{back}");
     let status = upgrade_all(&mut client);
     assert_eq!((&status["failed"], &status["left"]), (&json!(0), &json!(0)), "{status}");
     for (key, value) in [
@@ -67,7 +65,7 @@ fn smoke_a_type_goes_back_with_all_its_states() {
         assert_eq!(get(&mut client, key, "get"), value, "{key}");
         assert_eq!(get(&mut client, key, "shape"), 1, "{key}");
     }
-    post(&mut client, "rollback").problem(409, "no_revision");
+    client.roll_back("shape").problem(409, "no_revision");
 
     host.kill();
     host.start_again();

@@ -45,12 +45,6 @@ fn fetch(client: &mut Client, key: &str, method: &str) -> (Value, u32) {
     (reply.value(), revision)
 }
 
-fn back(client: &mut Client) {
-    client
-        .send(&Request::new("POST", "/v1/modules/values/rollback".to_owned()))
-        .expect(200);
-}
-
 /// Writes, so that a later rollback doesn't return to the state from before.
 fn touch(client: &mut Client, key: &str) {
     client.call(&format!("values/{key}/touch"), "[]").expect(200);
@@ -75,7 +69,7 @@ fn every_bit_of_a_state_is_there_after_a_deploy_and_a_rollback() {
         assert_eq!(fetch(&mut client, key, "look"), (before.clone(), 2));
         touch(&mut client, key);
     }
-    back(&mut client);
+    client.roll_back("values").expect(200);
     for (key, before) in keys.iter().zip(&before) {
         assert_eq!(fetch(&mut client, key, "look"), (before.clone(), 1));
     }
@@ -92,7 +86,7 @@ fn slow_a_rollback_that_would_round_a_float_is_refused() {
     client.deploy("values", &second()).expect(201);
     client.call("values/exact/put_ratio", "[0.5]").expect(200);
     client.call("values/rounded/put_ratio", "[0.3]").expect(200);
-    back(&mut client);
+    client.roll_back("values").expect(200);
     assert_eq!(fetch(&mut client, "exact", "ratio"), (0.5.into(), 1));
     assert_eq!(fetch(&mut client, "rounded", "ratio"), (0.3.into(), 2));
     let reason = reason(&mut client, "rounded");

@@ -8,26 +8,26 @@ use crate::world::World;
 scenarios! {
     on_hosts: [stateless_calls, failures_are_values, floats_keep_their_bits],
     virtual_only: [
-        own_error_commits,
+        own_error_is_undone,
         errors_have_statuses,
         read_creates_no_grain,
         refusals_keep_their_code,
         read_commits_nothing,
         replies_keep_their_order,
         depth_is_limited,
-        callee_outlasts_a_trap,
+        separate_call_outlasts_a_trap,
     ],
 }
 
-fn own_error_commits(world: &mut dyn World) {
+fn own_error_is_undone(world: &mut dyn World) {
     world.deploy("probe");
     assert_eq!(world.call("probe/a/add", json!([1])), 1);
     let failure = world.fail("probe/a/fail_after_write", json!([4]), (422, "guest_error"));
     assert_eq!(failure.error, "the value is 5 now");
-    assert_eq!(failure.committed, "yes");
-    assert_eq!(world.read("probe/a/get"), 5);
+    assert_eq!(failure.committed, "no");
+    assert_eq!(world.read("probe/a/get"), 1);
     let failure = world.fail("probe/a/fail_status", json!([]), (409, "guest_error"));
-    assert_eq!(failure.error, json!({"Conflict": {"value": 5}}));
+    assert_eq!(failure.error, json!({"Conflict": {"value": 1}}));
 }
 
 fn errors_have_statuses(world: &mut dyn World) {
@@ -90,8 +90,13 @@ fn stateless_calls(world: &mut dyn World) {
         let reply = world.invoke("probe-stateless/a/add_to", json!([["x", "y"]]), Some("k"));
         assert_eq!(reply.unwrap(), json!([1, 1]));
     }
-    let outcome = world.call("probe/x/call", json!(["probe-stateless", "a", "add_to", [["x"]]]));
-    assert_eq!(outcome["code"], "deadlock", "{outcome}");
+    for (method, code) in [("call", "effect_not_allowed"), ("call_separately", "deadlock")] {
+        let outcome = world.call(
+            &format!("probe/x/{method}"),
+            json!(["probe-stateless", "a", "add_to", [["x"]]]),
+        );
+        assert_eq!(outcome["code"], code, "{outcome}");
+    }
 }
 
 fn failures_are_values(world: &mut dyn World) {
@@ -123,7 +128,7 @@ fn depth_is_limited(world: &mut dyn World) {
     assert!(!failure.retryable, "it is as deep the next time");
 }
 
-fn callee_outlasts_a_trap(world: &mut dyn World) {
+fn separate_call_outlasts_a_trap(world: &mut dyn World) {
     world.deploy("probe");
     let args = json!([5, "probe", "b", "add", [3]]);
     world.fail("probe/a/call_then_trap", args, (500, "trap"));

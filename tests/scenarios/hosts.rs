@@ -218,9 +218,6 @@ impl World for Hosts {
             schedules: each(&effects["schedules"], |it| it["args"].clone()),
             message_count: count("message_count"),
             messages: each(&effects["messages"], |it| it["args"].clone()),
-            failed_attempts: each(&effects["retries"], |it| it["attempts"].as_u64().unwrap())
-                .iter()
-                .sum(),
             request_count: count("request_count"),
             dead_letters,
         }

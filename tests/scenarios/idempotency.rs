@@ -53,11 +53,15 @@ fn reply_outlasts_a_deletion(world: &mut dyn World) {
     assert_eq!(world.read("probe/a/get"), 1);
 }
 
-/// The grain adds 1 and calls itself, which fails. It passes that failure on, and its addition stands.
+/// The grain adds 1 and calls itself, which fails. Its non-atomic method passes that failure on, and the addition stands.
 fn passed_on_failure_is_stored(world: &mut dyn World) {
     world.deploy("probe");
     for _ in 0..2 {
-        let reply = world.invoke("probe/a/pass_on", json!([1, "probe", "a", "get", []]), Some("k"));
+        let reply = world.invoke(
+            "probe/a/pass_on_separately",
+            json!([1, "probe", "a", "get", []]),
+            Some("k"),
+        );
         let failure = failure(reply, (508, "deadlock"));
         assert_eq!(failure.committed, "yes");
         assert!(!failure.retryable, "another key would add again");
@@ -78,13 +82,14 @@ fn trap_is_not_stored(world: &mut dyn World) {
     for _ in 0..2 {
         let reply = world.invoke("probe/a/fail_after_write", json!([4]), Some("failing"));
         assert_eq!(failure(reply, (422, "guest_error")).error, "the value is 4 now");
+        world.call("probe/a/add", json!([1]));
     }
     for _ in 0..2 {
         let reply = world.invoke("probe/a/trap_after_write", json!([4]), Some("trapping"));
         failure(reply, (500, "trap"));
     }
-    assert_eq!(world.read("probe/a/get"), 4);
-    assert_eq!(add(world, "trapping", 1).unwrap(), 5, "its key is still free");
+    assert_eq!(world.read("probe/a/get"), 2);
+    assert_eq!(add(world, "trapping", 1).unwrap(), 3, "its key is still free");
 }
 
 fn no_reply_is_evicted(world: &mut dyn World) {

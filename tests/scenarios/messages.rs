@@ -21,11 +21,12 @@ fn sent_only_by_a_commit(world: &mut dyn World) {
     world.call("courier/a/send", json!(["courier", "b", "record_internal", [5]]));
     world.call("courier/a/forward", json!(["a", "to itself"]));
     world.until_drained("courier/a");
-    assert_eq!(world.read("courier/b/received"), json!([1, 3, 4, 5]));
+    assert_eq!(world.read("courier/b/received"), json!([1, 5]));
+    assert_eq!(world.until_dead("courier/b").code, "guest_error");
     assert_eq!(world.read("courier/a/received"), json!(["to itself"]));
     if let Some(hosts) = world.hosts() {
         // The idle sender commits the last acknowledgements when it is woken.
-        world.until_equal(5.0, || hosts.metric("granary_messages_delivered_total"));
+        world.until_equal(4.0, || hosts.metric("granary_messages_delivered_total"));
     }
 }
 

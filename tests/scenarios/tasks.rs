@@ -2,7 +2,7 @@
 //!
 //! **Not here:** what the TypeScript twins of the guests must pass too (`end_to_end/tasks.rs`). Those run only on hosts.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::world::{World, failure};
 
@@ -20,17 +20,19 @@ fn stateless_callee_writes_once(world: &mut dyn World) {
     for guest in ["worker", "probe", "probe-stateless"] {
         world.deploy(guest);
     }
-    let args = |method: &str, args: Value| json!(["probe-stateless", "any", method, args]);
     for (method, given, expected) in [
         ("add_to", json!([["a", "a"]]), json!([1, 2])),
         ("nest", json!([2]), json!(2)),
-        ("add_to", json!([7]), json!("bad_arguments")),
+        ("nest", json!(["two"]), json!("bad_arguments")),
         ("absent", json!([]), json!("unknown_method")),
     ] {
-        assert_eq!(world.call("worker/a/forward", args(method, given)), expected);
+        // Without a limit, the host would repeat the last two until a deploy repairs them.
+        let args = json!(["probe-stateless", "any", method, given, 0]);
+        assert_eq!(world.call("worker/a/forward", args), expected);
     }
     // The calls wait in the outbox while it is paused, so no step has made them by itself.
-    let start = |key: &str| world.start(&format!("worker/{key}/forward"), args("add_to", json!([["b"]])));
+    let args = json!(["probe-stateless", "any", "add_to", [["b"]]]);
+    let start = |key: &str| world.start(&format!("worker/{key}/forward"), args.clone());
     world.set_paused("worker/a", true);
     let mut tasks = Vec::from(["a"; 3].map(start));
     assert_eq!(world.call("probe/b/add", json!([0])), 0);

@@ -6,7 +6,6 @@ use granary_core::rng::Rng;
 use serde_json::{Value, json};
 use teller::Step;
 
-use crate::retries::set_mode;
 use crate::world::{World, failure};
 
 scenarios! {
@@ -17,7 +16,7 @@ scenarios! {
         reads_never_deadlock,
         participants_claim_names,
         failed_message_is_undone,
-        older_callee_joins,
+
         marked_method_commits_separately,
         separate_calls_cross_transactions,
         participant_deletes_itself,
@@ -227,19 +226,6 @@ fn failed_message_is_undone(world: &mut dyn World) {
     world.retry_all("teller");
     world.until_read("teller/c/balance", json!(1));
     assert_eq!(balances(world), [0, 5, 1, 0]);
-}
-
-fn older_callee_joins(world: &mut dyn World) {
-    world.deploy("teller");
-    world.deploy("payer");
-    set_mode(world, "bank", "declines");
-    let relay = json!([[{"raw": ["payer", "relay", "relay", "[]"]}]]);
-    world.fail("teller/a/run", relay.clone(), GUEST_ERROR);
-    assert_eq!(world.read("payer/fee/journal"), json!([]));
-    set_mode(world, "bank", "works");
-    world.call("teller/a/run", relay);
-    assert_eq!(world.read("payer/fee/journal"), json!(["paid"]));
-    assert_eq!(world.read("payer/relay/journal"), json!(["relayed"]));
 }
 
 fn marked_method_commits_separately(world: &mut dyn World) {

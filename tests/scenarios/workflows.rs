@@ -1,4 +1,4 @@
-//! Tasks of edition 3: what makes them wait, and their signals, children, groups, keys and restart points.
+//! Tasks: what makes them wait, and their signals, children, groups, keys and restart points.
 //!
 //! **Not here:** a step that runs again after a trap, and most of what an operator sees (`end_to_end/workflows.rs`).
 

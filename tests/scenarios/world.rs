@@ -115,8 +115,6 @@ pub(crate) struct Effects {
     pub(crate) message_count: u64,
     /// The arguments of the first pending messages.
     pub(crate) messages: Vec<Value>,
-    /// How often the deliveries that wait for a retry have failed.
-    pub(crate) failed_attempts: u64,
     pub(crate) request_count: u64,
     pub(crate) dead_letters: Vec<DeadLetter>,
 }

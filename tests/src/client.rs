@@ -56,6 +56,22 @@ pub struct Reply {
     pub body: Vec<u8>,
 }
 
+impl Request<'static> {
+    /// The request of [`Client::roll_back`]. The parameters in `query` each follow an `&`.
+    pub fn rollback(kind: &str, query: &str) -> Self {
+        Request::new(
+            "POST",
+            format!("/v1/deploys/rollback?types={kind}&allow={kind}.version&allow_stuck=true{query}"),
+        )
+    }
+
+    /// A dry run of a deploy, whose report is at `/types/0/check`. The parameters in `query` each follow an `&`.
+    pub fn dry_run(kind: &str, module: &[u8], query: &str) -> Self {
+        let path = format!("/v1/deploys?modules={kind}:{}&dry_run=true{query}", module.len());
+        Request::new("POST", path).body(module)
+    }
+}
+
 impl<'a> Request<'a> {
     /// A request without headers or body.
     pub fn new(method: &'a str, path: impl Into<String>) -> Request<'a> {
@@ -164,6 +180,11 @@ impl Client {
     /// Makes `wasm` the current module of a type.
     pub fn deploy(&mut self, kind: &str, wasm: &[u8]) -> Reply {
         self.send(&Request::new("PUT", format!("/v1/modules/{kind}")).body(wasm))
+    }
+
+    /// Returns a type to its previous revision, even if that has an earlier state version or some grains cannot follow.
+    pub fn roll_back(&mut self, kind: &str) -> Reply {
+        self.send(&Request::rollback(kind, ""))
     }
 
     /// Sends a request and doesn't wait.

@@ -151,25 +151,27 @@ impl<'a> Members<'a> {
 
     /// The report of a dry run of `member-2`.
     pub fn try_second(&self) -> Value {
-        let request = Request::new("POST", format!("/v1/modules/{}/dry-run?allow_breaking=true", self.kind));
-        self.send(&request.body(built::module_bytes("member-2"))).value()
+        let request = Request::dry_run(self.kind, &built::module_bytes("member-2"), "&allow_breaking=true");
+        self.send(&request).value()["types"][0]["check"].take()
     }
 
     /// Goes back to the previous revision, and waits until every host knows of that.
     pub fn roll_back(&self) {
-        let path = format!("/v1/modules/{}/rollback?allow_breaking=true", self.kind);
-        self.until_current(&self.send(&Request::new("POST", path)));
+        let report = self.send(&Request::rollback(self.kind, "&allow_breaking=true")).value();
+        self.until_revision(&report["types"][0]["module"]["revision"]);
     }
 
-    /// Waits until every host has the revision of a deploy or rollback.
+    /// Waits until every host has the revision of a deploy.
     pub fn until_current(&self, deployed: &Reply) {
         assert!(deployed.status < 300, "{}", deployed.text());
+        self.until_revision(&deployed.json()["revision"]);
+    }
+
+    fn until_revision(&self, revision: &Value) {
         for host in &self.hosts {
-            wait::until_equal(
-                "every host has the revision",
-                deployed.json()["revision"].take(),
-                || host.client().fetch(&format!("/v1/modules/{}", self.kind)).json()["revision"].take(),
-            );
+            wait::until_equal("every host has the revision", revision.clone(), || {
+                host.client().fetch(&format!("/v1/modules/{}", self.kind)).json()["revision"].take()
+            });
         }
     }
 

@@ -94,34 +94,22 @@ pub fn a_read_beyond_the_limits_ends(hosts: &[&Host]) {
     assert_eq!(hosts[0].served("board/wide/sum", "[9]").value(), 11);
 }
 
-/// The edition of the watched method decides what is followed, and a callee's type is followed through its deploys.
-pub fn only_edition_3_follows(host: &Host) {
+/// A callee's type is followed through its deploys, and so is the callee's lookup.
+pub fn a_callees_type_is_followed(host: &Host) {
     let path = "/v1/watch/board/main/ask?kind=member&method=team_size&args=%5B%22red%22%5D";
     let mut values = Events::open(host, path);
     assert_eq!(values.expect(""), Value::Null);
     host.deploy("member");
     values.until(&json!("0"));
-    let mut old = [(); 2].map(|()| Events::open(host, "/v1/watch/member/old/team_size?team=red"));
-    old.iter_mut().for_each(|values| assert_eq!(values.expect(""), 0));
+
     for (count, key) in (1..).zip(["m", "n"]) {
         host.served(&format!("member/{key}/set"), r#"[null, "red", 1, [], ""]"#);
         values.until(&json!(count.to_string()));
     }
-    // Only its own grain's change brings the old one up to date.
-    host.served("member/old/set", r#"[null, "red", 1, [], ""]"#);
-    assert_eq!(old[0].expect(""), 3);
-    let warning = "the live read of `team_size` will go stale";
-    host.has_logged(warning);
-    assert_eq!(host.log().matches("will go stale").count(), 1);
-    assert!(
-        crate::cli::granary(host, &["logs", "member/old"])
-            .ok()
-            .contains(warning)
-    );
 
     redeploy(&mut host.client(), "member");
     host.served("member/o/set", r#"[null, "red", 1, [], ""]"#);
-    values.until(&json!("4"));
-    drop((values, old));
+    values.until(&json!("3"));
+    drop(values);
     wait::until_equal("closed streams end", Some(0.0), || host.metric("granary_watches"));
 }

@@ -54,7 +54,7 @@ pub fn survive_migration_and_fail_over(mut cluster: Cluster) {
     let approval = start(&cluster.hosts[2], "worker/a/approval", "[3600000]");
     cluster.migrate(2, "worker/a", 0).expect(200);
     until_waiting(&cluster.hosts[1], &approval, "signal");
-    assert_eq!(read(&cluster.hosts[2], "shared", "get"), 0);
+    cluster.hosts[2].client().call("worker/shared/add", "[0]").expect(200);
     cluster.migrate(2, "worker/shared", 0);
     let start_job = |n: usize| start(&cluster.hosts[1 + n % 2], &format!("job/{n}/run"), r#"["shared", 0]"#);
     (0..40).for_each(|n| drop(start_job(n)));

@@ -35,11 +35,11 @@ pub fn peer(kind: &str) -> &'static str {
     TYPES[usize::from(kind == "left")]
 }
 
-/// A call of `trade`, which waits for a `take` of the peer's grain `gate` if there is one.
-pub fn trade(kind: &str, key: &str, gate: Option<&str>) -> Request<'static> {
-    Request::new("POST", format!("/v1/grains/{kind}/{key}/trade"))
+/// A call of `trade` or `trade_separately`.
+pub fn trade(kind: &str, key: &str, method: &str) -> Request<'static> {
+    Request::new("POST", format!("/v1/grains/{kind}/{key}/{method}"))
         .header("granary-timeout", "60s")
-        .body(json!([peer(kind), gate]).to_string())
+        .body(json!([peer(kind)]).to_string())
 }
 
 /// A grain's trades, and the amount that they have taken from its peer.

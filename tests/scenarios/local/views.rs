@@ -27,7 +27,6 @@ pub(super) fn effects((listing, details): (Listing, Details)) -> Effects {
         schedules: Vec::from_iter(listing.schedules.iter().map(|(_, it)| parse(&it.message.args))),
         message_count: listing.message_count,
         messages: Vec::from_iter(listing.messages.iter().map(|(_, it)| parse(&it.args))),
-        failed_attempts: details.retries.iter().map(|it| u64::from(it.attempted.count)).sum(),
         request_count: details.fetch_count,
         dead_letters: Vec::from_iter(dead_letters.map(|(id, it)| dead_letter(*id, it, attempts.get(id)))),
     }

@@ -35,6 +35,10 @@ fn the_test_host_repeats_ids_only_for_a_repeated_key() {
         ids(host.outside(), "a"),
     ];
     assert_eq!(all.iter().flatten().collect::<BTreeSet<_>>().len(), 20);
+
+    let atomic = |key| host.idempotent(key).grain::<Invoice>("a").id().unwrap();
+    assert_eq!(atomic("m"), atomic("m"));
+    assert_ne!(atomic("m"), atomic("n"));
 }
 
 #[test]

@@ -322,7 +322,7 @@ pub fn a_deleted_type_leaves_no_row(hosts: &[Host]) {
     assert_eq!(Table::default().catch_up(&members), &rows);
 }
 
-/// A deploy that keeps the row of a type of edition 3 upgrades no idle grain. One that changes it does, and so does its rollback,
+/// A deploy that keeps the row of a type without unique indexes upgrades no idle grain. One that changes it does, and so does its rollback,
 /// which also gives a grain that was held back its own row again.
 pub fn only_a_changed_row_upgrades_idle_grains(hosts: &[Host]) {
     let parcels = Members::on(hosts, "parcel");

@@ -55,7 +55,6 @@ pub fn select_and_order_rows(hosts: &[Host]) {
         ("by_name", json!({"prefix": "ann"}), "bg"),
         ("by_name", json!({"prefix": ""}), "dbgae"),
         ("by_name", json!({"lt": "b"}), "dbg"),
-        ("by_tag", json!({}), "agdabe"),
         ("by_tag", json!({"equals": ["x"]}), "ag"),
         ("by_tag", json!({"prefix": "x"}), "agd"),
     ] {
@@ -71,6 +70,11 @@ pub fn select_and_order_rows(hosts: &[Host]) {
             let rows = members.rows(index, paged.clone());
             assert_eq!(texts(&rows, "key").concat(), expected, "{index} {paged}");
         }
+    }
+    // `a` has two tags, and appears at the one that comes first in each order.
+    for (order, limit, expected) in [("asc", 1, "agdbe"), ("asc", 100, "agdbe"), ("desc", 2, "ebadg")] {
+        let rows = members.rows("by_tag", json!({"order": order, "limit": limit}));
+        assert_eq!(texts(&rows, "key").concat(), expected, "{order} {limit}");
     }
     let row = json!({"name": "bob", "team": "red", "score": 10, "tags": ["x", "y", "x"], "note": ""});
     let found = members.rows("by_name", json!({"equals": ["bob"]}));
@@ -175,7 +179,7 @@ pub fn run_no_guest_code(hosts: &[Host]) {
     assert!(work().iter().zip(before).all(|(now, before)| *now > before));
 }
 
-/// A grain's lookup sees what was acknowledged before it, also in the same turn.
+/// A grain's lookup sees what was acknowledged before it, also a separate call of the same turn.
 pub fn work_from_grains(members: &Members<'_>) {
     // More than a page, so that the SDK follows a cursor.
     let team = Vec::from_iter((0..105).map(|number| format!("large-{number}")));
@@ -237,7 +241,8 @@ pub fn bad_rows_change_nothing(hosts: &[Host]) {
 pub fn cursors_name_only_returned_rows(hosts: &[Host]) {
     let members = Members::deployed(hosts, "moving");
     let tag = |key, tags: Value| _ = members.try_set(key, &json!([null, "red", 1, tags, ""])).expect(200);
-    tag("stays", json!(["t100", "t200"]));
+    tag("stays", json!(["t100"]));
+    tag("also-stays", json!(["t200"]));
     for (limit, order) in [(1, "asc"), (2, "asc"), (1, "desc"), (3, "desc")] {
         tag("leaves", (0..256).map(|number| format!("t{number:03}")).collect());
         tag("leaves", json!([]));
@@ -250,6 +255,7 @@ pub fn cursors_name_only_returned_rows(hosts: &[Host]) {
             assert!(decoded.ends_with(b"stays"), "{}", decoded.escape_ascii());
             lookup["cursor"] = json!(cursor);
         }
-        assert_eq!(found, ["stays", "stays"]);
+        found.sort();
+        assert_eq!(found, ["also-stays", "stays"]);
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! **Not here:** the faults between rounds, which the tests choose.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::feed::{Rows, Table};
@@ -219,7 +221,7 @@ fn select(rows: &Rows, fields: &[&str], lookup: &Value) -> Vec<Value> {
         }
     }
     entries.sort();
-    entries.dedup();
+
     let equals = Vec::from_iter(lookup["equals"].as_array().into_iter().flatten().map(rank));
     entries.retain(|(values, _)| {
         let holds = |name: &str| {
@@ -239,5 +241,8 @@ fn select(rows: &Rows, fields: &[&str], lookup: &Value) -> Vec<Value> {
     if lookup["order"] == "desc" {
         entries.reverse();
     }
+    // A grain appears only at the first element of its list.
+    let mut seen = BTreeSet::new();
+    entries.retain(|(_, key)| seen.insert(*key));
     Vec::from_iter(entries.iter().map(|(_, key)| json!({"key": key, "row": rows[*key]})))
 }

@@ -30,23 +30,22 @@ pub enum BankError {
     Call(CallError),
 }
 
-#[grain(name = "bank", edition = 2)]
+#[grain(name = "bank")]
 impl Account {
     /// Deposits an amount and returns the new balance.
     pub fn deposit(&mut self, amount: u64) -> Result<u64, BankError> {
-        // Leave room for refunds of pending transfers.
-        let room = (u64::MAX - self.balance).saturating_sub(self.in_doubt);
-        if amount == 0 || amount > room {
-            return Err(BankError::InvalidAmount);
-        }
-        self.balance += amount;
-        Ok(self.balance)
+        self.credit(amount)
     }
 
     /// Withdraws an amount and returns the new balance.
     pub fn withdraw(&mut self, amount: u64) -> Result<u64, BankError> {
-        self.check_funds(amount)?;
-        self.balance -= amount;
+        let balance = self.balance;
+        if amount == 0 {
+            return Err(BankError::InvalidAmount);
+        }
+        self.balance = balance
+            .checked_sub(amount)
+            .ok_or(BankError::InsufficientFunds { balance })?;
         Ok(self.balance)
     }
 
@@ -67,11 +66,9 @@ impl Account {
         if to == ctx.key() {
             return Err(BankError::SameAccount);
         }
-        // Returning `Err` keeps earlier changes, so the steps that can fail come first.
-        self.check_funds(amount)?;
-        ctx.send::<Account>(to).receive(ctx.key().into(), amount)?;
-        self.balance -= amount;
+        self.withdraw(amount)?;
         self.in_doubt += amount;
+        ctx.send::<Account>(to).receive(ctx.key().into(), amount)?;
         Ok(self.balance)
     }
 
@@ -89,11 +86,9 @@ impl Account {
 
     /// Credits a transfer, unless the balance would overflow, and notifies the sender.
     #[internal]
-    pub fn receive(&mut self, ctx: &Context, from: String, amount: u64) {
-        let accepted = self.deposit(amount).is_ok();
-        // If the outbox is full, the panic undoes the deposit and the host retries. So would `?`.
-        let sent = ctx.send::<Account>(from).confirm(amount, accepted);
-        sent.expect("the confirmation fits into the outbox");
+    pub fn receive(&mut self, ctx: &Context, from: String, amount: u64) -> Result<(), BankError> {
+        let accepted = self.credit(amount).is_ok();
+        Ok(ctx.send::<Account>(from).confirm(amount, accepted)?)
     }
 
     /// Completes a transfer, and refunds the money if it was not accepted.
@@ -106,12 +101,15 @@ impl Account {
         }
     }
 
-    fn check_funds(&self, amount: u64) -> Result<(), BankError> {
-        match self.balance {
-            _ if amount == 0 => Err(BankError::InvalidAmount),
-            balance if amount > balance => Err(BankError::InsufficientFunds { balance }),
-            _ => Ok(()),
+    /// Changes nothing if it fails, so that `receive` may go on.
+    fn credit(&mut self, amount: u64) -> Result<u64, BankError> {
+        // Leave room for refunds of pending transfers.
+        let room = (u64::MAX - self.balance).saturating_sub(self.in_doubt);
+        if amount == 0 || amount > room {
+            return Err(BankError::InvalidAmount);
         }
+        self.balance += amount;
+        Ok(self.balance)
     }
 }
 

@@ -16,7 +16,7 @@ pub struct Files {
     touches: u64,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Files {
     pub fn put(&mut self, ctx: &Context, name: String, text: String) -> Result<BlobInfo, EffectError> {
         ctx.blobs().put_as(&name, text, "text/plain")

@@ -77,8 +77,15 @@ impl Invoice {
         self.lines.clone()
     }
 
-    /// Two IDs of this grain and of each in `chain`. Reads store no reply, so a repeat runs again.
+    /// A new ID. Reads store no reply, so a repeat runs again.
     #[read]
+    pub fn id(&self, ctx: &Context) -> String {
+        ctx.new_id()
+    }
+
+    /// Two IDs of this grain and of each in `chain`. Only a separate call has a key from which its callee's IDs derive.
+    #[read]
+    #[non_atomic]
     pub fn ids(&self, ctx: &Context, chain: Vec<String>) -> Result<Vec<String>, CallError> {
         let mut ids = vec![ctx.new_id(), ctx.new_uuid().to_string()];
         if let Some((next, rest)) = chain.split_first() {
@@ -88,6 +95,7 @@ impl Invoice {
     }
 
     /// Adds a line with a new ID to another invoice, then traps.
+    #[non_atomic]
     pub fn bill_and_trap(&mut self, ctx: &Context, to: String) {
         let (ordered, due) = Default::default();
         let total = ctx.grain::<Invoice>(to).add(ctx.new_uuid(), Decimal::ONE, ordered, due);

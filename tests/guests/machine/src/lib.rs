@@ -1,4 +1,4 @@
-//! The type `machine`, whose tasks of edition 3 run scripts. With the feature `second`, this is its revision `machine-2`,
+//! The type `machine`, whose tasks run scripts. With the feature `second`, this is its revision `machine-2`,
 //! which has a bug, and with `workflow` it is the type `saga`.
 
 use std::time::Duration;
@@ -58,11 +58,8 @@ pub enum Step {
     Fail,
 }
 
-#[cfg_attr(
-    feature = "workflow",
-    grain(name = "saga", edition = 3, workflow, task_retention = "2s")
-)]
-#[cfg_attr(not(feature = "workflow"), grain(name = "machine", edition = 3, task_drain = "1s"))]
+#[cfg_attr(feature = "workflow", grain(name = "saga", workflow, task_retention = "2s"))]
+#[cfg_attr(not(feature = "workflow"), grain(name = "machine", task_drain = "1s"))]
 impl Machine {
     /// Runs a script, and returns its output.
     #[task]

@@ -35,7 +35,7 @@ pub struct Row {
     initial: Option<String>,
 }
 
-#[grain(name = "member", edition = 2)]
+#[grain(name = "member")]
 impl Member {
     /// The member's profile, once it has one.
     #[cfg(not(feature = "second"))]
@@ -132,6 +132,7 @@ impl Member {
     }
 
     /// Claims a name, adds 1 to the score of `gate`, and takes the name once that score is 0 again.
+    #[non_atomic]
     pub fn reserve_until(&mut self, ctx: &Context, name: String, gate: String) -> Result<(), CallError> {
         ctx.claim::<Self>().by_name(&name)?;
         ctx.grain::<Self>(&gate).add(1)?;
@@ -161,6 +162,7 @@ impl Member {
     }
 
     /// Adds to the score of `other`, and then returns the scores of a team, in the order of `by_team`.
+    #[non_atomic]
     pub fn add_then_find(&mut self, ctx: &Context, other: String, n: i64, team: String) -> Result<Vec<i64>, CallError> {
         ctx.grain::<Self>(other).add(n)?;
         let members = ctx.find::<Self>().by_team().equals(team).all()?;

@@ -1,4 +1,4 @@
-//! Cards of edition 3, and read methods that combine other grains, lookups and counts.
+//! Cards, and read methods that combine other grains, lookups and counts.
 
 use granary_sdk::prelude::*;
 
@@ -27,7 +27,7 @@ pub struct Column {
     cards: Vec<(String, i64)>,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Board {
     /// The card's status.
     #[row(index(by_status(status)))]

@@ -12,7 +12,7 @@ pub struct Job {
     stage: u32,
 }
 
-#[grain(edition = 2, workflow, task_retention = "2s")]
+#[grain(workflow, delete_after = "2s")]
 impl Job {
     /// Adds 1 to a `worker`, sleeps, and returns the worker's total.
     #[task]

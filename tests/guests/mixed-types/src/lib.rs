@@ -3,6 +3,7 @@
 
 pub mod board;
 pub mod job;
+pub mod login;
 pub mod parcel;
 
-granary_sdk::export!(board::Board, job::Job, parcel::Parcel);
+granary_sdk::export!(board::Board, job::Job, login::Login, parcel::Parcel);

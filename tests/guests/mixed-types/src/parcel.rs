@@ -1,4 +1,4 @@
-//! The type `parcel` of edition 3, with a row and a task. With the feature `second`, this is its revision `parcel-2`, whose row
+//! The type `parcel`, with a row and a task. With the feature `second`, this is its revision `parcel-2`, whose row
 //! has the country in upper case, and the weight. It also lists the parcels that weigh nothing.
 
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub struct Label {
     grams: u32,
 }
 
-#[grain(name = "parcel", edition = 3)]
+#[grain(name = "parcel")]
 impl Parcel {
     /// The parcel's label.
     #[cfg(not(feature = "second"))]

@@ -26,6 +26,7 @@ impl ProbeStateless {
     }
 
     /// Adds 1 to each of these probes, all at once.
+    #[non_atomic]
     pub fn add_to(&mut self, ctx: &Context, probes: Vec<String>) -> Result<Vec<i64>, CallError> {
         let add = |key: &String| Call::<i64>::new("probe", key, "add", &(1,));
         let calls: Vec<_> = probes.iter().map(add).collect();

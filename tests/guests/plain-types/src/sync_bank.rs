@@ -1,4 +1,4 @@
-//! Accounts that transfer money by synchronous calls, for tests of deadlocks, nested idempotency and calls in doubt.
+//! Accounts that transfer money in transactions, for tests of conflicts, faults and the test kit.
 //!
 //! Amounts are in cents.
 
@@ -8,8 +8,6 @@ use granary_sdk::prelude::*;
 #[derive(Default, Serialize, Deserialize)]
 pub struct Account {
     balance: u64,
-    /// What left for accounts that may or may not have got it.
-    in_doubt: u64,
 }
 
 /// Why an account refuses.
@@ -56,30 +54,13 @@ impl Account {
         self.balance
     }
 
-    /// What left in transfers whose end is not known.
-    #[read]
-    pub fn in_doubt(&self) -> u64 {
-        self.in_doubt
-    }
-
     /// Moves money to another account and returns what's left here.
     pub fn transfer(&mut self, ctx: &Context, to: String, amount: u64) -> Result<u64, BankError> {
         if to == ctx.key() {
             return Err(BankError::SameAccount);
         }
-        // The money leaves first: this account answers to nobody until its turn ends, and can put it back.
         self.withdraw(amount)?;
-        if let Err(failure) = ctx.grain::<Account>(&to).deposit(amount) {
-            if failure.is_in_doubt() {
-                // It may have arrived: put back, it would be there twice.
-                self.in_doubt = self.in_doubt.saturating_add(amount);
-            } else {
-                self.balance += amount;
-            }
-            return Err(failure.into());
-        }
-        // From here to the commit of this turn a crash loses the withdrawal, not the deposit. Its client repeats the
-        // transfer with the same `idempotency-key`: the deposit is not made again.
+        ctx.grain::<Account>(&to).deposit(amount)?;
         Ok(self.balance)
     }
 }

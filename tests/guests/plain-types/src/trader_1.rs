@@ -11,18 +11,23 @@ pub struct Trader {
     taken: u64,
 }
 
-#[grain(name = "trader-1", edition = 2, deny_drops)]
+#[grain(name = "trader-1", deny_drops)]
 impl Trader {
-    /// Takes 1 from the grain `stock-KEY` of the type `peer`, and waits until its grain `gate` has had a `take`.
-    pub fn trade(&mut self, ctx: &Context, peer: String, gate: Option<String>) -> Result<u64, CallError> {
+    /// Takes 1 from the grain `stock-KEY` of the type `peer`.
+    pub fn trade(&mut self, ctx: &Context, peer: String) -> Result<u64, CallError> {
         self.trades += 1;
         ctx.run(Call::<()>::new(&peer, &format!("stock-{}", ctx.key()), "take", &(1,)))?;
-        while let Some(gate) = &gate
-            && ctx.run(Call::<(u64, u64)>::new(&peer, gate, "counts", &[(); 0]))?.1 == 0
-        {
+        Ok(self.trades)
+    }
+
+    /// Like `trade`, but commits its `take` at once, and then waits until the peer's grain `gate` has had one.
+    #[non_atomic]
+    pub fn trade_separately(&mut self, ctx: &Context, peer: String) -> Result<u64, CallError> {
+        let trades = self.trade(ctx, peer.clone())?;
+        while ctx.run(Call::<(u64, u64)>::new(&peer, "gate", "counts", &[(); 0]))?.1 == 0 {
             std::thread::sleep(Duration::from_millis(10));
         }
-        Ok(self.trades)
+        Ok(trades)
     }
 
     /// Adds to what was taken.

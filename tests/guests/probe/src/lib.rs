@@ -84,8 +84,9 @@ impl Probe {
         self.value + n.unwrap_or(0)
     }
 
-    /// Counts its own calls in a cell: a read that writes, and what a read writes is not committed.
+    /// Counts its own calls in a cell, which no read commits. The test host would fail an atomic read that does so.
     #[read]
+    #[non_atomic]
     pub fn count_reads(&self) -> u64 {
         self.reads.set(self.reads.get() + 1);
         self.reads.get()
@@ -233,7 +234,7 @@ impl Probe {
         Err(message)
     }
 
-    /// Adds `n`, then returns an error: the addition stands.
+    /// Adds `n`, then returns an error, which undoes the addition.
     pub fn fail_after_write(&mut self, n: i64) -> Result<(), String> {
         self.value += n;
         Err(format!("the value is {} now", self.value))
@@ -249,21 +250,41 @@ impl Probe {
         ctx.run(Call::new(&grain_type, &key, &method, &args)).into()
     }
 
-    /// The same for a caller that only reads.
+    /// Like `call`, but the callee commits alone.
+    #[non_atomic]
+    pub fn call_separately(
+        &mut self,
+        ctx: &Context,
+        grain_type: String,
+        key: String,
+        method: String,
+        args: Value,
+    ) -> Outcome {
+        self.call(ctx, grain_type, key, method, args)
+    }
+
+    /// Like `call`, for a caller that only reads.
     #[read]
     pub fn ask(&self, ctx: &Context, grain_type: String, key: String, method: String) -> Outcome {
         let none: [Value; 0] = [];
         ctx.run(Call::new(&grain_type, &key, &method, &none)).into()
     }
 
-    /// Makes calls at the same time and says what came of each.
+    /// Makes calls together and says what came of each.
     pub fn call_all(&mut self, ctx: &Context, calls: Vec<Target>) -> Vec<Outcome> {
         let prepare = |to: &Target| Call::new(&to.grain_type, &to.key, &to.method, &to.args);
         let calls: Vec<Call<Value>> = calls.iter().map(prepare).collect();
         ctx.all(calls).into_iter().map(Outcome::from).collect()
     }
 
+    /// Like `call_all`, but the calls run concurrently and each commits alone.
+    #[non_atomic]
+    pub fn call_all_separately(&mut self, ctx: &Context, calls: Vec<Target>) -> Vec<Outcome> {
+        self.call_all(ctx, calls)
+    }
+
     /// Adds 1 to each of these grains, in an order that differs from turn to turn, and traps then.
+    #[non_atomic]
     pub fn add_in_any_order_then_trap(&mut self, ctx: &Context, keys: Vec<String>) {
         for key in keys.into_iter().collect::<HashSet<String>>() {
             let _: Result<Value, CallError> = ctx.run(Call::new("probe", &key, "add", &[1]));
@@ -285,7 +306,22 @@ impl Probe {
         ctx.run(Call::new(&grain_type, &key, &method, &args))
     }
 
+    /// Like `pass_on`, but the addition stands even if the call fails.
+    #[non_atomic]
+    pub fn pass_on_separately(
+        &mut self,
+        ctx: &Context,
+        n: i64,
+        grain_type: String,
+        key: String,
+        method: String,
+        args: Value,
+    ) -> Result<Value, CallError> {
+        self.pass_on(ctx, n, grain_type, key, method, args)
+    }
+
     /// Adds `n`, calls, and traps when the reply is there: the call stands, the addition does not.
+    #[non_atomic]
     pub fn call_then_trap(
         &mut self,
         ctx: &Context,
@@ -301,7 +337,8 @@ impl Probe {
     }
 
     /// Calls itself under another key, which does the same with one less; returns how deep it came.
-    pub fn chain(&mut self, ctx: &Context, depth: u64) -> Result<u64, CallError> {
+    #[read]
+    pub fn chain(&self, ctx: &Context, depth: u64) -> Result<u64, CallError> {
         match depth {
             0 => Ok(0),
             depth => {
@@ -312,6 +349,9 @@ impl Probe {
     }
 
     /// Ends when the probe at `gate` has the value 0: whoever deletes that one opens the gate.
+    ///
+    /// A transaction could not wait like this: it gives way to others, and may make only 10,000 calls.
+    #[non_atomic]
     pub fn wait_at(&mut self, ctx: &Context, gate: String) {
         // A host that refuses calls for the moment doesn't open it.
         while ctx.grain::<Self>(&gate).get() != Ok(0) {

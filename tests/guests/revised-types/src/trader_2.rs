@@ -14,16 +14,24 @@ pub struct Trader {
     notes: u64,
 }
 
-#[grain(name = "trader-2", edition = 2, deny_drops)]
+#[grain(name = "trader-2", deny_drops)]
 impl Trader {
+    /// Like that of `trader-1`, and then calls `annotate`.
+    pub fn trade(&mut self, ctx: &Context, peer: String) -> Result<u64, CallError> {
+        self.trades += 1;
+        let stock = format!("stock-{}", ctx.key());
+        ctx.run(Call::<()>::new(&peer, &stock, "take", &(1,)))?;
+        ctx.run(Call::<()>::new(&peer, &stock, "annotate", &[(); 0]))?;
+        Ok(self.trades)
+    }
+
     /// Like that of `trader-1`, and then calls `annotate`. The key `dear` takes 2.
-    pub fn trade(&mut self, ctx: &Context, peer: String, gate: Option<String>) -> Result<u64, CallError> {
+    #[non_atomic]
+    pub fn trade_separately(&mut self, ctx: &Context, peer: String) -> Result<u64, CallError> {
         self.trades += 1;
         let (stock, amount) = (format!("stock-{}", ctx.key()), 1 + u64::from(ctx.key() == "dear"));
         ctx.run(Call::<()>::new(&peer, &stock, "take", &(amount,)))?;
-        while let Some(gate) = &gate
-            && ctx.run(Call::<(u64, u64)>::new(&peer, gate, "counts", &[(); 0]))?.1 == 0
-        {
+        while ctx.run(Call::<(u64, u64)>::new(&peer, "gate", "counts", &[(); 0]))?.1 == 0 {
             std::thread::sleep(Duration::from_millis(10));
         }
         ctx.run(Call::<()>::new(&peer, &stock, "annotate", &[(); 0]))?;

@@ -22,7 +22,7 @@ pub struct System {
     printed: HashMap<String, u32>,
 }
 
-#[grain(name = "system", edition = 2, init = fill_squares)]
+#[grain(name = "system", init = fill_squares)]
 impl System {
     /// Prints a line on each stream, and returns how often it has printed this text.
     #[allow(clippy::print_stdout, reason = "that is what it tests")]

@@ -42,7 +42,7 @@ impl Drop for Lease {
     }
 }
 
-#[grain(name = "worker", edition = 2, task_drain = "3s")]
+#[grain(name = "worker", task_drain = "3s")]
 impl Worker {
     /// Adds `n` and returns the total.
     pub fn add(&mut self, n: i64) -> i64 {
@@ -75,11 +75,6 @@ impl Worker {
     /// Returns an error of its own.
     pub fn refuse(&mut self) -> Result<(), Refusal> {
         Err(Refusal::No)
-    }
-
-    /// Panics.
-    pub fn trap(&mut self) {
-        panic!("asked to trap");
     }
 
     /// Starts `nap` of another worker by a message.
@@ -124,8 +119,19 @@ impl Worker {
 
     /// Calls any grain, and returns the result or the code of the error.
     #[task]
-    pub async fn forward(task: Task<Self>, kind: String, key: String, method: String, args: Vec<Value>) -> Value {
-        let reply = task.run(Call::<Value>::new(&kind, &key, &method, &args)).await;
+    pub async fn forward(
+        task: Task<Self>,
+        kind: String,
+        key: String,
+        method: String,
+        args: Vec<Value>,
+        retry_for_ms: Option<u64>,
+    ) -> Value {
+        let call = task.run(Call::<Value>::new(&kind, &key, &method, &args));
+        let reply = match retry_for_ms {
+            Some(ms) => call.retry_for(Duration::from_millis(ms)).await,
+            None => call.await,
+        };
         reply.unwrap_or_else(|error| error.code().into())
     }
 

@@ -1,4 +1,4 @@
-//! An account of edition 3 that also runs scripts of nested calls, for the host's tests of transactions.
+//! An account that also runs scripts of nested calls, for the host's tests of transactions.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ pub enum Step {
     Trap,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Teller {
     /// The account's name and balance.
     #[row(unique(by_name(name)))]

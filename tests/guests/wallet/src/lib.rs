@@ -39,7 +39,7 @@ pub enum Refusal {
     Failed(CallError),
 }
 
-#[grain(name = "wallet", edition = 2)]
+#[grain(name = "wallet")]
 #[topic("deposits", event = Deposit, users)]
 impl Wallet {
     /// Adds money, and returns the new balance.

@@ -8,7 +8,7 @@ pub struct Seats {
     ended: Vec<String>,
 }
 
-#[grain(edition = 3)]
+#[grain]
 impl Seats {
     /// Returns the call's connection.
     #[users(hook = is_open)]

@@ -13,7 +13,7 @@ pub struct Site {
     writes: u64,
 }
 
-#[grain(edition = 2)]
+#[grain]
 impl Site {
     /// Returns the body as it came, or misbehaves as the query says.
     #[http]
@@ -88,7 +88,7 @@ impl Site {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Door;
 
-#[grain(name = "site-door", edition = 2, stateless)]
+#[grain(name = "site-door", stateless)]
 impl Door {
     /// The path's last segment names the handler.
     #[http]
