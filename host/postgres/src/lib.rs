@@ -14,6 +14,7 @@ mod error;
 mod grains;
 mod indexes;
 mod load;
+mod migration;
 mod pool;
 mod reads;
 mod restore;

@@ -1,13 +1,10 @@
-//! Checks the server at a host's start, and creates or migrates the schema `granary`.
+//! Creates the schema `granary`, and checks the server and the role.
 
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::earlier;
 use crate::error::Error;
 
-/// The version in `granary.migrations`. Hosts read it only at their start.
-const VERSION: i32 = 2;
 const TABLES: &str = include_str!("schema/tables.sql");
 const FUNCTIONS: &str = include_str!("schema/functions.sql");
 /// The tables for rows, which are created on first use, each script with the names that it creates.
@@ -26,31 +23,7 @@ const ROW_FUNCTIONS: [&str; 3] = [
 const INDEX_PLANS: &str = "SET plan_cache_mode = force_generic_plan SET enable_seqscan = off \
     SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off \
     SET lock_timeout = '3s'";
-/// Serializes the migrations of hosts that start together. The key is `granary` in ASCII.
-const LOCK: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '30s'; \
-    SELECT pg_advisory_xact_lock(29117685391454841)";
 const OLDEST_SERVER: i32 = 130_000;
-
-/// Makes the database ready for this release, and logs the settings that endanger it.
-pub(crate) async fn prepare(client: &Client) -> Result<(), Error> {
-    check_server(client).await?;
-    if version(client).await? < VERSION {
-        client.batch_execute(LOCK).await?;
-        // Another host may have done the work while this one waited for the lock.
-        let found = version(client).await?;
-        if found < VERSION {
-            match found {
-                0 => create(client).await?,
-                _ => earlier::upgrade(client).await?,
-            }
-            let record = format!("INSERT INTO granary.migrations (version) VALUES ({VERSION})");
-            client.batch_execute(&record).await?;
-            tracing::info!(version = VERSION, "migrated the database schema");
-        }
-        client.batch_execute("COMMIT").await?;
-    }
-    check_rights(client).await
-}
 
 /// Whether the tables for rows exist.
 pub(crate) async fn has_rows(client: &Client) -> Result<bool, Error> {
@@ -92,23 +65,7 @@ pub(crate) fn row_functions() -> String {
     ROW_FUNCTIONS.concat().replace("{index_plans}", INDEX_PLANS)
 }
 
-/// The schema's version, or 0 if there is no schema. Fails if it is newer than ours.
-async fn version(client: &Client) -> Result<i32, Error> {
-    if !has_table(client, "migrations").await? {
-        return Ok(0);
-    }
-    let newest = "SELECT coalesce(max(version), 0) FROM granary.migrations";
-    let version = client.query_typed_one(newest, &[]).await?.get(0);
-    if version > VERSION {
-        return Err(Error::Refused(format!(
-            "its schema has version {version}, but this release only knows version {VERSION}: use the newer release \
-             that wrote it"
-        )));
-    }
-    Ok(version)
-}
-
-async fn create(client: &Client) -> Result<(), Error> {
+pub(crate) async fn create(client: &Client) -> Result<(), Error> {
     // `IF NOT EXISTS` would need the right to create a schema even if an administrator has done so.
     let exists = "SELECT FROM pg_namespace WHERE nspname = 'granary'";
     if client.query_typed(exists, &[]).await?.is_empty() {
@@ -120,7 +77,7 @@ async fn create(client: &Client) -> Result<(), Error> {
         .await?)
 }
 
-async fn check_rights(client: &Client) -> Result<(), Error> {
+pub(crate) async fn check_rights(client: &Client) -> Result<(), Error> {
     let missing = "SELECT p.name || ' on granary.' || c.relname FROM pg_class c, unnest($1) AS p (name) \
         WHERE c.relnamespace = 'granary'::regnamespace AND c.relname <> 'migrations' AND CASE c.relkind \
             WHEN 'r' THEN NOT has_table_privilege(c.oid, p.name) \
@@ -139,7 +96,7 @@ async fn check_rights(client: &Client) -> Result<(), Error> {
     }
 }
 
-async fn check_server(client: &Client) -> Result<(), Error> {
+pub(crate) async fn check_server(client: &Client) -> Result<(), Error> {
     let settings = "SELECT current_setting('server_version_num')::int, current_setting('fsync'), \
         current_setting('full_page_writes'), current_setting('synchronous_commit'), current_setting('autovacuum'), \
         current_setting('synchronous_standby_names'), EXISTS (SELECT FROM pg_stat_replication)";

@@ -20,7 +20,7 @@ use crate::indexes::Indexes;
 use crate::pool::{Class, Pool, Stats};
 use crate::snapshot::Transaction;
 use crate::statement::{Argument, argument, query};
-use crate::{rows, schema};
+use crate::{migration, rows};
 
 /// A PostgreSQL database with Granary's schema.
 pub struct Postgres {
@@ -37,7 +37,7 @@ impl Postgres {
         let indexes = Arc::new(Indexes::default());
         let probed = indexes.clone();
         let prepare = |client: Arc<Client>| async move {
-            schema::prepare(&client).await?;
+            migration::prepare(&client).await?;
             probed.probe(&client).await
         };
         pool.run(Class::Other, prepare).await?;

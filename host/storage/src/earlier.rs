@@ -11,20 +11,18 @@ use std::path::Path;
 
 use crate::StorageError;
 use crate::files::{Files, read_all};
-use crate::folder::identity::{self, IDENTITY, Identity};
+use crate::folder::identity::{self, EARLIER_FIRST_LINE, IDENTITY, Identity};
 
 /// The first bytes of a log segment of format 1.
 pub(crate) const UNALIGNED_MAGIC: [u8; 8] = *b"GRANLOG1";
-/// The first line of the identity file in version 1. The other lines are as they are today.
-const FIRST_LINE: &str = "granary data folder 1";
 
 /// Whether `dir` has version 1, so that opening it would lock earlier releases out. Leaves errors for the open to report.
 pub fn is_earlier_directory(dir: &Path) -> bool {
     std::fs::read(dir.join(IDENTITY)).is_ok_and(|bytes| parse_identity(&bytes).is_some())
 }
 
-pub(crate) fn parse_identity(bytes: &[u8]) -> Option<Identity> {
-    identity::parse(bytes, FIRST_LINE)
+fn parse_identity(bytes: &[u8]) -> Option<Identity> {
+    identity::parse(bytes, EARLIER_FIRST_LINE)
 }
 
 /// Atomically raises the version of a locked directory, if it is 1. A missing or damaged identity is left as it is.
@@ -54,7 +52,7 @@ mod tests {
         let (mut completed, mut interrupted) = (0, 0);
         for seed in 0..80 {
             let (files, mut noise) = (FaultyFiles::new(Power::steady()), Noise::new(seed));
-            write_atomically(&files, "", IDENTITY, stored.text(FIRST_LINE).as_bytes()).unwrap();
+            write_atomically(&files, "", IDENTITY, stored.text(EARLIER_FIRST_LINE).as_bytes()).unwrap();
             let files = files.after_power_cut(&mut noise, Power::failing_after(seed as i64 / 8));
             let is_complete = raise_version(&files).is_ok();
             let files = files.after_power_cut(&mut noise, Power::steady());

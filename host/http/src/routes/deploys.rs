@@ -17,9 +17,9 @@ use granary_runtime::modules::Fate;
 use granary_services::deploy::{Change, ChangeOptions};
 
 use super::documents::{about, summary};
-use super::modules::module_limits;
 use crate::access::{About, Act};
 use crate::api::{Api, Caller, Shared};
+use crate::arguments::body::Limits;
 use crate::arguments::options::{Options, bad};
 use crate::arguments::{body, query};
 use crate::error::HttpError;
@@ -110,6 +110,16 @@ async fn deploy_all(api: &Api, caller: &Caller, uri: &Uri, body: &mut Body) -> R
         .map(|((kind, _), length)| (kind, rest.split_to(length)));
     let modules: Vec<_> = modules.collect();
     respond(api, api.services.deploy.deploy_all(&modules, &options).await?, &options)
+}
+
+pub(super) fn module_limits(api: &Api) -> Limits {
+    Limits {
+        bytes: api.config.module_limit,
+        what: "the module",
+        remedy: ": strip debug information (in Rust, with `-Cstrip=debuginfo`) or start the host with a larger \
+         `--http-module-limit`",
+        time: api.config.body_timeout,
+    }
 }
 
 /// `POST /v1/deploys/rollback`.

@@ -10,12 +10,11 @@ use granary_core::api::Code;
 use granary_core::id::GrainType;
 use granary_services::deploy::Deployed;
 
-use super::deploys::change_options;
+use super::deploys::{change_options, module_limits};
 use super::documents::{self, about, summary};
 use super::invoke::deployed_by;
 use crate::api::{Api, Caller, Shared};
 use crate::arguments::body;
-use crate::arguments::body::Limits;
 use crate::arguments::options::Options;
 use crate::arguments::path::grain_type;
 use crate::arguments::query;
@@ -77,16 +76,6 @@ async fn deploy(api: &Api, kind: &str, uri: &Uri, body: &mut Body) -> Result<(De
     let read = read_module(api, body).await?;
     let deployed = api.services.deploy.deploy(kind, read.bytes.into(), options);
     Ok(deployed.await?)
-}
-
-pub(super) fn module_limits(api: &Api) -> Limits {
-    Limits {
-        bytes: api.config.module_limit,
-        what: "the module",
-        remedy: ": strip debug information (in Rust, with `-Cstrip=debuginfo`) or start the host with a larger \
-         `--http-module-limit`",
-        time: api.config.body_timeout,
-    }
 }
 
 async fn read_module(api: &Api, body: &mut Body) -> Result<body::Read, HttpError> {

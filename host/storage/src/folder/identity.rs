@@ -17,16 +17,18 @@ use std::time::{Duration, Instant};
 use granary_core::id::HostId;
 
 use super::private;
+use crate::StorageError;
 use crate::files::{File, Files, read_all, write_atomically};
 use crate::repair::copy;
 use crate::version::{NewerFormat, read_header};
-use crate::{StorageError, earlier};
 
 /// The identity file in the data directory.
 pub(crate) const IDENTITY: &str = "identity";
 const LOCK: &str = "lock";
 /// Its number is the version of the whole directory.
 const FIRST_LINE: &str = "granary data folder 2";
+/// The first line in version 1, whose other lines are the same.
+pub(crate) const EARLIER_FIRST_LINE: &str = "granary data folder 1";
 
 /// The host of a data folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +66,7 @@ impl Identity {
 pub(crate) fn next(files: &dyn Files) -> Result<Identity, StorageError> {
     match read_all(files, IDENTITY) {
         Ok(bytes) => {
-            let old = parse(&bytes, FIRST_LINE).or_else(|| earlier::parse_identity(&bytes));
+            let old = parse(&bytes, FIRST_LINE).or_else(|| parse(&bytes, EARLIER_FIRST_LINE));
             let old = old.ok_or_else(|| unreadable(&bytes))?;
             Ok(Identity {
                 incarnation: old.incarnation + 1,
