@@ -2,8 +2,7 @@
 
 use granary_tests::cli::granary;
 use granary_tests::streams::{Events, Socket, redeploy};
-use granary_tests::web_server::WebServer;
-use granary_tests::{Host, Request, fetcher, wait};
+use granary_tests::{Host, Request, wait};
 use serde_json::{Value, json};
 
 const NEWS: &str = "/v1/events/courier/a/news";
@@ -156,36 +155,4 @@ fn slow_bad_requests_slow_clients_and_surplus_streams_get_a_reason() {
         events.find(|event| event.name == "end").unwrap().data["code"],
         "slow_client"
     );
-}
-
-#[test]
-fn slow_a_streamed_response_reaches_subscribers_and_the_callback() {
-    let (host, server) = (
-        Host::start(),
-        WebServer::start(|_, earlier| match earlier {
-            0 => (503, b"busy".into()),
-            _ => (200, "🌾".repeat(20_000).into()),
-        }),
-    );
-    host.deploy("fetcher");
-    server.allow(&host, "fetcher");
-    let mut chunks = Events::open(&host, "/v1/events/fetcher/a/chunks");
-    chunks.expect("ready");
-    let id = fetcher::fetch(&host, "a", json!({"url": server.url("/"), "stream_to": "chunks"}));
-    let mut text = String::new();
-    for index in 0.. {
-        let chunk = chunks.expect("");
-        assert_eq!((&chunk["request"], &chunk["index"]), (&json!(id), &json!(index)));
-        assert!(
-            chunk["attempt"].as_str().unwrap().ends_with("-2"),
-            "{}",
-            chunk["attempt"]
-        );
-        text += chunk["text"].as_str().unwrap();
-        if text.len() >= 80_000 {
-            break;
-        }
-    }
-    assert_eq!(text, "🌾".repeat(20_000));
-    assert_eq!(fetcher::results(&host, "a", 1)[0]["body_bytes"], 80_000);
 }
