@@ -174,7 +174,7 @@ test('pushes go on while the store is down, also beyond the allowance for puts',
 test('a push beyond the quota fails and adds nothing, even if its turn commits', async () => {
   const { host, run } = startBox(box('items = new Log<Item>();'));
   host.configure('box', { blob_quota: '100KiB' });
-  await assert.rejects(async () => run(fill(500)), { code: 'blob_quota' });
+  assert.equal(await run(`try { ${fill(500)} } catch (error) { return error.code }`), 'blob_quota');
   const length = (await run('return self.items.length')) as number;
   assert.ok(length > 100 && length < 200);
   host.configure('box', {});

@@ -121,7 +121,7 @@ test('pending work reaches a method under its former names', async () => {
   await assert.rejects(client.expire(''), { code: 'internal_method' });
   const { methods } = instantiate(second, 'trip').describe();
   const described = methods.map((method) => 'formerly' in method && method.formerly);
-  assert.deepEqual(described, [false, ['expire', 'end', 'stop'], ['paid']]);
+  assert.deepEqual(described, [false, ['expire', 'end', 'stop']]);
 });
 
 test('a former name must be valid, unused and claimed once', () => {

@@ -52,10 +52,11 @@ test('null sorts first and meets no bound, numbers are exact, and texts are in t
   assert.equal(await keys('byStatus', { equals: ['open', 'true'] }), 'a');
 });
 
-test('a row has an entry for each distinct element of a list', async () => {
+test('a row is found once, at the first element of its list that matches', async () => {
   const { keys } = await start({ a: { tags: new Set(['red', 'rose']) }, b: { tags: new Set(['red']) }, c: {} });
   assert.equal(await keys('byTag', { equals: ['red'] }), 'ab');
-  assert.equal(await keys('byTag', { prefix: 'r' }), 'aba');
+  assert.equal(await keys('byTag', { prefix: 'r' }), 'ab');
+  assert.equal(await keys('byTag', { equals: ['rose'] }), 'a');
   const repeated = await start({ a: { aliases: ['x', 'x'] }, b: {}, c: { aliases: [] } });
   assert.equal(await repeated.keys('byAlias'), 'ba');
 });
@@ -178,7 +179,11 @@ test('a task pages through rows across waits and crashes', async () => {
 test('an incomplete lookup fails, unless it is partial', async () => {
   const { host, desk, keys } = await start({ a: {} });
   host.failNextLookup('ticket');
-  assert.deepEqual(await desk.evaluate("await ctx.findOne('ticket', 'byEmail', 'x')"), ['incomplete', 'no']);
+  // An atomic method cannot catch a transient failure.
+  await assert.rejects(desk.evaluate("await ctx.findOne('ticket', 'byEmail', 'x')"), {
+    code: 'incomplete',
+    committed: 'no',
+  });
   host.failNextLookup('ticket');
   const { complete, missing } = await host.find('ticket', 'byOwner', { partial: true });
   assert.deepEqual([complete, missing[0]?.reason], [false, 'hosts']);

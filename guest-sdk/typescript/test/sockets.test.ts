@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { test } from 'node:test';
-import type { ConnectOptions, TestHost } from 'granary-sdk/testing';
+import { type ConnectOptions, TestHost } from 'granary-sdk/testing';
 import { World } from '../src/testing/world.ts';
 import type { Feed, Gate, Lobby } from './guests/lobby.ts';
 import type { Portal } from './guests/portal.ts';
@@ -65,7 +65,7 @@ test('a text of control characters is too large', async () => {
   assert.equal(ann.closed?.code, 1009);
 });
 
-test('the close hook runs once, whoever closes, and a trap undoes its message', async () => {
+test('the close hook runs once, whoever closes, and an error or a trap undoes its message', async () => {
   const { host, portal } = start(modules);
   host.expectFailures();
   const codes = [];
@@ -78,9 +78,9 @@ test('the close hook runs once, whoever closes, and a trap undoes its message', 
   (await enter(host, 'stubborn')).close();
   (await enter(host, 'ann')).close(4001, 'done');
   await assert.rejects(enter(host, 'refused&refuse'), { name: 'HandshakeError', status: 403 });
-  assert.deepEqual(codes, [4000, 1008, 1011]);
-  const log = ['close 4000 bye', 'error 1008 no thanks', 'trap 1011 trap', 'ann 4001 done', 'refused 1006 '];
-  assert.deepEqual([await portal.log(), await portal.messages()], [log, 2]);
+  assert.deepEqual(codes, [4000, 1011, 1011]);
+  const log = ['close 4000 bye', 'error 1011 no thanks', 'trap 1011 trap', 'ann 4001 done', 'refused 1006 '];
+  assert.deepEqual([await portal.log(), await portal.messages()], [log, 1]);
   const failed = host.takeFailures().map(({ method }) => method);
   assert.deepEqual(failed, ['on_message', 'on_close']);
 
@@ -88,6 +88,19 @@ test('the close hook runs once, whoever closes, and a trap undoes its message', 
   last.send('list');
   last.send('delete');
   assert.deepEqual([last.receiveAll(), last.closed?.code, await portal.log()], [['1'], 1001, []]);
+});
+
+test('the error of a non-atomic hook commits, and closes the socket with 1008', async () => {
+  const script = `import { ctx, GrainError, grain, http, nonAtomic, onMessage } from 'granary-sdk';
+    @grain export class Door {
+      knocks = 0;
+      @http join(request: Request) { return ctx.accept(request).response; }
+      @onMessage @nonAtomic knock(): void { this.knocks++; throw new GrainError('no thanks'); }
+    }`;
+  const host = new TestHost(build({ 'door.ts': script }));
+  const socket = await host.connect<{ join(request: Request): Response }>('door', 'a').join();
+  socket.send('hello');
+  assert.deepEqual([socket.closed, host.save('door', 'a')], [{ code: 1008, reason: 'no thanks' }, '{"knocks":1}']);
 });
 
 test('a message leaves only with its commit, and takes effect once through a crash', async () => {

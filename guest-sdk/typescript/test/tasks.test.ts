@@ -50,7 +50,7 @@ for (const isCrashing of [false, true]) {
     const before = host.now;
     assert.deepEqual([await a.child('b', 5000), await b.get(), host.now - before], [1, 13, 5000]);
     assert.deepEqual(
-      [await a.relay_error('b', 'refuse'), await a.relay_error('b', 'absent'), await a.relay_error('b', 'failing')],
+      [await a.relay_error('b', 'refuse'), await a.relay_error('b', 'absent', 0), await a.relay_error('b', 'failing')],
       ['guest_error', 'unknown_method', 'guest_error'],
     );
   });
@@ -117,7 +117,7 @@ test('a trap undoes its step and fails the test, or if expected pauses the task'
   const unexpected = start();
   await unexpected.a.set_broken(true);
   await assert.rejects(unexpected.a.fragile(), /`fragile` of worker\/a was rolled back.*TypeError: broken/);
-  await assert.rejects(start().a.relay_error('b', 'trap'), /`trap` of worker\/b was rolled back/);
+  await assert.rejects(start().a.relay_error('b', 'trap'), /`relay_error` of worker\/a is stalled: trap: /);
 
   const { host, a, begin } = start();
   host.expectFailures();
@@ -131,7 +131,7 @@ test('a trap undoes its step and fails the test, or if expected pauses the task'
   await a.set_broken(false);
   fragile.retry();
   assert.deepEqual([await fragile.result(), await a.get()], ['done', 1]);
-  assert.equal(await a.relay_error('b', 'trap'), 'trap');
+  assert.equal(await a.relay_error('b', 'trap', 0), 'trap');
 });
 
 test('a failed task that nobody looks at fails the test', async () => {
@@ -226,7 +226,7 @@ test('a task calls its own grain on the pinned revision, and a drain does not qu
   await begin.gate();
   host.deploy(second);
   assert.deepEqual(
-    [await a.relay_error('a', 'refuse'), await a.relay_error('b', 'refuse')],
+    [await a.relay_error('a', 'refuse'), await a.relay_error('b', 'refuse', 0)],
     ['guest_error', 'unknown_method'],
   );
 });
@@ -260,7 +260,18 @@ test('a cycle through several upgrades fails one call', async () => {
 });
 
 test('a message that holds up a call of a cycle becomes a dead letter', async () => {
-  for (const pairs of [['aa'], ['ab', 'ba'], ['ab', 'bc']]) {
+  // A message that is delivered fails too, with the error of `decline`.
+  for (const [pairs, expected] of [
+    [['aa'], ['deadlock']],
+    [
+      ['ab', 'ba'],
+      ['deadlock', 'guest_error'],
+    ],
+    [
+      ['ab', 'bc'],
+      ['guest_error', 'guest_error'],
+    ],
+  ] as [string[], string[]][]) {
     const { host } = start();
     const tasks = [];
     for (const [key = '', to = ''] of pairs)
@@ -273,7 +284,7 @@ test('a message that holds up a call of a cycle becomes a dead letter', async ()
     const letters = host.takeFailures().filter(({ outcome }) => outcome === 'dead_letter');
     assert.deepEqual(
       letters.map(({ code }) => code),
-      pairs.includes('bc') ? [] : ['deadlock'],
+      expected,
       `${pairs}`,
     );
   }
@@ -328,10 +339,7 @@ test('the description marks tasks and signals', () => {
   const describe = (type: string) =>
     new World().instantiate(new WebAssembly.Module(fs.readFileSync(`${modules}/${type}.wasm`))).describe();
   const [worker, job] = [describe('worker'), describe('job')];
-  assert.deepEqual(
-    [worker.task_drain, worker.workflow, job.workflow, job.delete_after],
-    ['3s', undefined, true, '2s'],
-  );
+  assert.deepEqual([worker.task_drain, worker.workflow, job.workflow, job.delete_after], ['3s', undefined, true, '2s']);
   const approve = worker.methods.find(({ signal }) => signal);
   assert.deepEqual([approve?.params.map(({ name }) => name), approve?.result], [['value', 'task'], { type: 'null' }]);
   assert.deepEqual(

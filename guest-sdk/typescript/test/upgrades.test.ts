@@ -153,7 +153,7 @@ test('a renamed field of a nested instance is refused, unless it is migrated or 
           holds = new Map<string, Hold>();
           open = [new Bag(), new Failure()].map((object) => Object.assign(object, { extra: 1 }));
           hold(seat: string) { this.holds.set(seat, new Hold('ada')); }
-          get(seat: string): unknown { return this.holds.get(seat); }
+          get(seat: string): unknown { return { ...this.holds.get(seat) }; }
         }`,
     });
   const host = new TestHost(revision('who'));
@@ -174,7 +174,7 @@ test('a renamed field of a nested instance is refused, unless it is migrated or 
     /`Hold` has no field `who`, so `holds.get\("A1"\).who` would be lost: increment `version`/,
   );
 
-  host.deploy(revision('owner', "drops: ['holds.*.who']"));
+  host.deploy(revision('owner?', "drops: ['holds.*.who']"));
   host.load('show', 'a', state);
   assert.deepEqual(await show.get('A1'), { id: 1, tag: 't' });
 });

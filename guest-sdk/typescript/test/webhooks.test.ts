@@ -144,15 +144,18 @@ test('a delivery is running for as long as its task', async () => {
 test("a front door verifies GitHub's form, and an error records nothing", async () => {
   const { host } = startWithSecrets();
   const code = `return sdk.webhook.github('github').receive(request, (delivery) => {
-    if (self.notes.push(delivery.json().key) === 1) throw new sdk.GrainError('later');
+    self.notes.push(delivery.json().key);
+    if (ctx.config('busy')) throw new sdk.GrainError('later');
   })`;
   const delivery = { id: 'd', body: `${new URLSearchParams({ payload: '{"key": "b ü"}' })}`, url: running(code) };
   const send = (secret: string) => host.grain<Gate>('gate', 'any').hook(host.signWebhook('github', secret, delivery));
   await assert.rejects(send('wrong'), { code: 'guest_error', status: 401 });
+  host.configure('lobby', { busy: 'yes' });
   await assert.rejects(send(SECRETS.github), { message: 'later' });
+  host.configure('lobby', {});
   await send(SECRETS.github);
   await send(SECRETS.github);
-  assert.deepEqual(await host.grain<Lobby>('lobby', 'b ü').look('return self.notes'), ['b ü', 'b ü']);
+  assert.deepEqual(await host.grain<Lobby>('lobby', 'b ü').look('return self.notes'), ['b ü']);
 });
 
 test('a custom webhook names its deliveries, and invalid options throw', async () => {

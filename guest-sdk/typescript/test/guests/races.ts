@@ -1,6 +1,7 @@
-// Grains whose results depend on the order of their calls, or on what a retry does.
+// Grains whose results depend on the order of their calls, or on what a retry does. Only a non-atomic method can make
+// such a mistake.
 
-import { ctx, GrainError, grain, http, read, task } from 'granary-sdk';
+import { ctx, GrainError, grain, http, nonAtomic, read, task } from 'granary-sdk';
 
 @grain
 export class Cell {
@@ -31,23 +32,27 @@ export class Cell {
   }
 
   /** Loses an update that comes between its two calls. */
+  @nonAtomic
   async addBadly(key: string): Promise<void> {
     const sum = ctx.grain(Cell, key);
     await sum.set((await sum.get()) + 1);
   }
 
   /** Its retry reads another length, and so makes another call. */
+  @nonAtomic
   async appendBadly(key: string): Promise<void> {
     const journal = ctx.grain(Cell, key);
     await journal.append(`entry ${(await journal.all()).length}`);
   }
 
+  @nonAtomic
   async appendTime(key: string): Promise<void> {
     await ctx.grain(Cell, key).append(`entry at ${Date.now()}`);
   }
 
   /** A request has no idempotency key, so neither has its call. */
   @http
+  @nonAtomic
   async appendOnRequest(_request: Request): Promise<Response> {
     await ctx.grain(Cell, 'journal').append('entry');
     return new Response();
@@ -60,6 +65,7 @@ export class Cell {
   }
 
   /** Waits for several calls, with random values and log records in between that must not change or repeat. */
+  @nonAtomic
   async weave(key: string): Promise<boolean> {
     const drawn = crypto.randomUUID();
     const seen: string[] = [drawn];
@@ -78,6 +84,7 @@ export class Cell {
   }
 
   /** Adds twice if the first reply is lost. */
+  @nonAtomic
   async addAgainAfterFailure(key: string): Promise<void> {
     const add = () => ctx.grain(Cell, key).add(1);
     await add().catch(add);

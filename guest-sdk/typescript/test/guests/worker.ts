@@ -86,9 +86,9 @@ export class Worker {
 
   /** Returns the code of the call's error, or `ok`. */
   @task
-  async relay_error(key: string, method: string): Promise<string> {
+  async relay_error(key: string, method: string, retryFor?: Uint): Promise<string> {
     try {
-      await ctx.grain<Record<string, () => unknown>>('worker', key)[method]?.();
+      await ctx.grain<Record<string, () => unknown>>('worker', key, { retryFor })[method]?.();
       return 'ok';
     } catch (error) {
       if (error instanceof CallError) return error.code;
@@ -109,7 +109,7 @@ export class Worker {
     await ctx.signal('approve');
     ctx.send<Record<string, () => unknown>>('worker', key)[method]?.();
     await ctx.sleep(1);
-    return await ctx.grain(Worker, key).relay_error('x', 'refuse');
+    return await ctx.grain(Worker, key).relay_error('x', 'get');
   }
 
   @task
