@@ -18,7 +18,7 @@ use granary_tests::secrets::Key;
 use granary_tests::{Host, built};
 use tempfile::TempDir;
 
-use crate::own_crate::new_script_of_edition_2;
+use crate::own_crate::new_script;
 use crate::typescript::{has_tools, link_packages};
 
 /// The scenarios send faster than users may.
@@ -45,7 +45,7 @@ fn slow_typescript_does_the_same() {
         return;
     }
     let ((mut host, _key), directory) = (start(&RATES), TempDir::new().unwrap());
-    let project = new_script_of_edition_2(directory.path(), "portals");
+    let project = new_script(directory.path(), "portals");
     link_packages(&project, "project", &["package.json"]);
     let script = fs::read_to_string(built::repository().join("guest-sdk/typescript/test/guests/portal.ts")).unwrap();
     let deploy_with = |host: &Host, script: &str, flags: &[&str]| {

@@ -155,7 +155,7 @@ impl World for Virtual {
             true => vec![name(target)],
             false => self.engine().grains(&GrainType::new(target).unwrap()),
         };
-        let work = SystemWork::ResolveSome(Resolution {
+        let work = SystemWork::Resolve(Resolution {
             retries: true,
             ..options.clone()
         });

@@ -17,7 +17,6 @@ pub(super) fn deploy(host: Host, guest: &str, upgrades_now: bool) -> Host {
         "parcel" => deploy_type::<mixed_types::parcel::Parcel>,
         "parcel-2" => deploy_type::<revised_types::parcel_2::Parcel>,
         "payer" => deploy_type::<payer::Payer>,
-        "payer-1" => deploy_type::<plain_types::payer_1::Payer>,
         "portal" => deploy_type::<portal::Portal>,
         "probe" => deploy_type::<probe::Probe>,
         "probe-stateless" => deploy_type::<plain_types::probe_stateless::ProbeStateless>,

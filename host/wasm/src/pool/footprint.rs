@@ -49,7 +49,7 @@ impl Pool {
         let (id, args) = ("0".repeat(32), format!(r#"["{}"]"#, MARKER.repeat(MARKERS)));
         let answer = instance.call(host.clone(), KEY, &id, NO_METHOD, args.as_bytes()).await;
         let fault = answer.map_err(|failure| host.explain_failure(&failure))?.err();
-        // No method has run, so any other fault is that of `activate`, which has no kind of its own in edition 1.
+        // No method has run, so any other fault is that of `activate`, which has no kind of its own in the oldest modules.
         let fault = fault.filter(|it| !matches!(it.kind, FaultKind::UnknownMethod | FaultKind::BadArguments));
         let delta = occupant.take_delta(&mut instance).map_err(|error| error.to_string())?;
         let parked = occupant.park(&mut instance).map_err(|error| error.to_string())?;

@@ -65,7 +65,7 @@ impl Sim {
             .system::<Resolved>(
                 self.any_host(),
                 grain("till", "paying"),
-                SystemWork::ResolveSome(resolution),
+                SystemWork::Resolve(resolution),
             )
             .await;
     }

@@ -6,7 +6,8 @@
 /// `end-step` and returns `null`. Each of the two traps in any other call, or if it is repeated.
 pub mod tasks {
     /// The first step of a task.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Start {
         /// The task's method.
@@ -16,7 +17,8 @@ pub mod tasks {
     }
 
     /// The error of a task or of a wait.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct TaskError {
         /// An error code of the HTTP API. An error that a task passes on keeps its code.
@@ -30,7 +32,8 @@ pub mod tasks {
     }
 
     /// How a task or a wait has ended.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "kebab-case", tag = "kind", content = "value")]
     pub enum Outcome {
         /// With this JSON.
@@ -40,7 +43,8 @@ pub mod tasks {
     }
 
     /// A wait that has ended.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct EndedWait {
         /// The wait's number.
@@ -50,7 +54,8 @@ pub mod tasks {
     }
 
     /// A step of one task, or a poll if there is no `task`.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Step {
         /// The IDs of all tasks that have started in this memory and not ended. The guest first forgets all others,
@@ -72,7 +77,8 @@ pub mod tasks {
     }
 
     /// A task's call of a grain.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct TaskCall {
         /// The callee's grain type.
@@ -86,7 +92,8 @@ pub mod tasks {
     }
 
     /// A task's HTTP request.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct TaskRequest {
         /// The JSON that `http.fetch` takes as its `request`.
@@ -97,7 +104,8 @@ pub mod tasks {
     }
 
     /// What a task waits for.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "kebab-case", tag = "kind", content = "value")]
     pub enum WaitKind {
         /// A Unix time in milliseconds. The value is `null`.
@@ -119,7 +127,8 @@ pub mod tasks {
     }
 
     /// A wait that a step has begun.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Wait {
         /// The guest numbers each task's waits from 1, and never reuses a number.
@@ -138,7 +147,8 @@ pub mod tasks {
     }
 
     /// What a step or a poll has done.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Report {
         /// The other live tasks that this turn has woken. The guest repeats an ID until its task has run.
@@ -168,15 +178,10 @@ pub mod cancellation {
     }
 
     /// [`Host::cancel`].
-    pub const CANCEL: crate::guest::Function<dyn super::Functions, (String, String, Option<String>), ()> =
-        crate::guest::Function {
-            name: crate::guest::FunctionName {
-                interface: "cancellation",
-                function: "cancel",
-                waits: true,
-            },
-            run: |host, (grain_type, key, task)| Host::cancel(host, grain_type, key, task),
-        };
+    pub const CANCEL: crate::guest::Function<dyn super::Functions, (String, String, Option<String>), ()> = crate::guest::Function {
+        name: crate::guest::FunctionName { interface: "cancellation", function: "cancel", waits: true },
+        run: |host, (grain_type, key, task)| Host::cancel(host, grain_type, key, task),
+    };
 }
 
 /// The single-use URLs of tasks.
@@ -189,11 +194,7 @@ pub mod urls {
 
     /// [`Host::create`].
     pub const CREATE: crate::guest::Function<dyn super::Functions, (), String> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "urls",
-            function: "create",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "urls", function: "create", waits: false },
         run: |host, ()| Box::pin(std::future::ready(Host::create(host))),
     };
 }
@@ -202,7 +203,8 @@ pub mod urls {
 /// docs/reference/rows.md.
 pub mod rows {
     /// The order of a page's rows.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "kebab-case")]
     pub enum Order {
         /// Lowest values first.
@@ -212,7 +214,8 @@ pub mod rows {
     }
 
     /// Selects rows. Values, bounds and the prefix are JSON, so that numbers keep their digits. A bound of `null` is none.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Lookup {
         /// The name of the index.
@@ -240,7 +243,8 @@ pub mod rows {
     }
 
     /// A grain that a lookup has found.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Found {
         /// The grain's key.
@@ -250,7 +254,8 @@ pub mod rows {
     }
 
     /// Why a page is not complete.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Missing {
         /// A word such as `hosts` or `building`.
@@ -262,7 +267,8 @@ pub mod rows {
     }
 
     /// The result of a lookup.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Page {
         /// The rows. There may be few or none even if there is a cursor.
@@ -274,7 +280,8 @@ pub mod rows {
     }
 
     /// The result of a count.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Tally {
         /// The number of grains with a row in the range, up to the limit.
@@ -303,32 +310,19 @@ pub mod rows {
 
     /// [`Host::find`].
     pub const FIND: crate::guest::Function<dyn super::Functions, (String, Lookup), Page> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "rows",
-            function: "find",
-            waits: true,
-        },
+        name: crate::guest::FunctionName { interface: "rows", function: "find", waits: true },
         run: |host, (grain_type, lookup)| Host::find(host, grain_type, lookup),
     };
 
     /// [`Host::claim`].
-    pub const CLAIM: crate::guest::Function<dyn super::Functions, (String, String, Vec<String>), ()> =
-        crate::guest::Function {
-            name: crate::guest::FunctionName {
-                interface: "rows",
-                function: "claim",
-                waits: true,
-            },
-            run: |host, (grain_type, index, values)| Host::claim(host, grain_type, index, values),
-        };
+    pub const CLAIM: crate::guest::Function<dyn super::Functions, (String, String, Vec<String>), ()> = crate::guest::Function {
+        name: crate::guest::FunctionName { interface: "rows", function: "claim", waits: true },
+        run: |host, (grain_type, index, values)| Host::claim(host, grain_type, index, values),
+    };
 
     /// [`Host::count`].
     pub const COUNT: crate::guest::Function<dyn super::Functions, (String, Lookup), Tally> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "rows",
-            function: "count",
-            waits: true,
-        },
+        name: crate::guest::FunctionName { interface: "rows", function: "count", waits: true },
         run: |host, (grain_type, lookup)| Host::count(host, grain_type, lookup),
     };
 }
@@ -340,7 +334,8 @@ pub mod rows {
 /// nothing.
 pub mod sockets {
     /// The content of a message.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "kebab-case", tag = "kind", content = "value")]
     pub enum Payload {
         /// A text frame.
@@ -351,7 +346,8 @@ pub mod sockets {
     }
 
     /// A message and its recipients. Sockets that are not open are skipped.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Message {
         /// Its content.
@@ -363,7 +359,8 @@ pub mod sockets {
     }
 
     /// A socket that the grain has accepted.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Socket {
         /// Its state as JSON.
@@ -399,61 +396,37 @@ pub mod sockets {
 
     /// [`Host::accept`].
     pub const ACCEPT: crate::guest::Function<dyn super::Functions, (String, String), String> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "sockets",
-            function: "accept",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "sockets", function: "accept", waits: false },
         run: |host, (offer, state)| Box::pin(std::future::ready(Host::accept(host, offer, state))),
     };
 
     /// [`Host::send`].
     pub const SEND: crate::guest::Function<dyn super::Functions, (Message,), ()> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "sockets",
-            function: "send",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "sockets", function: "send", waits: false },
         run: |host, (message,)| Box::pin(std::future::ready(Host::send(host, message))),
     };
 
     /// [`Host::close`].
     pub const CLOSE: crate::guest::Function<dyn super::Functions, (String, u16, String), ()> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "sockets",
-            function: "close",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "sockets", function: "close", waits: false },
         run: |host, (id, code, reason)| Box::pin(std::future::ready(Host::close(host, id, code, reason))),
     };
 
     /// [`Host::set_state`].
     pub const SET_STATE: crate::guest::Function<dyn super::Functions, (String, String), ()> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "sockets",
-            function: "set-state",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "sockets", function: "set-state", waits: false },
         run: |host, (id, state)| Box::pin(std::future::ready(Host::set_state(host, id, state))),
     };
 
     /// [`Host::get`].
     pub const GET: crate::guest::Function<dyn super::Functions, (String,), Option<Socket>> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "sockets",
-            function: "get",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "sockets", function: "get", waits: false },
         run: |host, (id,)| Box::pin(std::future::ready(Host::get(host, id))),
     };
 
     /// [`Host::list_open`].
     pub const LIST_OPEN: crate::guest::Function<dyn super::Functions, (), Vec<String>> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "sockets",
-            function: "list-open",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "sockets", function: "list-open", waits: false },
         run: |host, ()| Box::pin(std::future::ready(Host::list_open(host))),
     };
 }
@@ -462,7 +435,8 @@ pub mod sockets {
 /// has an HTTP handler, a socket hook or a task. See docs/reference/handler-protocol.md.
 pub mod webhooks {
     /// What the grain knows of a delivery.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "kebab-case")]
     pub enum Progress {
         /// Nothing, so the guest must process it and then call `end`.
@@ -485,21 +459,13 @@ pub mod webhooks {
 
     /// [`Host::begin`].
     pub const BEGIN: crate::guest::Function<dyn super::Functions, (String, u64), Progress> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "webhooks",
-            function: "begin",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "webhooks", function: "begin", waits: false },
         run: |host, (id, keep_ms)| Box::pin(std::future::ready(Host::begin(host, id, keep_ms))),
     };
 
     /// [`Host::end`].
     pub const END: crate::guest::Function<dyn super::Functions, (String, u64, bool), ()> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "webhooks",
-            function: "end",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "webhooks", function: "end", waits: false },
         run: |host, (id, keep_ms, is_done)| Box::pin(std::future::ready(Host::end(host, id, keep_ms, is_done))),
     };
 }
@@ -508,7 +474,8 @@ pub mod webhooks {
 /// afterwards. Both fail with `forbidden` unless the type's configuration allows them. See docs/reference/access.md.
 pub mod tokens {
     /// What a token says.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Grant {
         /// The user's ID.
@@ -520,7 +487,8 @@ pub mod tokens {
     }
 
     /// The tokens to revoke.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Revocation {
         /// The user's ID.
@@ -542,21 +510,13 @@ pub mod tokens {
 
     /// [`Host::issue`].
     pub const ISSUE: crate::guest::Function<dyn super::Functions, (Grant,), String> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "tokens",
-            function: "issue",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "tokens", function: "issue", waits: false },
         run: |host, (grant,)| Box::pin(std::future::ready(Host::issue(host, grant))),
     };
 
     /// [`Host::revoke`].
     pub const REVOKE: crate::guest::Function<dyn super::Functions, (Revocation,), ()> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "tokens",
-            function: "revoke",
-            waits: true,
-        },
+        name: crate::guest::FunctionName { interface: "tokens", function: "revoke", waits: true },
         run: |host, (revocation,)| Host::revoke(host, revocation),
     };
 }
@@ -567,7 +527,8 @@ pub mod tokens {
 /// one log, as in `.log/ID/`.
 pub mod blobs {
     /// A blob without its contents.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Info {
         /// 1 to 256 bytes without control characters.
@@ -581,7 +542,8 @@ pub mod blobs {
     }
 
     /// What an upload URL accepts.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(serde::Serialize, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub struct Upload {
         /// The name that the blob gets.
@@ -601,12 +563,7 @@ pub mod blobs {
     pub trait Host {
         /// Creates or replaces a blob. Fails with `too_large` beyond 4 MiB per turn, with `quota`, or with `overloaded`
         /// while too much waits for the store. An empty `content-type` stands for `application/octet-stream`.
-        fn put(
-            &self,
-            name: String,
-            contents: Vec<u8>,
-            content_type: String,
-        ) -> Result<Info, crate::guest::GuestCallError>;
+        fn put(&self, name: String, contents: Vec<u8>, content_type: String) -> Result<Info, crate::guest::GuestCallError>;
 
         /// Reads up to `length` bytes from `offset` on, or the rest. Fails with `too_large` if that is more than 4 MiB.
         fn get(&self, name: String, offset: u64, length: Option<u64>) -> crate::guest::Answering<'_, Option<Vec<u8>>>;
@@ -615,8 +572,7 @@ pub mod blobs {
         fn stat(&self, name: String) -> Result<Option<Info>, crate::guest::GuestCallError>;
 
         /// Lists at most `limit` blobs, which is at most 1,000, whose names have this prefix and sort above `after`.
-        fn entries(&self, prefix: String, after: String, limit: u32)
-        -> Result<Vec<Info>, crate::guest::GuestCallError>;
+        fn entries(&self, prefix: String, after: String, limit: u32) -> Result<Vec<Info>, crate::guest::GuestCallError>;
 
         /// Returns whether the blob existed.
         fn delete(&self, name: String) -> Result<bool, crate::guest::GuestCallError>;
@@ -632,87 +588,50 @@ pub mod blobs {
     }
 
     /// [`Host::put`].
-    pub const PUT: crate::guest::Function<dyn super::Functions, (String, Vec<u8>, String), Info> =
-        crate::guest::Function {
-            name: crate::guest::FunctionName {
-                interface: "blobs",
-                function: "put",
-                waits: false,
-            },
-            run: |host, (name, contents, content_type)| {
-                Box::pin(std::future::ready(Host::put(host, name, contents, content_type)))
-            },
-        };
+    pub const PUT: crate::guest::Function<dyn super::Functions, (String, Vec<u8>, String), Info> = crate::guest::Function {
+        name: crate::guest::FunctionName { interface: "blobs", function: "put", waits: false },
+        run: |host, (name, contents, content_type)| Box::pin(std::future::ready(Host::put(host, name, contents, content_type))),
+    };
 
     /// [`Host::get`].
-    pub const GET: crate::guest::Function<dyn super::Functions, (String, u64, Option<u64>), Option<Vec<u8>>> =
-        crate::guest::Function {
-            name: crate::guest::FunctionName {
-                interface: "blobs",
-                function: "get",
-                waits: true,
-            },
-            run: |host, (name, offset, length)| Host::get(host, name, offset, length),
-        };
+    pub const GET: crate::guest::Function<dyn super::Functions, (String, u64, Option<u64>), Option<Vec<u8>>> = crate::guest::Function {
+        name: crate::guest::FunctionName { interface: "blobs", function: "get", waits: true },
+        run: |host, (name, offset, length)| Host::get(host, name, offset, length),
+    };
 
     /// [`Host::stat`].
     pub const STAT: crate::guest::Function<dyn super::Functions, (String,), Option<Info>> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "blobs",
-            function: "stat",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "blobs", function: "stat", waits: false },
         run: |host, (name,)| Box::pin(std::future::ready(Host::stat(host, name))),
     };
 
     /// [`Host::entries`].
-    pub const ENTRIES: crate::guest::Function<dyn super::Functions, (String, String, u32), Vec<Info>> =
-        crate::guest::Function {
-            name: crate::guest::FunctionName {
-                interface: "blobs",
-                function: "entries",
-                waits: false,
-            },
-            run: |host, (prefix, after, limit)| Box::pin(std::future::ready(Host::entries(host, prefix, after, limit))),
-        };
+    pub const ENTRIES: crate::guest::Function<dyn super::Functions, (String, String, u32), Vec<Info>> = crate::guest::Function {
+        name: crate::guest::FunctionName { interface: "blobs", function: "entries", waits: false },
+        run: |host, (prefix, after, limit)| Box::pin(std::future::ready(Host::entries(host, prefix, after, limit))),
+    };
 
     /// [`Host::delete`].
     pub const DELETE: crate::guest::Function<dyn super::Functions, (String,), bool> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "blobs",
-            function: "delete",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "blobs", function: "delete", waits: false },
         run: |host, (name,)| Box::pin(std::future::ready(Host::delete(host, name))),
     };
 
     /// [`Host::delete_all`].
     pub const DELETE_ALL: crate::guest::Function<dyn super::Functions, (String,), u32> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "blobs",
-            function: "delete-all",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "blobs", function: "delete-all", waits: false },
         run: |host, (prefix,)| Box::pin(std::future::ready(Host::delete_all(host, prefix))),
     };
 
     /// [`Host::room`].
     pub const ROOM: crate::guest::Function<dyn super::Functions, (), u64> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "blobs",
-            function: "room",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "blobs", function: "room", waits: false },
         run: |host, ()| Box::pin(std::future::ready(Host::room(host))),
     };
 
     /// [`Host::upload_url`].
     pub const UPLOAD_URL: crate::guest::Function<dyn super::Functions, (Upload,), String> = crate::guest::Function {
-        name: crate::guest::FunctionName {
-            interface: "blobs",
-            function: "upload-url",
-            waits: false,
-        },
+        name: crate::guest::FunctionName { interface: "blobs", function: "upload-url", waits: false },
         run: |host, (upload,)| Box::pin(std::future::ready(Host::upload_url(host, upload))),
     };
 }
@@ -872,110 +791,36 @@ pub mod crypto {
 }
 
 /// All functions that a turn answers.
-pub trait Functions:
-    cancellation::Host + urls::Host + rows::Host + sockets::Host + webhooks::Host + tokens::Host + blobs::Host + Sync
-{
-}
+pub trait Functions: cancellation::Host + urls::Host + rows::Host + sockets::Host + webhooks::Host + tokens::Host + blobs::Host + Sync {}
 
-impl<
-    T: cancellation::Host + urls::Host + rows::Host + sockets::Host + webhooks::Host + tokens::Host + blobs::Host + Sync,
-> Functions for T
-{
-}
+impl<T: cancellation::Host + urls::Host + rows::Host + sockets::Host + webhooks::Host + tokens::Host + blobs::Host + Sync> Functions for T {}
 
 /// Evaluates an expression for each [`Function`](crate::guest::Function) that a turn answers.
 #[macro_export]
 macro_rules! for_each_function {
-    (|$function:ident| $body:expr) => {{
-        let $function = $crate::guest::wit::cancellation::CANCEL;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::urls::CREATE;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::rows::FIND;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::rows::CLAIM;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::rows::COUNT;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::sockets::ACCEPT;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::sockets::SEND;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::sockets::CLOSE;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::sockets::SET_STATE;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::sockets::GET;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::sockets::LIST_OPEN;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::webhooks::BEGIN;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::webhooks::END;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::tokens::ISSUE;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::tokens::REVOKE;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::blobs::PUT;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::blobs::GET;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::blobs::STAT;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::blobs::ENTRIES;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::blobs::DELETE;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::blobs::DELETE_ALL;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::blobs::ROOM;
-        $body;
-    }
-    {
-        let $function = $crate::guest::wit::blobs::UPLOAD_URL;
-        $body;
-    }};
+    (|$function:ident| $body:expr) => {
+        { let $function = $crate::guest::wit::cancellation::CANCEL; $body; }
+        { let $function = $crate::guest::wit::urls::CREATE; $body; }
+        { let $function = $crate::guest::wit::rows::FIND; $body; }
+        { let $function = $crate::guest::wit::rows::CLAIM; $body; }
+        { let $function = $crate::guest::wit::rows::COUNT; $body; }
+        { let $function = $crate::guest::wit::sockets::ACCEPT; $body; }
+        { let $function = $crate::guest::wit::sockets::SEND; $body; }
+        { let $function = $crate::guest::wit::sockets::CLOSE; $body; }
+        { let $function = $crate::guest::wit::sockets::SET_STATE; $body; }
+        { let $function = $crate::guest::wit::sockets::GET; $body; }
+        { let $function = $crate::guest::wit::sockets::LIST_OPEN; $body; }
+        { let $function = $crate::guest::wit::webhooks::BEGIN; $body; }
+        { let $function = $crate::guest::wit::webhooks::END; $body; }
+        { let $function = $crate::guest::wit::tokens::ISSUE; $body; }
+        { let $function = $crate::guest::wit::tokens::REVOKE; $body; }
+        { let $function = $crate::guest::wit::blobs::PUT; $body; }
+        { let $function = $crate::guest::wit::blobs::GET; $body; }
+        { let $function = $crate::guest::wit::blobs::STAT; $body; }
+        { let $function = $crate::guest::wit::blobs::ENTRIES; $body; }
+        { let $function = $crate::guest::wit::blobs::DELETE; $body; }
+        { let $function = $crate::guest::wit::blobs::DELETE_ALL; $body; }
+        { let $function = $crate::guest::wit::blobs::ROOM; $body; }
+        { let $function = $crate::guest::wit::blobs::UPLOAD_URL; $body; }
+    };
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, TurnFailure, TurnHost};
 use granary_grain::environment::{Guest, Stepped};
-use granary_grain::released;
+use granary_grain::earlier;
 use granary_wasm::Instance;
 
 /// An instance whose changes nobody asks for.
@@ -26,7 +26,7 @@ impl Guest for Untracked<'_> {
     async fn step(&mut self, host: Arc<dyn TurnHost>, key: &str, id: &str, step: Step) -> Result<Stepped, TurnFailure> {
         match self.0.module().imports_tasks() {
             true => self.0.step(host, key, id, step).await,
-            false => released::tasks::step(self, host, key, id, step).await,
+            false => earlier::tasks::step(self, host, key, id, step).await,
         }
     }
 }
