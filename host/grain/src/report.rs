@@ -2,6 +2,7 @@
 
 use granary_core::api::CallFailure;
 use granary_core::guest::{LogLevel, TurnFailure};
+use granary_core::id::GrainName;
 use granary_core::identity::Identity;
 use granary_core::reply_table::Outcome;
 use granary_core::system::{Abort, Aftermath, Verdict};
@@ -20,6 +21,8 @@ pub enum Report<'a> {
     Interrupted { method: &'a str, failure: &'a CallFailure },
     /// An atomic method's error has undone its effects, or its calls of other grains.
     Reverted { method: &'a str, failure: &'a CallFailure },
+    /// A call of this grain is refused, because that is waiting for the caller.
+    Deadlock(&'a GrainName),
     /// A transaction is aborted, and its root runs again.
     Rerun(Abort),
     /// A transaction commits with so many grains besides its root.
@@ -62,6 +65,9 @@ impl Report<'_> {
                 format!(
                     "`{method}` has held {participants} grains, which serve nobody else meanwhile: consider messages or a task"
                 )
+            }
+            Report::Deadlock(callee) => {
+                format!("deadlock: rejected a call to `{callee}`, which is waiting for this grain")
             }
             Report::Rerun(_) | Report::Decided { .. } => return None,
             Report::RowRefused(failure) => format!("the turn was undone: {failure}"),

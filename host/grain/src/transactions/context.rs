@@ -19,6 +19,7 @@ use super::messages::decode;
 use super::preemption::Preemption;
 use crate::environment::Environment;
 use crate::live::recorder::{self, Recorder};
+use crate::report::Report;
 use crate::routing;
 use crate::rules::Rule;
 use crate::waiting::before;
@@ -267,6 +268,7 @@ impl Context {
         let (mut envelopes, mut callees) = (Vec::new(), Vec::new());
         for mut call in calls {
             if !call.stateless && call.chain.contains(&call.grain.id()) {
+                env.report(call.id, Report::Deadlock(&call.grain));
                 callees.push(Err(routing::deadlock(&call.grain)));
                 continue;
             }

@@ -46,6 +46,7 @@ pub(super) fn observe(grain: &Grain, request: RequestId, report: Report<'_>) {
             let (kind, key) = (grain.name.kind.as_str(), grain.name.key.as_str());
             tracing::debug!(target: "granary::turn", kind, key, method, "failed, so its calls and effects were undone: {failure}");
         }
+        Report::Deadlock(_) => metrics.deadlocks.inc(),
         Report::RowChanged(_) => metrics.changed_rows.inc(),
         Report::Decided { .. } => metrics.transactions.inc(),
         Report::Rerun(Abort::Conflict) => metrics.reruns.conflict.inc(),

@@ -22,10 +22,11 @@ use bytes::Bytes;
 use granary_cluster::{CallError, Handle, decode};
 use granary_core::id::{GrainId, GrainName, HostId, RequestId};
 use granary_core::message::Token;
+use granary_grain::report::Report;
 
 use super::Calls;
 use super::envelope::GrainRequest;
-use crate::activation::{Driver, LogLevel};
+use crate::activation::Driver;
 
 /// How long a call waits before it's probed, and again between probes.
 const PATIENCE: Duration = Duration::from_millis(50);
@@ -186,10 +187,9 @@ impl Calls {
     /// Counts a call that could never have been answered, and tells those who look at its caller.
     pub(super) fn note_deadlock(&self, caller: Option<GrainId>, callee: &GrainName, request: RequestId) {
         self.parts().metrics.deadlocks.inc();
-        if let Some(caller) = caller.and_then(|caller| self.catalog.find(caller)) {
-            let message = format!("deadlock: rejected a call to `{callee}`, which is waiting for this grain");
-            let records = &self.parts().records;
-            records.note(caller.name(), request, LogLevel::Warn, message);
+        let caller = caller.and_then(|caller| self.catalog.find(caller));
+        if let Some((caller, (level, message))) = caller.zip(Report::Deadlock(callee).record()) {
+            self.parts().records.note(caller.name(), request, level, message);
         }
     }
 
