@@ -27,6 +27,7 @@ pub(super) fn read(document: &[u8]) -> Result<Description, String> {
         ));
     }
     let description = read.map_err(|error| format!("`describe` is invalid: {:.250}", error.to_string()))?;
+    check_users(&value)?;
     check(&description)?;
     Ok(description)
 }
@@ -43,6 +44,20 @@ fn dotted(path: &serde_ignored::Path<'_>) -> String {
         Path::Map { parent, key } => format!("{}.{key}", dotted(parent)),
         Path::Seq { parent, index } => format!("{}[{index}]", dotted(parent)),
         Path::Some { parent } | Path::NewtypeStruct { parent } | Path::NewtypeVariant { parent } => dotted(parent),
+    }
+}
+
+/// serde would read a list as a rule with its defaults, and `null` as a missing condition. Either would let all users in.
+fn check_users(document: &Value) -> Result<(), String> {
+    let lists = [&document["methods"], &document["topics"], &document["row"]["indexes"]];
+    let items = lists.into_iter().filter_map(Value::as_array).flatten();
+    let is_exact = |rule: &Value| rule.as_object().is_some_and(|it| !it.values().any(Value::is_null));
+    match items.filter_map(|item| item.get("users")).find(|rule| !is_exact(rule)) {
+        Some(rule) => Err(format!(
+            "`users` is {:.60}: expected an object without `null`, or no such field to admit no users",
+            rule.to_string()
+        )),
+        None => Ok(()),
     }
 }
 

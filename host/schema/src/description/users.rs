@@ -8,7 +8,7 @@ use std::fmt;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
 use granary_core::identity::User;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{Description, MethodKind};
@@ -19,19 +19,14 @@ use super::{Description, MethodKind};
 #[serde(deny_unknown_fields)]
 pub struct UserRule {
     /// The claim that the grain's key must equal, or be in if the claim is an array.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// The read method that must return `true`.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hook: Option<String>,
     /// Whether visitors count as users too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub visitors: bool,
-}
-
-/// A condition that is `null` by mistake would let all users in.
-fn not_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    String::deserialize(deserializer).map(Some)
 }
 
 /// A named stream of a grain's events.
@@ -274,8 +269,10 @@ mod tests {
             (ruled(json!({"hook": "m"})), json!([]), "must be a read method"),
             (ruled(json!({"key": ""})), json!([]), "must name a claim"),
             (ruled(json!({"role": "x"})), json!([]), "unknown field `role`"),
-            (ruled(json!({"key": null})), json!([]), "null, expected a string"),
+            (ruled(json!({"key": null})), json!([]), "without `null`"),
             (ruled(json!(true)), json!([]), "methods[0].users: invalid type"),
+            (ruled(json!([])), json!([]), "`users` is []: expected an object"),
+            (open(), json!([{"name": "a", "users": ["admin"]}]), "expected an object"),
             (internal, json!([]), "cannot be open to users"),
             (open(), json!([{"name": "a/b"}]), "topic name \"a/b\" is invalid"),
             (open(), json!([{"name": "a"}, {"name": "a"}]), "defined twice"),
