@@ -55,7 +55,9 @@ fn released_modules_run_upgrade_and_roll_back() {
             check("written", write, "[5]", 5, "1");
             check("read", write, "[7]", 7, "1");
 
-            releases::deploy(&host, kind, &built::module_bytes(kind)).expect(201);
+            // Today's `probe.chain` only reads.
+            let deploy = Request::new("PUT", format!("/v1/modules/{kind}?allow={kind}.edition,probe.chain"));
+            host.client().send(&deploy.body(built::module_bytes(kind))).expect(201);
             check("written", write, "[5]", 10, "2");
             check("read", read, "", 7, "2");
 

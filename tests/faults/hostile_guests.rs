@@ -346,7 +346,7 @@ hostile_uploads! {
         a_describe_of_100_mib: Raw { describe: "(call $list (i32.const 1024) (i32.const 104857600))", ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
         a_describe_that_is_no_utf8: Raw { description: vec![0xff, 0xfe], ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
         a_describe_with_a_misspelt_field: Raw { description: br#"{"name":"raw","edition":3,"durability":"committed","durabilty":"relaxed","methods":[]}"#.to_vec(), ..Raw::default() }.wasm(), BAD_MODULE, &["describe", "durabilty"];
-        a_describe_with_two_parameters_of_one_name: Raw { description: two_parameters(), ..Raw::default() }.wasm(), BAD_MODULE, &["`add`, parameter `n` is defined twice"];
+        a_describe_with_two_parameters_of_one_name: Raw { description: two_parameters(), ..Raw::default() }.wasm(), BAD_MODULE, &["`add`: the parameter `n` is defined twice"];
         a_describe_of_deep_json: Raw { description: deep_description(), ..Raw::default() }.wasm(), BAD_MODULE, &["describe"];
     }
 

@@ -889,8 +889,8 @@ pub mod granary {
                 }
             }
         }
-        /// Outgoing HTTP. A request is an effect: the host sends it once its turn is durable, and delivers the response in a
-        /// later turn.
+        /// Outgoing HTTP with a callback, which stored modules of 0.5.0 and earlier import. A new module makes its requests in
+        /// tasks. The host sends a request once its turn is durable, and delivers the response in a later turn.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod http {
             #[used]

@@ -74,8 +74,8 @@ struct Part {
 }
 
 impl PendingStream {
-    /// Like [`PendingFetch::retry_for`](super::PendingFetch::retry_for), but no status is retried, and nothing once the
-    /// head has arrived.
+    /// Like [`PendingFetch::retry_for`](super::PendingFetch::retry_for), but nothing is repeated once the head has been
+    /// returned. A status is retried only if the whole response fits into its first chunk.
     ///
     /// # Panics
     /// If the future has already been polled.

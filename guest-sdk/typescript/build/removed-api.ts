@@ -22,7 +22,7 @@ export function refuseRemovedApi(checker: Checker, file: SourceFile): void {
     if (!name) continue;
     throw new RemovedApiError(
       `${positionOf(node)}: \`${name}\` has been removed: make the request in a \`@task\` method, and read the response ` +
-        'of `fetch` or `ctx.request` there. See CHANGELOG.md, 0.6.0',
+        "of `fetch` or `ctx.request` there. See Granary's CHANGELOG.md, 0.6.0",
     );
   }
 }

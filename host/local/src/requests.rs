@@ -16,7 +16,7 @@ use crate::outgoing::Outgoing;
 use crate::routing::HOST;
 use crate::world::{Background, Lane, Shared, World};
 
-/// As `docs/reference/outgoing-http.md` says.
+/// As `docs/reference/fetch.md` says.
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 const CLAIM: Claim = Claim { host: HOST, nonce: 1 };
 const TIMED_OUT: &str = r#"{"Err":{"code":"timeout","message":"the test did not respond in time"}}"#;

@@ -76,7 +76,7 @@ impl GrainToml {
         };
         if let Some(edition) = keys.edition.filter(|&edition| edition != 3) {
             return Err(wrong(&format!(
-                "`edition = {edition}` is not supported: port the project as CHANGELOG.md says under 0.6.0, and remove the key"
+                "`edition = {edition}` is not supported: port the project as Granary's CHANGELOG.md says under 0.6.0, and remove the key"
             )));
         }
         let is_for_script = keys.locales.is_some() || keys.salt.is_some();

@@ -72,7 +72,7 @@ pub(crate) fn upgrading(module: &Module) -> String {
     };
     let upgrading = upgrade.running.then(|| format!("upgrading, {} left", upgrade.left));
     let held = (upgrade.held_back > 0).then(|| format!("{} held back by tasks", upgrade.held_back));
-    let rules = "built for earlier rules (see 0.6.0 in CHANGELOG.md)";
+    let rules = "built for earlier rules (see 0.6.0 in Granary's CHANGELOG.md)";
     let rules = module.rules.is_earlier().then(|| rules.to_owned());
     let parts: Vec<String> = [upgrading, stuck, held, rules].into_iter().flatten().collect();
     parts.join("; ")

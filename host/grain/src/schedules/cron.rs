@@ -4,8 +4,7 @@ use croner::parser::CronParser;
 
 /// Rewrites each step from a start as a step over a range, such as `5/20` as `5-59/20`. `None` if there is none.
 ///
-/// croner can parse such steps itself, but hosts of release b32cbec do not let it, and would end a stored schedule after
-/// its next run.
+/// A start of 0 in a field of the time becomes `*`, because only that follows the clock through daylight saving.
 pub(super) fn expand_steps(expression: &str) -> Option<String> {
     let fields: Vec<&str> = expression.split_whitespace().collect();
     // Seconds, minutes, hours, day of the month, month, day of the week and year.

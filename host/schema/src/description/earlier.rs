@@ -61,7 +61,7 @@ pub fn rules_change(from: Option<&Description>, to: &Description) -> Option<Stri
     if to.rules.is_earlier() {
         return Some(format!(
             "the module is of edition {}, where a method that fails keeps its changes and its calls: rebuild it with the \
-             current SDK, or write `\"edition\": 3` in its description (see 0.6.0 in CHANGELOG.md)",
+             current SDK, or write `\"edition\": 3` in its description (see 0.6.0 in Granary's CHANGELOG.md)",
             to.rules.0
         ));
     }
@@ -82,7 +82,7 @@ pub fn rules_change(from: Option<&Description>, to: &Description) -> Option<Stri
         ),
     };
     Some(format!(
-        "the type leaves edition {} for the current rules (see 0.6.0 in CHANGELOG.md){undone}",
+        "the type leaves edition {} for the current rules (see 0.6.0 in Granary's CHANGELOG.md){undone}",
         from.rules.0
     ))
 }

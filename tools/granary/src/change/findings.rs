@@ -116,11 +116,22 @@ fn remedies(types: &[Changed], checks: &Checks, plan: &Plan, accepts_misfits: bo
         refused.map(|change| escape::line(&format!("{}.{}", check.r#type, change.name)))
     });
     let refused = BTreeSet::from_iter(refused);
-    let changes_rules = refused.iter().any(|name| name.ends_with(".edition"));
-    let names = Vec::from_iter(refused).join(",");
-    if changes_rules {
+    let changes_rules = |it: &&Changed| refused.contains(&format!("{}.edition", it.check.r#type));
+    let mut changing = types.iter().filter(changes_rules).peekable();
+    let (is_changing, to_earlier) = (
+        changing.peek().is_some(),
+        changing.any(|it| it.module.rules.is_earlier()),
+    );
+    let names = Vec::from_iter(refused.iter().map(String::as_str)).join(",");
+    // These name the command, because `granary dev` has no `--allow`.
+    if to_earlier {
         said.push(format!(
-            "Mark a method as non-atomic if it has to keep its changes when it fails. To go ahead, pass `--allow {names}`."
+            "Only to restore a module that was deployed before, run `granary deploy` with `--allow {names}`."
+        ));
+    } else if is_changing {
+        said.push(format!(
+            "Mark a method as non-atomic if it has to keep its changes when it fails. Then run `granary deploy` with \
+             `--allow {names}`."
         ));
     } else if !names.is_empty() {
         let instead = match plan {

@@ -49,7 +49,7 @@ pub(crate) fn check(project: &Path) -> Result<(), Failure> {
         None => Ok(()),
         Some(copy) => Err(Failure::Usage(format!(
             "{} is from a release before 0.6.0: replace it with `granary build --update-sdk`, and read the upgrade steps \
-             in CHANGELOG.md, 0.6.0",
+             in Granary's CHANGELOG.md, 0.6.0",
             project.join(copy.directory).display()
         ))),
     }
@@ -66,6 +66,13 @@ pub(crate) fn update(project: &Path) -> Result<(), Failure> {
         let path = project.join(copy.directory);
         replaced.map_err(|error| Failure::Refused(format!("cannot replace {}: {error}", path.display())))?;
         note!("updated {} to {}", path.display(), vendor::VERSION);
+        // The compiler cannot point this out, and neither can a deploy.
+        if copy.directory == RUST_SDK && copy.release < Some(OLDEST) {
+            note!(
+                "check your `#[non_atomic]` methods: a message or schedule that returns an error after a failed call is now \
+                 undone, even if it has matched on the failure. Return `Ok` to keep its changes"
+            );
+        }
     }
     Ok(())
 }
