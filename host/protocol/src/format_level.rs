@@ -16,7 +16,7 @@ use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
 
 /// What an operator has to do about hosts below [`FormatLevel::BASELINE`].
-pub const FULL_STOP_UPGRADE: &str = "stop all hosts, replace the binary on each, then start them";
+pub const FULL_STOP_UPGRADE: &str = "take a backup, stop all hosts, replace the binary on each, then start them";
 
 /// A set of formats. Each level includes the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -73,7 +73,8 @@ fn check_new_build(host: &Host) {
     assert!(is_listed_as_old() && counts_a_failure());
     deploy(&["--allow", "login.edition"]).ok();
     assert!(!is_listed_as_old() && !counts_a_failure());
-    cli::granary(host, &["rollback", "login"]).ok();
+    let said = cli::granary(host, &["rollback", "login"]).expect(0).stderr.clone();
+    assert!(said.contains("goes back to edition 2"), "{said}");
     assert!(is_listed_as_old() && counts_a_failure());
 }
 

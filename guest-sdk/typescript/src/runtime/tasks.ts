@@ -261,7 +261,7 @@ export function withRetries(request: WaitRequest, retryFor: number | undefined):
 }
 
 export function endedError(): CancelledError {
-  return new CancelledError('the task that began this wait has ended');
+  return new CancelledError('the task that began this wait has ended: if a shared queue runs it, use `ctx.bind`');
 }
 
 /** The task that owns the running code, or in whose step the code of an ended task is running. */

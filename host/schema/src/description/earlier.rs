@@ -56,9 +56,18 @@ pub(super) fn check(description: &Description) -> Result<(), String> {
     }
 }
 
-/// What a deploy from or to a module with earlier rules means for its type. `None` if both have the current ones.
-pub fn rules_change(from: Option<&Description>, to: &Description) -> Option<String> {
-    if to.rules.is_earlier() {
+/// What a switch from or to a module with earlier rules means for its type. `None` if both have the current ones, or if a
+/// rollback keeps the rules.
+pub fn rules_change(from: Option<&Description>, to: &Description, is_rollback: bool) -> Option<String> {
+    if is_rollback && from.is_some_and(|from| from.rules == to.rules) {
+        return None;
+    } else if is_rollback && to.rules.is_earlier() {
+        return Some(format!(
+            "the type goes back to edition {}, where a method that fails keeps its changes and its calls, unless an \
+             atomic method has called it and fails too",
+            to.rules.0
+        ));
+    } else if to.rules.is_earlier() {
         return Some(format!(
             "the module is of edition {}, where a method that fails keeps its changes and its calls: rebuild it with the \
              current SDK, or write `\"edition\": 3` in its description (see 0.6.0 in Granary's CHANGELOG.md)",
@@ -141,11 +150,16 @@ mod tests {
             get
         ]);
         let new = read(Some(3), new).unwrap();
-        let change = rules_change(Some(&old), &new).unwrap();
+        let change = rules_change(Some(&old), &new, false).unwrap();
         assert!(change.ends_with("when they fail: `verify`"), "{change}");
-        assert_eq!((rules_change(Some(&new), &new), rules_change(None, &new)), (None, None));
+        assert_eq!(
+            (rules_change(Some(&new), &new, false), rules_change(None, &new, false)),
+            (None, None)
+        );
         for from in [None, Some(&old), Some(&new)] {
-            assert!(rules_change(from, &old).unwrap().contains("is of edition 2"));
+            assert!(rules_change(from, &old, false).unwrap().contains("is of edition 2"));
         }
+        assert!(rules_change(Some(&new), &old, true).unwrap().contains("goes back"));
+        assert_eq!(rules_change(Some(&old), &old, true), None);
     }
 }

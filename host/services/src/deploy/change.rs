@@ -374,16 +374,16 @@ fn reverted_versions(switch: &Switch) -> Option<(u32, u32)> {
     (older < newer).then_some((newer, older))
 }
 
-/// A deploy from or to a module with earlier rules. It has to be allowed by name, because a script that allows all breaking
-/// changes would not notice that a method's errors now undo it.
+/// A switch from or to a module with earlier rules. A deploy has to allow it by name, because a script that allows all
+/// breaking changes would not notice that a method's errors now undo it. A rollback only reports it.
 fn changed_rules(switch: &Switch, options: &ChangeOptions) -> Option<BreakingChange> {
-    let (kind, is_deploy) = (&switch.to.kind, switch.module.is_some() && switch.is_change());
+    let (kind, is_rollback) = (&switch.to.kind, switch.module.is_none());
     let from = switch.from.as_ref().map(|from| &from.contract.description);
-    let detail = rules_change(from, &switch.to.contract.description).filter(|_| is_deploy && kind.app().is_none())?;
-    Some(BreakingChange {
+    let detail = rules_change(from, &switch.to.contract.description, is_rollback)?;
+    (switch.is_change() && kind.app().is_none()).then(|| BreakingChange {
         name: RULES_CHANGE.to_owned(),
         detail,
-        allowed: options.allowed.contains(&(kind.clone(), RULES_CHANGE.to_owned())),
+        allowed: is_rollback || options.allowed.contains(&(kind.clone(), RULES_CHANGE.to_owned())),
     })
 }
 

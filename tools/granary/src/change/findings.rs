@@ -130,8 +130,8 @@ fn remedies(types: &[Changed], checks: &Checks, plan: &Plan, accepts_misfits: bo
         ));
     } else if is_changing {
         said.push(format!(
-            "Mark a method as non-atomic if it has to keep its changes when it fails. Then run `granary deploy` with \
-             `--allow {names}`."
+            "If a method has to keep its changes when it fails, mark it and its callers as non-atomic. Then run \
+             `granary deploy` with `--allow {names}`."
         ));
     } else if !names.is_empty() {
         let instead = match plan {
