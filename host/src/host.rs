@@ -7,6 +7,7 @@ mod archive;
 mod background;
 mod blobs;
 mod database;
+mod earlier;
 mod error;
 mod figures;
 mod health;
@@ -410,7 +411,7 @@ async fn open_parts(
     memory_bytes: u64,
     before: Option<(&Handover, Manifest)>,
 ) -> Result<Arc<Parts>, StartError> {
-    database::upgrade_first(config).await.map_err(StartError::Refused)?;
+    earlier::check_upgrade(config).await.map_err(StartError::Refused)?;
     let (storage, checked) = open_storage(config).await?;
     let configs = open_configs(config)?;
     let metrics = Arc::new(Metrics::new());

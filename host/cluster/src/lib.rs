@@ -49,6 +49,8 @@ pub use secret::{Secret, fuzz_secret};
 pub use shared::entry::has_shared_store;
 pub use shared::link::Link;
 pub use startup::Startup;
-pub use transport::quic::{AuthorityError, BindError, HandlerFuture, JoinError, JoinFuture, RpcOutcome};
+pub use transport::quic::{
+    AuthorityError, BindError, HandlerFuture, JoinError, JoinFuture, RpcOutcome, check_peer_releases,
+};
 pub use transport::{CallError, RpcHandler};
 pub use wire::{Topic, WireVersion, decode, encode, encode_request};

@@ -10,7 +10,7 @@ use granary_base::telemetry::Figure;
 use granary_cluster::{ClusterConfig, Link, has_shared_store};
 use granary_postgres::{Postgres, Stats};
 use granary_runtime::activation::Parts;
-use granary_storage::{SharedStore, is_earlier_directory};
+use granary_storage::SharedStore;
 
 use crate::config::{DatabaseConfig, HostConfig};
 
@@ -89,15 +89,6 @@ pub(super) fn check(config: &HostConfig) -> Result<(), String> {
     Err(refusal)
 }
 
-/// Upgrades the database before the data directory of an earlier release. So a host that is refused because older ones
-/// still run can go back to its previous binary.
-pub(super) async fn upgrade_first(config: &HostConfig) -> Result<(), String> {
-    match (&config.database, &config.cluster) {
-        (Some(url), Some(cluster)) if is_earlier_directory(&config.data) => open(url, cluster, false).await.map(drop),
-        _ => Ok(()),
-    }
-}
-
 /// Connects to the database, if the host has one. A planned restart waits for it indefinitely, as the process that it
 /// replaces would have.
 pub(super) async fn connect(
@@ -155,7 +146,7 @@ async fn check_origin(data: &Path, url: &DatabaseConfig, database: &Postgres) ->
     }
 }
 
-async fn open(url: &DatabaseConfig, cluster: &ClusterConfig, is_restart: bool) -> Result<Postgres, String> {
+pub(super) async fn open(url: &DatabaseConfig, cluster: &ClusterConfig, is_restart: bool) -> Result<Postgres, String> {
     let (began, mut has_waited) = (Instant::now(), false);
     loop {
         let error = match Postgres::open(url).await {

@@ -24,6 +24,12 @@ fn slow_a_cluster_loses_nothing() {
         let mut newcomer = member();
         newcomer.join_with(&cluster.token());
         assert_refused(&mut newcomer, REMEDY);
+        // A host that is upgraded alone is refused, and can go back.
+        let host = &mut cluster.hosts[0];
+        assert!(host.stop().success());
+        assert_refused_unchanged(host, &built::granary(), REMEDY);
+        host.set_binary(previous);
+        host.start_again();
         load.serve(&cluster);
     }
 
@@ -39,10 +45,7 @@ fn slow_a_cluster_loses_nothing() {
         assert_no_restart_into(previous, &cluster);
         let host = &mut cluster.hosts[0];
         host.kill();
-        let before = contents(&host.data());
-        host.set_binary(previous);
-        assert_refused(host, "data directory format 2");
-        assert!(contents(&host.data()) == before, "0.5.0 has changed the directory");
+        assert_refused_unchanged(host, previous, "written by a newer release");
         start_current(&mut cluster.hosts[..1]);
         load.serve(&cluster);
     }
@@ -65,8 +68,7 @@ fn slow_a_cluster_on_postgres_loses_nothing() {
         let other = cluster.id(1);
         let host = &mut cluster.hosts[0];
         assert!(host.stop().success());
-        host.set_binary(&built::granary());
-        let said = assert_refused(host, REMEDY);
+        let said = assert_refused_unchanged(host, &built::granary(), REMEDY);
         assert!(said.contains(&other), "{said}");
         host.set_binary(previous);
         host.start_again();
@@ -123,6 +125,19 @@ fn assert_refused(host: &mut Host, why: &str) -> String {
     wait::until(why, || {
         Some(host.log().split_off(logged)).filter(|said| said.contains(why))
     })
+}
+
+/// Like [`assert_refused`] with `binary`, which must leave the host's directory as it is.
+fn assert_refused_unchanged(host: &mut Host, binary: &Path, why: &str) -> String {
+    let before = contents(&host.data());
+    host.set_binary(binary);
+    let said = assert_refused(host, why);
+    assert_eq!(
+        contents(&host.data()),
+        before,
+        "the refused host has changed its directory"
+    );
+    said
 }
 
 /// Neither release's command line takes hosts of 0.5.0 to the current binary.

@@ -93,6 +93,7 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
             Box::pin(serve_hop(&quic, hop, &heard)).await;
         }
         Some(Protocol::Replace) => replace::respond(&quic, connection).await,
+        // The handshake is all that a probe of this host's release needs.
         None => connection.close(STRANGER, b"unknown protocol"),
     }
 }

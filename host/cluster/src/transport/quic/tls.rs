@@ -32,8 +32,10 @@ use crate::wire::WireVersion;
 const JOIN: &str = "granary-join/";
 /// The version of that protocol at [`FormatLevel::BASELINE`]. It rises with the level that a host supports.
 const JOIN_BASELINE: u8 = 7;
-/// What every release up to 0.5.0 offers when it joins. It is accepted only to say why the host is refused.
+/// What the releases from 8bdc53f to 0.5.0 offer and accept for a join. It is accepted only to say why the host is refused.
 const EARLIER_JOIN: &[u8] = b"granary-join/3";
+/// Preferred to [`EARLIER_JOIN`], which shows a starting member that this host is upgraded. It has no messages.
+const RELEASE_PROBE: &[u8] = b"granary-probe/1";
 /// Protocol of a hop to or from a relay.
 const HOP: &[u8] = b"granary-relay/2";
 /// Protocol in which a host asks to be replaced. A host must not set its directory aside on the word of a member that it
@@ -118,7 +120,7 @@ impl Credentials {
         server.alpn_protocols = wire.protocols().chain(join_protocols(wire.format_level())).collect();
         server
             .alpn_protocols
-            .extend([HOP, REPLACE, EARLIER_JOIN].map(<[u8]>::to_vec));
+            .extend([HOP, REPLACE, RELEASE_PROBE, EARLIER_JOIN].map(<[u8]>::to_vec));
         server.send_tls13_tickets = 0;
         let server = QuicServerConfig::try_from(server).map_err(|_: NoInitialCipherSuite| AuthorityError::Damaged)?;
         let mut server = ServerConfig::with_crypto(Arc::new(server));
@@ -147,9 +149,28 @@ pub(super) fn first_contact(
     cluster: ClusterId,
     supported: FormatLevel,
 ) -> Result<ClientConfig, AuthorityError> {
+    without_certificate(Believed::Fingerprint(fingerprint), cluster, join_protocols(supported))
+}
+
+/// Settings with which a member finds out whether a peer runs an earlier release. It shows no certificate, so the peer
+/// does not take the connection for a start of this host.
+pub(super) fn release_probe(identity: &Identity) -> Result<ClientConfig, AuthorityError> {
+    let believed = Believed::These(Arc::new(store(identity.roots())?));
+    without_certificate(
+        believed,
+        identity.cluster,
+        vec![RELEASE_PROBE.to_vec(), EARLIER_JOIN.to_vec()],
+    )
+}
+
+fn without_certificate(
+    believed: Believed,
+    cluster: ClusterId,
+    protocols: Vec<Vec<u8>>,
+) -> Result<ClientConfig, AuthorityError> {
     let provider = Arc::new(granary_base::tls::provider());
     let verifier = HostVerifier {
-        believed: Believed::Fingerprint(fingerprint),
+        believed,
         any: cluster_name(cluster),
         provider: provider.clone(),
     };
@@ -159,7 +180,7 @@ pub(super) fn first_contact(
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
-    quic_client(config, join_protocols(supported))
+    quic_client(config, protocols)
 }
 
 /// The versions of the protocol for joining that a host offers, the best first.
@@ -258,7 +279,7 @@ pub(super) fn welcome_peer(connection: &Connection) {
 pub(super) enum Protocol {
     /// A host that supports this format level wants to join.
     Join(FormatLevel),
-    /// A host of release 0.5.0 or earlier wants to join.
+    /// The other host runs release 0.5.0 or an earlier one. If it has dialled, it wants to join.
     EarlierJoin,
     /// Both are hosts of a cluster.
     Peers(WireVersion),
@@ -268,7 +289,7 @@ pub(super) enum Protocol {
     Replace,
 }
 
-/// Returns the agreed protocol.
+/// Returns the agreed protocol, unless that is [`RELEASE_PROBE`].
 pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
     let data = connection.handshake_data()?.downcast::<HandshakeData>().ok()?;
     match data.protocol?.as_slice() {

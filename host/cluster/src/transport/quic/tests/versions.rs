@@ -1,8 +1,12 @@
 //! Hosts of different releases: those before 0.6.0 are refused, and the next one shares this one's protocols.
 
+use quinn::crypto::rustls::QuicServerConfig;
 use quinn::{ClientConfig, ServerConfig};
 
 use super::*;
+use crate::ClusterConfig;
+use crate::handle::FOLDER;
+use crate::membership_thread::keep_book;
 use crate::transport::quic::incompatible::lacks_common_protocol;
 use crate::transport::quic::join::{JoinResponse, anonymous};
 
@@ -95,6 +99,68 @@ async fn a_join_across_the_releases_is_refused_with_advice() {
     );
 }
 
+/// A member of 0.5.0 in the cluster of `authority`, as far as its handshake goes.
+fn earlier_member(authority: &Authority) -> SocketAddr {
+    let identity = Identity::of(authority, host(9), Origin::Joined).unwrap();
+    let life = Life {
+        incarnation: 1,
+        draw: 7,
+        began: Lsn(0),
+    };
+    let leaf = identity.leaf(life).unwrap();
+    let mut tls = rustls::ServerConfig::builder_with_provider(Arc::new(granary_base::tls::provider()))
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(leaf.chain, leaf.key)
+        .unwrap();
+    tls.alpn_protocols = EARLIER_PEER.into_iter().chain(EARLIER_JOIN).map(Vec::from).collect();
+    let config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls).unwrap()));
+    let endpoint = Endpoint::server(config, "127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = endpoint.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Some(incoming) = endpoint.accept().await {
+            if let Ok(connection) = incoming.await {
+                connection.closed().await;
+            }
+        }
+    });
+    address
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_earlier_release_in_its_own_cluster_keeps_a_member_from_upgrading() {
+    let (own, data) = (authority(1), tempfile::tempdir().unwrap());
+    let folder = data.path().join(FOLDER);
+    Identity::of(&own, host(1), Origin::Joined)
+        .unwrap()
+        .keep(&folder)
+        .unwrap();
+    let check = async |stored: &[SocketAddr], seeds: &[SocketAddr]| {
+        keep_book(&folder, (2..).map(host).zip(stored.iter().copied())).unwrap();
+        let mut config = ClusterConfig::new("127.0.0.1:0".parse().unwrap());
+        config.seeds = seeds.iter().map(ToString::to_string).collect();
+        check_peer_releases(data.path(), &config).await
+    };
+    let (upgraded, silent) = (side(2, &own), std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+    let harmless = [
+        silent.local_addr().unwrap(),
+        upgraded.quic.advertised(),
+        earlier_member(&authority(2)),
+    ];
+    assert_eq!(check(&harmless, &[]).await, Ok(()));
+    assert_eq!((upgraded.quic.refusals(), upgraded.quic.lives().len()), (0, 0));
+
+    let earlier = [earlier_member(&own)];
+    for checked in [
+        check(&[&harmless[..], &earlier].concat(), &[]).await,
+        check(&harmless, &earlier).await,
+    ] {
+        let why = checked.unwrap_err();
+        assert!(why.contains(ADVICE) && why.contains(&earlier[0].to_string()), "{why}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_release_admits_this_one_until_the_format_level_has_risen() {
     let (authority, wire) = (authority(1), WireVersion::NEWEST.next());
@@ -108,7 +174,8 @@ async fn the_next_release_admits_this_one_until_the_format_level_has_risen() {
     assert!(join(&token(), host(2)).await.is_ok());
     let peer = current(2);
     assert!(asked(&peer, host(1)).await.is_ok() && asked(&next, host(2)).await.is_ok());
-    assert_eq!(next.quic.wire_version(host(2)), Some(WireVersion::NEWEST));
+    let link = next.quic.peers().link(host(2)).unwrap();
+    assert_eq!(tls::wire_version(&link.connection), WireVersion::NEWEST);
 
     let (level, token) = (wire.format_level(), token());
     next.quic.set_format_level(level);
