@@ -421,9 +421,11 @@ impl Handle {
         transport::ask(self.transport()?, to, question, timeout).await
     }
 
-    /// Returns the version that an open connection to `host` uses.
-    pub fn wire_version(&self, host: HostId) -> Option<crate::WireVersion> {
-        self.transport.get()?.wire_version(host)
+    /// Returns whether this host has an open connection to `host`.
+    pub(crate) fn is_connected(&self, host: HostId) -> bool {
+        self.transport
+            .get()
+            .is_some_and(|transport| transport.is_connected(host))
     }
 
     fn transport(&self) -> Result<&dyn Transport, CallError> {

@@ -52,9 +52,9 @@ pub(crate) trait Transport: Send + Sync {
     /// Finds out whether the process of a silent host is gone, which is told as an event.
     fn check_port(&self, _host: HostId) {}
 
-    /// Returns the version that an open connection to `host` uses.
-    fn wire_version(&self, _host: HostId) -> Option<crate::WireVersion> {
-        None
+    /// Returns whether this host has an open connection to `host`.
+    fn is_connected(&self, _host: HostId) -> bool {
+        false
     }
 
     /// Returns whether `host` responds through a relay.

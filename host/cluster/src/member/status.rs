@@ -154,7 +154,7 @@ impl ClusterMember {
     /// Tells whether a host responds. One that is being drained has left membership, but still hands its slots over.
     pub fn reachable(&self) -> impl Fn(HostId) -> bool + use<> {
         let (seen, me) = (self.seen(), self.me);
-        let is_connected = |host| self.handle.wire_version(host).is_some();
+        let is_connected = |host| self.handle.is_connected(host);
         let there = seen
             .members()
             .filter(|it| it.status.is_active() || (it.status == MemberStatus::Left && is_connected(it.host)));

@@ -444,8 +444,8 @@ impl Transport for Quic {
         self.start_port_check(host);
     }
 
-    fn wire_version(&self, host: HostId) -> Option<WireVersion> {
-        self.peers.lock().expect("no panic under this lock").wire_version(host)
+    fn is_connected(&self, host: HostId) -> bool {
+        self.peers.lock().expect("no panic under this lock").is_connected(host)
     }
 
     fn call(&self, to: HostId, question: Bytes, patience: Duration) -> RpcFuture {

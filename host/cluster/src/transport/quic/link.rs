@@ -9,10 +9,9 @@ use quinn::Connection;
 use super::Quic;
 use super::known::Met;
 use super::message::{Writer, close_if_open};
-use super::tls::{Protocol, protocol, wire_version};
+use super::tls::{Protocol, protocol};
 use super::traffic::Counted;
 use super::watchdog::{Request, Watched};
-use crate::wire::WireVersion;
 
 /// How a connection reaches its peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +36,6 @@ pub(super) struct Link {
     pub(super) connection: Connection,
     pub(super) peer: HostId,
     pub(super) path: Path,
-    pub(super) version: WireVersion,
     pub(super) met: Met,
     pub(super) writer: Writer,
     /// How many bytes the connection will have sent, at least, when the last frame has left.
@@ -60,7 +58,6 @@ impl Link {
             watched: is_quiet.then(|| quic.watchdog.watch(peer, &connection)),
             writer: Writer::default(),
             frames_end: AtomicU64::new(0),
-            version: wire_version(&connection),
             connection,
             peer,
             path,

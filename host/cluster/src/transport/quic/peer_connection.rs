@@ -27,7 +27,6 @@ use super::redial::Redial;
 use super::send_budget::{Queued, SendBudget};
 use super::unsent::Unsent;
 use crate::transport::{CallError, PayloadId};
-use crate::wire::WireVersion;
 
 /// How many frames may wait for a peer.
 const FRAMES_MOST: usize = 4096;
@@ -154,11 +153,6 @@ impl PeerConnection {
         let answer = message::read(&mut receive, &self.answers).await;
         let (answer, _held) = answer.map_err(|unread| unanswered(unread, connection.close_reason()))?;
         RpcOutcome::read(&answer).into_result()
-    }
-
-    /// The version in use, if the connection is open.
-    pub(super) fn wire_version(&self) -> Option<WireVersion> {
-        self.link().map(|link| link.version)
     }
 
     /// The connection, if it is open.

@@ -82,10 +82,9 @@ impl Peers {
         self.all.get(&host)?.lanes[Lane::Short as usize].as_ref()?.link()
     }
 
-    /// Returns the version that an open connection to a host uses.
-    pub(super) fn wire_version(&self, host: HostId) -> Option<crate::WireVersion> {
-        let mut connections = self.all.get(&host)?.lanes.iter().flatten();
-        connections.find_map(|connection| connection.wire_version())
+    pub(super) fn is_connected(&self, host: HostId) -> bool {
+        let lanes = self.all.get(&host).into_iter().flat_map(|peer| &peer.lanes);
+        lanes.flatten().any(|connection| connection.link().is_some())
     }
 
     /// Returns the connection to a host, opened when there is none.
