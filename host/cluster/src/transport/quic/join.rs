@@ -39,8 +39,6 @@ const MOST: usize = 64 << 10;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Each guess of a secret takes at least this long.
 const PENALTY: Duration = Duration::from_millis(200);
-/// The start of a refusal that is temporary.
-const NOT_READY: &str = "the issuing host is not ready to admit hosts";
 
 #[derive(Serialize, Deserialize)]
 struct JoinRequest {
@@ -54,6 +52,8 @@ struct JoinRequest {
 pub(super) enum JoinResponse {
     Welcome(Welcome),
     Refused(String),
+    /// The token is valid, and another attempt may succeed.
+    NotReady(String),
 }
 
 /// Answer to a new host that may join.
@@ -146,7 +146,7 @@ pub(super) async fn join_supporting(
             identity.welcomed(token, hosts);
             Ok(identity)
         }
-        Some(JoinResponse::Refused(why)) if why.starts_with(NOT_READY) => Err(unavailable(&why)),
+        Some(JoinResponse::NotReady(why)) => Err(unavailable(&why)),
         Some(JoinResponse::Refused(why)) => Err(JoinError::Refused(why)),
         _ => Err(JoinError::Unreachable(
             token.address,
@@ -219,7 +219,7 @@ pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection, supported:
         } else {
             wire::encode(
                 &match by_token(quic, remote, &wire::decode(&request)?, supported).await {
-                    Ok(welcome) => JoinResponse::Welcome(welcome),
+                    Ok(response) => response,
                     Err(why) => {
                         tokio::time::sleep(PENALTY).await;
                         JoinResponse::Refused(why)
@@ -262,7 +262,10 @@ async fn by_secret(
                 Ok(hosts) => admit(quic, remote, (host, &public_key), hosts).await,
                 Err(why) => Err(why),
             };
-            admitted.map_or_else(Response::Refused, |welcome| Response::Admitted { cluster, welcome })
+            match admitted {
+                Ok(JoinResponse::Welcome(welcome)) => Response::Admitted { cluster, welcome },
+                Ok(JoinResponse::Refused(why) | JoinResponse::NotReady(why)) | Err(why) => Response::Refused(why),
+            }
         }
     };
     Ok(exchange::seal(connection, secret, Role::Server, &response))
@@ -273,7 +276,7 @@ async fn by_token(
     remote: SocketAddr,
     ask: &JoinRequest,
     supported: FormatLevel,
-) -> Result<Welcome, String> {
+) -> Result<JoinResponse, String> {
     check_level(quic, remote, supported)?;
     let hosts = running_hosts(quic, remote, ask.host)?;
     let (at, secret, host) = (quic.clone(), ask.secret, ask.host);
@@ -329,10 +332,11 @@ async fn admit(
     remote: SocketAddr,
     (host, public_key): (HostId, &[u8]),
     hosts: Vec<(HostId, SocketAddr)>,
-) -> Result<Welcome, String> {
+) -> Result<JoinResponse, String> {
     if let Err(why) = quic.events().joins(host, remote).await {
         tracing::warn!(%remote, %host, why, "not ready to admit a joining host");
-        return Err(format!("{NOT_READY} ({why}): try again"));
+        let why = format!("the issuing host is not ready to admit hosts ({why}): try again");
+        return Ok(JoinResponse::NotReady(why));
     }
     let authority = quic
         .authority()
@@ -342,9 +346,9 @@ async fn admit(
         "the joining host's key cannot be signed; check that both hosts run compatible releases"
     })?;
     tracing::info!(%remote, %host, "admitted a joining host");
-    Ok(Welcome {
+    Ok(JoinResponse::Welcome(Welcome {
         certificate,
         root: authority.certificate().to_vec(),
         hosts,
-    })
+    }))
 }
