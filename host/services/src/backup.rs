@@ -190,7 +190,7 @@ impl BackupService {
 
     /// Whether the archive holds the history of another host or cluster.
     pub(crate) fn is_archive_foreign(&self) -> bool {
-        // The status may be a peer's, and the released response to `GetArchiveStatus` has its error only as text.
+        // The status may be a peer's, and the response to `GetArchiveStatus` has its error only as text.
         let foreign = self
             .archive_url()
             .map(|url| ArchiveError::Foreign(url.to_owned()).to_string());

@@ -22,8 +22,8 @@ use granary_runtime::type_config::TypeConfigs;
 
 pub use self::health::HealthReporter;
 pub(crate) use self::health::ReportHealth;
+pub(crate) use self::http_addresses::GetHttpAddresses;
 pub use self::http_addresses::HttpAddress;
-pub(crate) use self::http_addresses::{GetDirectUrl, GetHttpAddress};
 pub(crate) use self::removal::EvictHosts;
 pub(crate) use self::secret_keys::GetSecretKeyId;
 use self::stalls::Stalls;
@@ -75,8 +75,7 @@ impl ClusterService {
     }
 
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
-        router.add::<GetHttpAddress>(self);
-        router.add::<GetDirectUrl>(self);
+        router.add::<GetHttpAddresses>(self);
         router.add::<ReportHealth>(self);
         router.add::<ReportStall>(self);
         router.add::<EvictHosts>(self);

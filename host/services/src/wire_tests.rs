@@ -41,6 +41,7 @@ async fn golden_the_service_rpcs_have_their_recorded_formats() {
     let schema = || {
         let enums = query::with_enums(WireSchema::default())
             .with::<Way>()
+            .with::<std::net::SocketAddr>()
             .with::<granary_protocol::stall::Cause>()
             .with::<granary_protocol::stall::Condition>()
             .with::<granary_protocol::rows::page::Reason>()
@@ -59,8 +60,7 @@ async fn golden_the_service_rpcs_have_their_recorded_formats() {
             balance::TakeGrain,
             clocks::GetClock,
             cluster::EvictHosts,
-            cluster::GetDirectUrl,
-            cluster::GetHttpAddress,
+            cluster::GetHttpAddresses,
             cluster::GetSecretKeyId,
             cluster::ReportHealth,
             cluster::ReportStall,

@@ -22,11 +22,9 @@ const COMPILING_AFTER: Duration = Duration::from_secs(1);
 /// How long a peer has to take a report. The next one follows soon.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The sender's health. Unlike a load report, it goes to every peer at once, because each needs it to admit writes.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ReportHealth {
-    host: HostId,
-    health: Health,
-}
+pub(crate) struct ReportHealth(Health);
 rpc!(ReportHealth => (), Services(18, 19));
 
 /// Reports this host's health. It exists before the services, because the cluster's load reports drive it.
@@ -60,7 +58,7 @@ impl HealthReporter {
         if health.is_impaired() || before.is_impaired() {
             cluster.note_health(now, host, health);
             for &peer in cluster.others().iter() {
-                let (cluster, report) = (cluster.clone(), ReportHealth { host, health });
+                let (cluster, report) = (cluster.clone(), ReportHealth(health));
                 self.runtime
                     .spawn(async move { cluster.request(peer, &report, REPORT_TIMEOUT).await });
             }
@@ -84,11 +82,7 @@ impl ClusterService {
 }
 
 impl Handler<ReportHealth> for ClusterService {
-    async fn handle(
-        self: &Arc<Self>,
-        _: HostId,
-        ReportHealth { host, health }: ReportHealth,
-    ) -> RpcResult<ReportHealth> {
+    async fn handle(self: &Arc<Self>, host: HostId, ReportHealth(health): ReportHealth) -> RpcResult<ReportHealth> {
         let cluster = self.host.cluster().ok_or(RpcError::Unsupported)?;
         cluster.note_health(self.host.now(), host, health);
         Ok(())

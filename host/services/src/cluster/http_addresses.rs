@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_base::boxed;
-use granary_cluster::{Handler, RpcError, RpcResult, rpc};
+use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::CallFailure;
 use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
@@ -19,30 +19,22 @@ use crate::local_host::{alone, silent};
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where a host serves HTTP. It is displayed as a URL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HttpAddress {
     pub socket: SocketAddr,
     pub is_tls: bool,
 }
 
-/// The response is a URL.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct GetHttpAddress;
-rpc!(GetHttpAddress => String, Services(21, 22));
+pub(crate) struct GetHttpAddresses;
+rpc!(GetHttpAddresses => HttpAddresses, Services(21, 22));
 
-/// The response is the host's `--direct-url`.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct GetDirectUrl;
-rpc!(GetDirectUrl => Option<String>, Services(43, 44));
-
-impl HttpAddress {
-    fn parse(url: &str) -> Option<HttpAddress> {
-        let (scheme, socket) = url.split_once("://")?;
-        Some(HttpAddress {
-            socket: socket.parse().ok()?,
-            is_tls: scheme == "https",
-        })
-    }
+pub(crate) struct HttpAddresses {
+    /// `None` until the host listens.
+    listener: Option<HttpAddress>,
+    /// The host's `--direct-url`.
+    direct_url: Option<String>,
 }
 
 impl fmt::Display for HttpAddress {
@@ -60,9 +52,11 @@ impl ClusterService {
     /// Returns the address of this host and of each peer that responds.
     #[boxed]
     pub async fn http_addresses(self: &Arc<Self>) -> BTreeMap<HostId, HttpAddress> {
-        let (urls, _) = self.host.gather(self, |_| GetHttpAddress, TIMEOUT).await;
-        let parse = |(host, url): (HostId, String)| Some((host, HttpAddress::parse(&url)?));
-        urls.into_iter().filter_map(parse).collect()
+        let (hosts, _) = self.host.gather(self, |_| GetHttpAddresses, TIMEOUT).await;
+        hosts
+            .into_iter()
+            .filter_map(|(host, addresses)| Some((host, addresses.listener?)))
+            .collect()
     }
 
     /// Publishes where backend clients may call this host.
@@ -76,19 +70,16 @@ impl ClusterService {
         if host != self.host.id && self.host.cluster().is_none() {
             return Err(alone());
         }
-        let url = self.host.request(self, host, GetDirectUrl, TIMEOUT).await;
-        url.map_err(|_| silent(host))
+        let addresses = self.host.request(self, host, GetHttpAddresses, TIMEOUT).await;
+        Ok(addresses.map_err(|_| silent(host))?.direct_url)
     }
 }
 
-impl Handler<GetDirectUrl> for ClusterService {
-    async fn handle(self: &Arc<Self>, _: HostId, _: GetDirectUrl) -> RpcResult<GetDirectUrl> {
-        Ok(self.direct_url.get().cloned().flatten())
-    }
-}
-
-impl Handler<GetHttpAddress> for ClusterService {
-    async fn handle(self: &Arc<Self>, _: HostId, _: GetHttpAddress) -> RpcResult<GetHttpAddress> {
-        Ok(self.http_address.get().ok_or(RpcError::Unsupported)?.to_string())
+impl Handler<GetHttpAddresses> for ClusterService {
+    async fn handle(self: &Arc<Self>, _: HostId, _: GetHttpAddresses) -> RpcResult<GetHttpAddresses> {
+        Ok(HttpAddresses {
+            listener: self.http_address.get().copied(),
+            direct_url: self.direct_url.get().cloned().flatten(),
+        })
     }
 }
