@@ -11,7 +11,7 @@ use granary_core::api::pipelining::Position;
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, HostId, RequestId, Revision, Seq};
 use granary_core::identity::Identity;
-use granary_core::message::{Envelope, MemoryWork, Once, Precondition, Reply, RestsOn, Token, Work};
+use granary_core::message::{Envelope, MemoryWork, Once, Precondition, Reply, RestsOn, Work};
 use granary_core::system::{Encoding, SystemWork};
 use granary_core::time::Time;
 use granary_protocol::routing::ForwardState;
@@ -72,8 +72,10 @@ pub(super) struct SentEnvelope {
     /// Time left until the deadline: clocks differ.
     left_nanos: u64,
     forward_state: ForwardState,
-    /// The sender's number for the request, with the flag [`TRACED`].
+    /// The sender's number for the request.
     number: u64,
+    /// Whether the sender has a span for the request. Its ID follows from the number.
+    is_traced: bool,
 }
 
 /// The wire form of a [`Once`]. The grain's host computes [`Once::exact`].
@@ -84,15 +86,6 @@ struct SentOnce {
     client: u64,
     legacy: Option<NonZeroU64>,
     alias: Option<NonZeroU64>,
-}
-
-/// Set in the number of a traced request. The id of the sender's span follows from the number, so that a trace needs no
-/// bytes on the way.
-const TRACED: u64 = 1 << 63;
-
-/// Returns a request's number for its way to another host.
-pub(super) fn number_of(envelope: &Envelope, token: Token) -> u64 {
-    token.0 | envelope.span.map_or(0, |_| TRACED)
 }
 
 /// Decodes an optional field. The outer `None` means that it is malformed.
@@ -168,6 +161,7 @@ impl SentEnvelope {
             left_nanos: envelope.deadline.nanos_since(now),
             forward_state,
             number,
+            is_traced: envelope.span.is_some(),
         }
     }
 
@@ -234,7 +228,7 @@ impl SentEnvelope {
                 index,
                 follows,
             }),
-            span: (self.number & TRACED != 0).then(|| spans::of_message(from, self.number)),
+            span: self.is_traced.then(|| spans::of_message(from, self.number)),
         };
         Some((envelope, self.forward_state))
     }
@@ -255,14 +249,13 @@ struct SentFailure {
     code: String,
     detail: String,
     committed: u8,
+    /// Whether nothing was committed, and the grain has no stored reply for this keyed write either.
+    is_verified: bool,
     error: Option<Vec<u8>>,
     status: Option<u16>,
     /// An encoded [`CallFailure::aftermath`].
     aftermath: Option<Vec<u8>>,
 }
-
-/// A value of [`SentFailure::committed`]: no, and the grain has no stored reply for this keyed write either.
-const VERIFIED_NO: u8 = 3;
 
 impl SentReply {
     pub(super) fn encode(reply: Reply) -> Bytes {
@@ -274,17 +267,16 @@ impl SentReply {
     }
 
     fn new(reply: Reply) -> SentReply {
-        let is_verified = reply.rests_on == RestsOn::State;
         SentReply {
             result: reply.result.map_err(|failure| SentFailure {
                 code: failure.code.as_str().to_owned(),
                 detail: failure.detail,
                 committed: match failure.committed {
                     Committed::Yes => 0,
-                    Committed::No if is_verified => VERIFIED_NO,
                     Committed::No => 1,
                     Committed::Unknown => 2,
                 },
+                is_verified: failure.committed == Committed::No && reply.rests_on == RestsOn::State,
                 error: failure.error,
                 status: failure.status,
                 aftermath: failure.aftermath.as_deref().map(Encoding::to_bytes),
@@ -301,7 +293,7 @@ impl SentReply {
     }
 
     fn open(mut self) -> Option<Reply> {
-        let is_verified = matches!(&self.result, Err(failure) if failure.committed == VERIFIED_NO);
+        let is_verified = matches!(&self.result, Err(failure) if failure.is_verified);
         let aftermath = decode_field(self.result.as_mut().err().and_then(|it| it.aftermath.take()))?;
         Some(Reply {
             result: self.result.map_err(|failure| CallFailure {
@@ -310,7 +302,7 @@ impl SentReply {
                 detail: failure.detail,
                 committed: match failure.committed {
                     0 => Committed::Yes,
-                    1 | VERIFIED_NO => Committed::No,
+                    1 => Committed::No,
                     _ => Committed::Unknown,
                 },
                 error: failure.error,
@@ -365,8 +357,7 @@ mod tests {
                 stateless: false,
                 span: None,
             };
-            let number = number_of(&envelope, Token(3));
-            let sent = SentEnvelope::new(&envelope, ForwardState::default(), number, Time(0));
+            let sent = SentEnvelope::new(&envelope, ForwardState::default(), 3, Time(0));
             let sent: SentEnvelope = decode(&encode(&sent)).unwrap();
             let (opened, _) = sent.open(HostId([4; 16]), Time(0)).unwrap();
             assert_eq!((opened.once, opened.span, opened.is_live), (Some(once), None, true));

@@ -17,7 +17,7 @@ use granary_protocol::placement::Policy;
 use granary_protocol::routing::{ForwardState, RouteError};
 
 use super::admission::{ForwardPermit, is_from_outside};
-use super::envelope::{GrainRequest, SentEnvelope, SentReply, number_of};
+use super::envelope::{GrainRequest, SentEnvelope, SentReply};
 use super::local::refine_fingerprint;
 use super::{Calls, PipelinedCall};
 use crate::modules::TypeRevisions;
@@ -326,7 +326,7 @@ impl Calls {
         sender: Option<Sender>,
         (to, forward_state): (HostId, ForwardState),
     ) -> Result<Reply, CallError> {
-        let number = number_of(envelope, self.parts().token());
+        let number = self.parts().token().0;
         let sent = SentEnvelope::new(envelope, forward_state, number, self.parts().clock.time());
         let callee = envelope.grain.id();
         let _edge = match self.wait_edge(envelope, callee) {

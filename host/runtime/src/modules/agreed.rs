@@ -25,10 +25,9 @@ impl Modules {
         self.shared.deploying.lock().await
     }
 
-    /// Returns the format level that new commits and deploys may use: the cluster's, or the newest on a standalone host.
+    /// Returns the format level that a restart's binary must support: the cluster's, or the newest on a standalone host.
     ///
-    /// It is a lower bound. Another host may learn of a raise up to a second earlier, so state and modules of any level
-    /// that this release supports must be accepted from peers.
+    /// It is a lower bound, as another host may learn of a raise up to a second earlier.
     pub fn format_level(&self) -> FormatLevel {
         let cluster = self.shared.agreement.get();
         cluster.map_or(FormatLevel::NEWEST, |cluster| cluster.format_level())
