@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use granary_core::guest::wit::tasks::Step;
 use granary_core::guest::{Answer, TurnFailure, TurnHost};
-use granary_grain::environment::{Guest, Stepped};
 use granary_grain::earlier;
+use granary_grain::environment::{Guest, Stepped};
 use granary_wasm::Instance;
 
 /// An instance whose changes nobody asks for.
