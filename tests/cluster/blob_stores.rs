@@ -54,7 +54,7 @@ fn try_joining(token: &str) -> String {
     up.env_clear().stdout(Stdio::null()).stderr(Stdio::piped());
     let mut host = up.spawn().unwrap();
     let mut log = BufReader::new(host.stderr.take().unwrap()).lines();
-    let said = log.find_map(|line| line.ok().filter(|line| line.contains("::cluster::")));
+    let said = log.find_map(|line| line.ok().filter(|line| line.contains("granary_cluster::")));
     host.kill().and_then(|()| host.wait()).unwrap();
     said.unwrap_or_default()
 }

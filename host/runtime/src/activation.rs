@@ -39,7 +39,6 @@ mod unsaved_changes;
 mod waiter;
 mod work_meter;
 
-pub(crate) use granary_core::guest::LogLevel;
 
 pub use backlog::{Backlog, BacklogLimits};
 pub use call_router::{CallRouter, Delivery};
