@@ -226,8 +226,10 @@ fn slow_whichever_host_of_three_is_killed_at_whatever_step_a_repeat_finds_one_ef
             assert_eq!(client.call(&format!("probe/{key}/add"), "[0]").integer(), kind.before());
             cluster.migrate(0, &format!("probe/{key}"), 0);
             let killer = Killer::attach(&cluster.hosts[killed], step);
+            // After a lost attempt, an error that has undone its method says `unknown`. The repeats below resolve that.
             if let Ok(reply) = client.try_send(&kind.request(&key))
                 && ![503, 504].contains(&reply.status)
+                && !(reply.status == 422 && reply.json()["committed"] == "unknown")
             {
                 kind.check_reply(reply);
             }

@@ -261,6 +261,7 @@ fn description(revision: u32, properties: Value) -> (u16, Vec<u8>) {
     // It also serves as the status of the indexes.
     let body = json!({
         "type": "t", "revision": revision, "revisions": [], "methods": [method], "row": row,
+        "doc": "", "version": 1, "topics": [],
         "rows": 0, "outdated": 0, "indexes": [],
     });
     (200, body.to_string().into_bytes())

@@ -132,7 +132,7 @@ fn a_grain_that_is_left_behind_is_reported(members: &Members<'_>) {
     let path = "/v1/grains/changing/sue/rename";
     let refusal = members.send(&Request::new("POST", path).body(r#"["Sue"]"#));
     assert!(
-        refusal.problem(503, "overloaded")["detail"]
+        refusal.problem(503, "incomplete")["detail"]
             .to_string()
             .contains("upgraded")
     );
