@@ -91,7 +91,7 @@ fn an_error_names_the_key_its_line_and_the_cause() {
             "invalid ca-file (granary.toml, line 1) Cargo.toml: it has no `-----BEGIN",
         ),
         (
-            "static = '.'\napp-listen = '127.0.0.1:0'",
+            "static = '.'\n[app]\nlisten = '127.0.0.1:0'",
             "invalid static (granary.toml, line 1) .: it would publish granary-data",
         ),
         (
