@@ -39,7 +39,6 @@ mod unsaved_changes;
 mod waiter;
 mod work_meter;
 
-
 pub use backlog::{Backlog, BacklogLimits};
 pub use call_router::{CallRouter, Delivery};
 pub(crate) use call_router::{Receipted, Replies};

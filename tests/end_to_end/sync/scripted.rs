@@ -262,7 +262,7 @@ fn description(revision: u32, properties: Value) -> (u16, Vec<u8>) {
     let body = json!({
         "type": "t", "revision": revision, "revisions": [], "methods": [method], "row": row,
         "doc": "", "version": 1, "topics": [],
-        "rows": 0, "outdated": 0, "indexes": [],
+        "rows": 0, "outdated": 0, "counting": false, "indexes": [],
     });
     (200, body.to_string().into_bytes())
 }

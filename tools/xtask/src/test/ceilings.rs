@@ -7,7 +7,7 @@ use crate::work::{all, run_for_output};
 use crate::workspace::Workspace;
 
 /// A new feature raises these only by the tests of its wiring. Lower them when tests go.
-const CEILINGS: [(Tier, usize); 3] = [(Tier::Smoke, 39), (Tier::Ci, 273), (Tier::Slow, 329)];
+const CEILINGS: [(Tier, usize); 3] = [(Tier::Smoke, 39), (Tier::Ci, 273), (Tier::Slow, 327)];
 
 /// Fails if a tier has more such tests than its ceiling. Macros generate some, so it builds their binaries to count them.
 pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
