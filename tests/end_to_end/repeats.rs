@@ -229,7 +229,7 @@ fn slow_whichever_host_of_three_is_killed_at_whatever_step_a_repeat_finds_one_ef
             // After a lost attempt, an error that has undone its method says `unknown`. The repeats below resolve that.
             if let Ok(reply) = client.try_send(&kind.request(&key))
                 && ![503, 504].contains(&reply.status)
-                && !(reply.status == 422 && reply.json()["committed"] == "unknown")
+                && (reply.status != 422 || reply.json()["committed"] != "unknown")
             {
                 kind.check_reply(reply);
             }
