@@ -19,9 +19,6 @@ const LISTED_METHODS: usize = 100;
 pub struct Rules(u32);
 
 impl Rules {
-    /// Those that every SDK builds for.
-    pub const CURRENT: Rules = Rules(3);
-
     /// Whether the module is older than transactions. Its tasks, rows and connections then keep their earlier rules too.
     pub fn is_earlier(self) -> bool {
         self.0 < 3
