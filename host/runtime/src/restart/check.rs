@@ -1,7 +1,7 @@
 //! Asks a program whether it could take over, while the host serves.
 //!
 //! The program is started with the host's own arguments. It reads its settings, tries their addresses, gets the modules ready that
-//! are in use, which may mean to compile them anew, and says which form of the hand-over it knows. Each side
+//! are in use, which may mean compiling them again, and says which form of the hand-over it knows. Each side
 //! names its format level, and refuses the other if that is of 0.5.0 or earlier.
 
 use std::io::{self, BufRead, Write};
